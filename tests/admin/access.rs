@@ -40,7 +40,8 @@ async fn changes(admin: &Admin) -> usize {
 
 #[tokio::test]
 async fn the_read_only_token_reads_everything_and_changes_nothing() {
-    let (admin, own) = (with_tokens(), "http://127.0.0.1:8787");
+    let admin = with_tokens();
+    let own = "http://127.0.0.1:8787";
     for path in ["/", "/messages", "/failures", "/keys", "/changes", "/api/stats", "/api/messages"] {
         assert_eq!(get(&admin, BOB, path).await.status, StatusCode::OK, "{path}");
     }

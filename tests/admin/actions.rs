@@ -31,8 +31,9 @@ async fn state_of(store: &MemoryStore, id: MessageId) -> String {
 #[tokio::test]
 async fn a_form_acts_on_the_chosen_messages_and_redirects_back() {
     let store = Arc::new(MemoryStore::default());
-    let (first, second, third) =
-        (dead(&store, "orders").await, dead(&store, "orders").await, dead(&store, "orders").await);
+    let first = dead(&store, "orders").await;
+    let second = dead(&store, "orders").await;
+    let third = dead(&store, "orders").await;
     let admin = admin(store.clone(), vec![], vec![]);
 
     let fields = format!("back=%2Fmessages%3Fstate%3Ddead&id={first}&id={second}");
@@ -232,7 +233,8 @@ async fn pages_of_a_list_show_each_message_once() {
     let admin = admin(store.clone(), vec![], vec![]);
 
     let mut next = Some("/messages?topic=orders".to_owned());
-    let (mut seen, mut pages) = (Vec::new(), 0);
+    let mut seen = Vec::new();
+    let mut pages = 0;
     while let Some(path) = next.filter(|_| pages < 10) {
         let page = scraper::Html::parse_document(&get(&admin, &path).await.text);
         let attributes = |css: &str, name: &str| -> Vec<String> {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::fan_out::{FanOutFixture, dead};
 use crate::router::{get, post_json, send, submit};
-use crate::xss::{CORPUS, shape, all_urls_are_local};
+use crate::xss::{CORPUS, all_urls_are_local, shape};
 
 const TOKEN: &str = "canaryCANARY0123456789";
 
@@ -127,7 +127,8 @@ async fn pages_of_the_list_cover_each_match_once() {
     let disabled = ours.pop_first().unwrap();
     outbox.post(&format!("endpoints/{disabled}/disable"), json!({})).await;
 
-    let (mut listed, mut after) = (Vec::new(), Some(String::new()));
+    let mut listed = Vec::new();
+    let mut after = Some(String::new());
     while let Some(more) = after {
         let page = get(&outbox.admin, &format!("/api/endpoints?tenant=acme&state=enabled&limit=2{more}")).await.json();
         listed.extend(page["endpoints"].as_array().unwrap().iter().map(|one| one["id"].as_str().unwrap().to_owned()));
@@ -141,8 +142,10 @@ async fn pages_of_the_list_cover_each_match_once() {
 #[tokio::test]
 async fn enabling_resends_only_that_endpoints_dead_letters() {
     let outbox = FanOutFixture::new();
-    let (id, other) = (outbox.add_endpoint("acme").await, outbox.add_endpoint("acme").await);
-    let (order, gone) = (outbox.order("acme").await, dead(Reason::Cancelled));
+    let id = outbox.add_endpoint("acme").await;
+    let other = outbox.add_endpoint("acme").await;
+    let order = outbox.order("acme").await;
+    let gone = dead(Reason::Cancelled);
     outbox.endpoint_copy(&id, "acme", order, Transition::Delivered).await;
     outbox.endpoint_copy(&other, "acme", order, gone.clone()).await;
     let missed = outbox.endpoint_copy(&id, "acme", outbox.order("acme").await, gone.clone()).await;

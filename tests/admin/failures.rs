@@ -119,7 +119,8 @@ async fn the_audit_log_records_the_user_name_and_never_the_token() {
 
 #[tokio::test]
 async fn thousands_of_topics_and_causes_make_few_rollup_rows_and_lose_no_attempt() {
-    let (store, recent) = (MemoryStore::default(), Recent::default());
+    let store = MemoryStore::default();
+    let recent = Recent::default();
     for n in 0..5000 {
         recent.tallying.note(Tally {
             topic: (n % 1000).to_string(),

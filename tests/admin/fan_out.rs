@@ -78,7 +78,8 @@ impl FanOutFixture {
     }
 
     pub async fn finished(&self, message: MemoryMessage, transition: Transition) -> MessageId {
-        let (topic, id) = (message.topic.clone(), self.store.put(message));
+        let topic = message.topic.clone();
+        let id = self.store.put(message);
         self.finish(&topic, transition).await;
         id
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, KeyPause, KeyPauseCause, Settlement, Transition};
+use outboxd_core::{KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
 use serde_json::{Value, json};
 

@@ -64,7 +64,8 @@ fn plugin() -> PluginInfo {
 
 /// An outbox in which an expired dead letter blocks a key, and another message is scheduled.
 async fn populated() -> (Admin, String) {
-    let (store, hour) = (Arc::new(MemoryStore::default()), Duration::from_secs(3600));
+    let store = Arc::new(MemoryStore::default());
+    let hour = Duration::from_secs(3600);
     let message = MemoryMessage { topic: "orders".into(), payload: b"{}".into(), ..MemoryMessage::default() };
     let headers = [("tenant".into(), "acme".into())].into();
     let id = store.put(MemoryMessage { key: Some("a".into()), headers, expires: Some(hour / 60), ..message.clone() });
@@ -128,7 +129,8 @@ async fn on_a_database() -> Vec<Value> {
 async fn real_responses_of_every_route_validate() {
     let tools = tool("openapi");
     let (admin, id) = populated().await;
-    let (message, missing) = (format!("messages/{id}"), format!("messages/{}", uuid::Uuid::nil()));
+    let message = format!("messages/{id}");
+    let missing = format!("messages/{}", uuid::Uuid::nil());
     let posts = [
         ("messages/actions/redrive", json!({ "topic": "orders", "dry_run": true, "with_selection": true })),
         ("keys/actions/skip", json!({ "topic": "orders", "key": "b" })),

@@ -39,8 +39,10 @@ pub struct FaultyStore {
 
 impl FaultyStore {
     pub fn after(good: u32, error: fn(String) -> StoreError) -> Arc<FaultyStore> {
-        let (memory, good) = (MemoryStore::default(), AtomicU32::new(good));
-        let (counts, counting) = (Semaphore::new(0), Semaphore::new(0));
+        let memory = MemoryStore::default();
+        let good = AtomicU32::new(good);
+        let counts = Semaphore::new(0);
+        let counting = Semaphore::new(0);
         Arc::new(FaultyStore { memory, good, error, counts, counting, dies_again: false })
     }
 
@@ -343,7 +345,8 @@ async fn late_messages_are_measured_though_counting_fails() {
     let outbox = Arc::new(MemoryStore::default());
     outbox.put(MemoryMessage { topic: "orders".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
     outbox.advance(Duration::from_secs(400));
-    let (end, away) = (CancellationToken::new(), FaultyStore::after(1, StoreError::Unavailable));
+    let end = CancellationToken::new();
+    let away = FaultyStore::after(1, StoreError::Unavailable);
     let watching =
         tokio::spawn(watch_until(away, outbox, Arc::new(NoHandlers), Arc::default(), Gauges::Own, end.clone().into()));
 

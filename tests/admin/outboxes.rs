@@ -19,7 +19,8 @@ const MARKUP: &str = r#"<script href="/x">"#;
 fn fleet() -> FleetAdmin {
     let Admin { token, read_only_token, metrics, plugins, brokers, .. } =
         admin(Arc::new(MemoryStore::default()), vec![], vec![]);
-    let (handlers, outboxes) = (Arc::new(OneParked), Outboxes::default());
+    let handlers = Arc::new(OneParked);
+    let outboxes = Outboxes::default();
     FleetAdmin {
         token,
         read_only_token,
@@ -34,7 +35,9 @@ fn fleet() -> FleetAdmin {
 }
 
 fn add(fleet: &FleetAdmin, name: &str, admin: Result<Admin, String>) {
-    let (database, table, server) = (format!("database of {name}"), "outbox".into(), String::new());
+    let database = format!("database of {name}");
+    let table = "outbox".into();
+    let server = String::new();
     fleet.outboxes.set(Outbox { name: name.into(), database, table, server, admin });
 }
 
@@ -144,8 +147,8 @@ async fn every_documented_list_works_without_an_outbox_or_asks_for_one() {
 #[tokio::test]
 async fn a_change_applies_only_to_the_outbox_that_it_names() {
     let fleet = fleet();
-    let ((eu, in_eu), (acme, in_acme)) =
-        (add_with_dead_letter(&fleet, "eu").await, add_with_dead_letter(&fleet, "t/acme").await);
+    let (eu, in_eu) = add_with_dead_letter(&fleet, "eu").await;
+    let (acme, in_acme) = add_with_dead_letter(&fleet, "t/acme").await;
     let redrive = async |query: &str| {
         post(
             &fleet,
@@ -230,7 +233,8 @@ async fn outboxes_that_fail_are_shown_as_such_beside_the_others() {
 
 #[tokio::test]
 async fn a_thousand_outboxes_come_in_pages() {
-    let (fleet, idle) = (fleet(), admin(Arc::new(MemoryStore::default()), vec![], vec![]));
+    let fleet = fleet();
+    let idle = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
     (0..999).for_each(|number| add(&fleet, &format!("t/{number:03}"), Ok(idle.clone())));
     add_with_dead_letter(&fleet, "t/999").await;
 

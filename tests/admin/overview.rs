@@ -23,8 +23,10 @@ impl Handlers for OneParked {
             "parked" => Admission::Parked { until: std::time::Instant::now() + Duration::from_secs(60) },
             _ => Admission::Open,
         };
-        let (handler, policy) = (Arc::new(Succeeds), Arc::default());
-        let (order, spacing) = (Order::None, Duration::ZERO);
+        let handler = Arc::new(Succeeds);
+        let policy = Arc::default();
+        let order = Order::None;
+        let spacing = Duration::ZERO;
         Some(Route {
             plugin: topic.into(),
             handler,

@@ -60,7 +60,8 @@ async fn an_expired_message_is_replayed_only_on_request() {
 #[tokio::test]
 async fn without_a_recipient_no_filter_reaches_all_subscribers_or_all_endpoints() {
     let outbox = FanOutFixture::new();
-    let (endpoint, order) = (outbox.add_endpoint("acme").await, outbox.order("acme").await);
+    let endpoint = outbox.add_endpoint("acme").await;
+    let order = outbox.order("acme").await;
     let copy = outbox.copy("crm", order, Delivered).await;
     let source = outbox.copy("hooks", order, Delivered).await;
     outbox.endpoint_copy(&endpoint, "acme", order, Delivered).await;
@@ -109,9 +110,11 @@ async fn a_subscriber_gets_its_own_copies_again_and_new_ones_for_the_rest() {
 #[tokio::test]
 async fn an_endpoint_gets_only_its_own_tenants_messages_and_topics() {
     let outbox = FanOutFixture::new();
-    let (ours, sibling) = (outbox.add_endpoint("acme").await, outbox.add_endpoint("acme").await);
+    let ours = outbox.add_endpoint("acme").await;
+    let sibling = outbox.add_endpoint("acme").await;
     outbox.post(&format!("endpoints/{ours}/update"), json!({ "topics": [ORDERS] })).await;
-    let [seen, unseen] = [outbox.order("acme").await, outbox.order("acme").await];
+    let seen = outbox.order("acme").await;
+    let unseen = outbox.order("acme").await;
     let foreign = [outbox.order("globex").await, outbox.order("ACME").await, outbox.order("").await];
     outbox.finished(message("orders.paid", &[("tenant", "acme")]), Delivered).await;
     outbox.finished(message("mail", &[("tenant", "acme")]), Delivered).await;
@@ -139,7 +142,8 @@ async fn an_endpoint_gets_only_its_own_tenants_messages_and_topics() {
 async fn an_endpoint_has_not_missed_what_the_relay_is_still_going_to_copy() {
     let outbox = FanOutFixture::new();
     let endpoint = outbox.add_endpoint("acme").await;
-    let [missed, queued] = [outbox.order("acme").await, outbox.order("acme").await];
+    let missed = outbox.order("acme").await;
+    let queued = outbox.order("acme").await;
     outbox.copy("hooks", missed, Delivered).await;
     let waiting = outbox.store.put(message("hooks/orders.created", &[("outboxd-original", &queued.to_string())]));
 
@@ -152,7 +156,8 @@ async fn an_endpoint_has_not_missed_what_the_relay_is_still_going_to_copy() {
 #[tokio::test]
 async fn an_invalid_request_says_what_to_do_and_changes_nothing() {
     let outbox = FanOutFixture::new();
-    let (enabled, disabled) = (outbox.add_endpoint("acme").await, outbox.add_endpoint("acme").await);
+    let enabled = outbox.add_endpoint("acme").await;
+    let disabled = outbox.add_endpoint("acme").await;
     outbox.post(&format!("endpoints/{disabled}/disable"), json!({})).await;
     outbox.order("acme").await;
     outbox.finished(message("mail", &[]), Delivered).await;

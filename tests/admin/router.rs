@@ -119,7 +119,9 @@ pub async fn send_to(router: axum::Router, request: Request<Body>) -> TestRespon
     };
     let response: Response<Body> = router.oneshot(request).await.expect("infallible");
     let header = |name: &str| response.headers().get(name).map(|value| value.to_str().expect("text").to_owned());
-    let (status, location, policy) = (response.status(), header("location"), header("content-security-policy"));
+    let status = response.status();
+    let location = header("location");
+    let policy = header("content-security-policy");
     let body = to_bytes(response.into_body(), 16 << 20).await.expect("a body");
     TestResponse {
         status,

@@ -179,7 +179,8 @@ fn number_after(start: &str, text: &str) -> usize {
 #[tokio::test]
 async fn count_dry_run_and_action_agree_everywhere() {
     let cases = std::env::var("OUTBOXD_SELECTION_CASES").map_or(45, |cases| cases.parse().expect("a number"));
-    let (mut outbox, mut changed_in_all) = (Outbox::new().await, 0);
+    let mut outbox = Outbox::new().await;
+    let mut changed_in_all = 0;
     for seed in 0..cases {
         let mut random = fastrand::Rng::with_seed(seed);
         let action = ["redrive", "retry-now", "discard"][seed as usize % 3];
@@ -199,7 +200,8 @@ async fn count_dry_run_and_action_agree_everywhere() {
         );
         args.extend(filter.is_empty().then(|| "--all".into()));
         let dry_run = outbox.cli(&[&args[..], &["--dry-run".into()]].concat());
-        let (path, terms) = (format!("/api/messages/actions/{action}"), Value::from_iter(filter.clone()));
+        let path = format!("/api/messages/actions/{action}");
+        let terms = Value::from_iter(filter.clone());
         let body = json!({ "all": true, "where": terms, "dry_run": true, "with_selection": true });
         let counted = post_json(&outbox.admin, &path, body).await.json();
         let page = get(&outbox.admin, &format!("/confirm/{action}?{}", encode(filter.clone()))).await;

@@ -34,7 +34,8 @@ fn dead() -> Transition {
 }
 
 async fn dead_letter(store: &MemoryStore, message: MemoryMessage) -> MessageId {
-    let (topic, id) = (message.topic.clone(), store.put(message));
+    let topic = message.topic.clone();
+    let id = store.put(message);
     settle(store, &topic, Order::None, dead()).await;
     id
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd::handler::{Handlers, Route};
-use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, KeyPause, KeyPauseCause, Settlement, Transition};
+use outboxd_core::{KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
 
 use crate::overview::OneParked;
@@ -67,8 +67,13 @@ async fn a_failed_message_waits_for_its_retry_and_the_next_one_for_its_key() {
     let [head, next] = [(); 2].map(|()| store.put(message("orders", Some("a"))));
     let retry = Transition::Pending { after: HOUR, reason: Reason::Deadline, error: "too slow".into() };
 
-    settle_first(&store, "orders", retry, KeyPause { time: HOUR, cause: Some(KeyPauseCause::Failures), failures: Some(5) })
-        .await;
+    settle_first(
+        &store,
+        "orders",
+        retry,
+        KeyPause { time: HOUR, cause: Some(KeyPauseCause::Failures), failures: Some(5) },
+    )
+    .await;
 
     assert_waits(&store, head, &["with reason deadline", "at the latest", "circuit breaker is open"]).await;
     assert_waits(&store, next, &["head of its key's queue, which is waiting too", "circuit breaker is open"]).await;

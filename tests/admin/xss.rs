@@ -340,8 +340,8 @@ async fn hostile_text_in_the_url_is_inert_too() {
         assert_eq!(shape(&filtered.text), expected, "{text}");
         assert!(all_urls_are_local(&filtered.text), "{text}");
         for path in ["/messages?text", "/messages?cause", "/confirm/redrive?key", "/try?topic"] {
-            let (hostile, harmless) =
-                (get(&plain, &format!("{path}={escaped}")).await, get(&plain, &format!("{path}=a")).await);
+            let hostile = get(&plain, &format!("{path}={escaped}")).await;
+            let harmless = get(&plain, &format!("{path}=a")).await;
             assert_eq!(shape(&hostile.text), shape(&harmless.text), "{path}={text}");
         }
         for path in [format!("/messages?state={escaped}"), format!("/messages/{escaped}"), format!("/?done={escaped}")]

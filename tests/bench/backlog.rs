@@ -20,7 +20,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, waiting: u64, drained: 
 
     let tenth = claims.len().div_ceil(10);
     let p99 = |claims: &[f64]| percentile(claims, 0.99) * 1000.0;
-    let (start, end) = (p99(&claims[..tenth]), p99(&claims[claims.len() - tenth..]));
+    let start = p99(&claims[..tenth]);
+    let end = p99(&claims[claims.len() - tenth..]);
     report.add(format!("claim with {waiting} waiting, p99 at the start"), start, "ms");
     report.add(format!("claim after {drained} of them, p99"), end, "ms");
     report.add_with_target("end over start", end / start, "x", "at most 1.5");

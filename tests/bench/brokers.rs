@@ -24,11 +24,15 @@ const CALLERS: u64 = 64;
 const BATCHES: &str = "[batch]\ncount = 500\n";
 
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
-    let (idle, unbatched) = (Component::load().await, format!("[limits]\nconcurrency = {CALLERS}\n"));
+    let idle = Component::load().await;
+    let unbatched = format!("[limits]\nconcurrency = {CALLERS}\n");
     let reusing = format!("{unbatched}[instances]\nreuse = 1000\n");
     for (name, protocol) in [("RabbitMQ", Protocol::Amqp), ("NATS", Protocol::Nats), ("Redis", Protocol::Redis)] {
-        let (mut bare, mut fresh, mut reused) = (vec![], vec![], vec![]);
-        let (mut batched, mut ceiling) = (vec![], vec![]);
+        let mut bare = vec![];
+        let mut fresh = vec![];
+        let mut reused = vec![];
+        let mut batched = vec![];
+        let mut ceiling = vec![];
         for _ in 0..rounds {
             let peer = TestBroker::start(protocol);
             let route =
@@ -66,7 +70,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
 
 /// The client with the relay's settings, without database, sandbox, checks and metrics. Messages a second.
 async fn bare_loop(route: &Route, destination: &str, messages: u64) -> f64 {
-    let (started, mut callers) = (Instant::now(), JoinSet::new());
+    let started = Instant::now();
+    let mut callers = JoinSet::new();
     let connection = connect(route).await.expect("the broker answers");
     for caller in 0..CALLERS {
         let connection = connection.clone();

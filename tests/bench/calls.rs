@@ -56,7 +56,11 @@ pub async fn measure(report: &mut Report, during: Duration) {
         let target = (name == "Rust").then_some("at most 25");
         report.add_with_target(format!("{name}: a call, fresh instance"), call.cpu, "µs of a core", target);
         report.add(format!("{name}: fresh instance, over native"), call.cpu / native.cpu, "x");
-        report.add(format!("{name}: a call alone, fresh instance"), sequential_micros(&fresh.handler, during / 4).await, "µs");
+        report.add(
+            format!("{name}: a call alone, fresh instance"),
+            sequential_micros(&fresh.handler, during / 4).await,
+            "µs",
+        );
 
         let reused = load(manifest("[instances]\nreuse = 1000")).await.expect("it loads");
         let call = concurrent_cost(reused.handler.clone(), during).await;
@@ -78,12 +82,15 @@ pub async fn concurrent_cost(handler: Arc<dyn Handler>, during: Duration) -> Cos
     for _ in 0..CONCURRENCY {
         call(&handler, &claim()).await;
     }
-    let (started, cpu) = (Instant::now(), cpu::own());
+    let started = Instant::now();
+    let cpu = cpu::own();
     let mut callers = JoinSet::new();
     for _ in 0..CONCURRENCY {
-        let (handler, threads) = (handler.clone(), handler.threads().unwrap_or_else(Handle::current));
+        let threads = handler.threads().unwrap_or_else(Handle::current);
+        let handler = handler.clone();
         let caller = async move {
-            let (claim, mut calls) = (claim(), 0_u64);
+            let claim = claim();
+            let mut calls = 0_u64;
             while calls == 0 || started.elapsed() < during {
                 call(&handler, &claim).await;
                 calls += 1;
@@ -100,7 +107,9 @@ pub async fn concurrent_cost(handler: Arc<dyn Handler>, during: Duration) -> Cos
 /// Runs one call after the other on an idle machine, and returns their average duration in
 /// microseconds.
 async fn sequential_micros(handler: &Arc<dyn Handler>, during: Duration) -> f64 {
-    let (claim, started, mut calls) = (claim(), Instant::now(), 0_u32);
+    let claim = claim();
+    let started = Instant::now();
+    let mut calls = 0_u32;
     while calls == 0 || started.elapsed() < during {
         call(handler, &claim).await;
         calls += 1;

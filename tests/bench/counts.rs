@@ -25,8 +25,10 @@ const UNDER_VALGRIND: (&str, &str) = ("pooling = 'off'", "limits = { cpu = '10s'
 
 /// Returns a line for each count that is over its budget.
 pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
-    let (folder, target) = (tempfile::tempdir().expect("a temporary folder"), Target::start());
-    let (senders, mut excesses) = (senders(folder.path()), Vec::new());
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let target = Target::start();
+    let senders = senders(folder.path());
+    let mut excesses = Vec::new();
     for (name, faults_max, instructions_max) in BUDGETS {
         let sender = senders.iter().find(|sender| sender.name == name).expect("a sender");
         let plain = Project::new(sender, &target.url, "", "");

@@ -40,7 +40,8 @@ pub fn with_children(pid: u32) -> Duration {
     /// The unit of the times in `/proc/PID/stat`.
     const TICK: Duration = Duration::from_millis(10);
     let ticks = |entry: std::fs::DirEntry| {
-        let (own, stat) = (entry.file_name().to_str()?.parse::<u32>().ok()?, entry.path().join("stat"));
+        let own = entry.file_name().to_str()?.parse::<u32>().ok()?;
+        let stat = entry.path().join("stat");
         let stat = std::fs::read_to_string(stat).ok()?;
         // After the name come the state, the parent, and from the twelfth field on the four times.
         let fields: Vec<u32> = stat.rsplit_once(") ")?.1.split(' ').map(|field| field.parse().unwrap_or(0)).collect();

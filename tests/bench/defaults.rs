@@ -21,7 +21,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
 }
 
 async fn webhooks(stage: &Stage, report: &mut Report, messages: u64, rounds: usize, with_peer: bool) {
-    let (folder, target) = (tempfile::tempdir().expect("a temporary folder"), Target::start());
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let target = Target::start();
     let mut senders: Vec<_> = senders(folder.path()).into_iter().map(|sender| (sender, vec![])).collect();
     let mut loaded = vec![];
     for (Sender { file, manifest, .. }, _) in &senders {
@@ -48,7 +49,10 @@ async fn webhooks(stage: &Stage, report: &mut Report, messages: u64, rounds: usi
 
 async fn without_io(stage: &Stage, report: &mut Report, messages: u64, rounds: usize, with_peer: bool) {
     let component = Component::load().await;
-    let (mut drained, mut peer, mut wal, mut stored) = (vec![], vec![], vec![], vec![]);
+    let mut drained = vec![];
+    let mut peer = vec![];
+    let mut wal = vec![];
+    let mut stored = vec![];
     for _ in 0..rounds {
         let outbox = filled(stage, messages).await;
         let wal_position = async || number(&outbox, "select (pg_current_wal_insert_lsn() - '0/0')::float8").await;

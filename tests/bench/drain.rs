@@ -38,7 +38,9 @@ impl Relays {
         relays: usize,
         options: RelayOptions,
     ) -> Relays {
-        let (stats, stop, mut tasks) = (StoreStats::new(), CancellationToken::new(), JoinSet::new());
+        let stats = StoreStats::new();
+        let stop = CancellationToken::new();
+        let mut tasks = JoinSet::new();
         for _ in 0..relays {
             let metered = Arc::new(Metered::around(outbox.store().await.delivery(), Arc::default()));
             let store = ObservedStore::new(metered, stats.clone());
@@ -74,15 +76,19 @@ impl DrainResult {
     /// Computes the result for `messages` since `started`, when this process had used the CPU time
     /// `own`. The connections must still be open.
     pub async fn of(outbox: &Outbox, messages: u64, started: Instant, own: Duration) -> DrainResult {
-        let (took, own, messages) = (started.elapsed(), cpu::own() - own, messages as f64);
-        let (own_cpu, server_cpu) = (micros(own) / messages, micros(cpu::of_server(outbox).await) / messages);
+        let took = started.elapsed();
+        let own = cpu::own() - own;
+        let messages = messages as f64;
+        let own_cpu = micros(own) / messages;
+        let server_cpu = micros(cpu::of_server(outbox).await) / messages;
         DrainResult { rate: messages / took.as_secs_f64(), own_cpu, server_cpu }
     }
 }
 
 /// Runs relays from their start until the last message is delivered and settled.
 pub async fn drain(outbox: &Outbox, handlers: Arc<dyn Handlers>, messages: u64, relays: usize) -> DrainResult {
-    let (started, own) = (Instant::now(), cpu::own());
+    let started = Instant::now();
+    let own = cpu::own();
     let relays = Relays::start(outbox, handlers, relays).await;
     relays.stats.wait_for_delivered(messages).await;
     let drained = DrainResult::of(outbox, messages, started, own).await;
@@ -95,7 +101,10 @@ pub async fn drain(outbox: &Outbox, handlers: Arc<dyn Handlers>, messages: u64, 
 /// Measures drains beside the raw loop and without the sandbox.
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let component = Component::load().await;
-    let (mut raw, mut deleted, mut native, mut kept) = (vec![], vec![], vec![], vec![]);
+    let mut raw = vec![];
+    let mut deleted = vec![];
+    let mut native = vec![];
+    let mut kept = vec![];
     for _ in 0..rounds {
         let outbox = stage.postgres(OnDelivered::Delete).await;
         outbox.fill(messages, 1).await;
@@ -121,7 +130,9 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         let server = per_round(drained, |drained| drained.server_cpu);
         report.add(format!("{what}: the server, a message"), server, "µs of a core");
     }
-    let (raw, deleted, native) = (rates(&raw), rates(&deleted), rates(&native));
+    let raw = rates(&raw);
+    let deleted = rates(&deleted);
+    let native = rates(&native);
     report.add_with_target("drain, over the raw loop", ratio(&deleted, &raw), "x", "at least 1.0");
     report.add("drain, native handler, over the raw loop", ratio(&native, &raw), "x");
     report.add_with_target("native handler, over the component", ratio(&native, &deleted), "x", "at most 1.5");
@@ -156,7 +167,8 @@ pub async fn relays(stage: &Stage, report: &mut Report, messages: u64, rounds: u
 /// Measures messages of as many topics as a large system has, beside messages of one topic.
 pub async fn topics(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let component = Component::load().await;
-    let (mut one, mut many) = (vec![], vec![]);
+    let mut one = vec![];
+    let mut many = vec![];
     for _ in 0..rounds {
         for (rates, topics) in [(&mut one, 1), (&mut many, 200)] {
             let outbox = stage.postgres(OnDelivered::Delete).await;
@@ -170,7 +182,8 @@ pub async fn topics(stage: &Stage, report: &mut Report, messages: u64, rounds: u
 
 pub async fn sqlite(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let component = Component::load().await;
-    let (mut full, mut normal) = (vec![], vec![]);
+    let mut full = vec![];
+    let mut normal = vec![];
     for _ in 0..rounds {
         for (drained, synchronous) in [(&mut full, SqliteSynchronous::Full), (&mut normal, SqliteSynchronous::Normal)] {
             let outbox = stage.sqlite(synchronous).await;

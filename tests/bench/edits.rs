@@ -35,7 +35,8 @@ fn typescript(folder: &Path, rounds: usize) -> Vec<f64> {
     command.args(["run", "--admin", "off"]).stderr(Stdio::piped());
     let starter = Starter::new();
     let mut relay = starter.start(command).expect("the relay starts");
-    let (log, (sender, lines)) = (BufReader::new(relay.stderr.take().expect("a pipe")), mpsc::channel());
+    let log = BufReader::new(relay.stderr.take().expect("a pipe"));
+    let (sender, lines) = mpsc::channel();
     std::thread::spawn(move || log.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
     let wait_for = |text: &str| while !lines.recv_timeout(PATIENCE).expect("the relay logs it").contains(text) {};
     // The engine is compiled by then.

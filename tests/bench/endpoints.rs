@@ -49,8 +49,18 @@ pub async fn fan_out(stage: &Stage, report: &mut Report, messages: u64, rounds: 
     report.add("endpoint fan-out, 100 endpoints", per_round(&all, |[few, _]| few.rate), "messages/s");
     report.add("endpoint fan-out, 100,000 endpoints", per_round(&all, |[_, many]| many.rate), "messages/s");
     let name = "endpoint fan-out, 100,000 relative to 100";
-    report.add_with_target(format!("{name}: time"), per_round(&all, |[few, many]| few.rate / many.rate), "x", "at most 1.5");
-    report.add_with_target(format!("{name}: CPU"), per_round(&all, |[few, many]| cpu(many) / cpu(few)), "x", "at most 1.5");
+    report.add_with_target(
+        format!("{name}: time"),
+        per_round(&all, |[few, many]| few.rate / many.rate),
+        "x",
+        "at most 1.5",
+    );
+    report.add_with_target(
+        format!("{name}: CPU"),
+        per_round(&all, |[few, many]| cpu(many) / cpu(few)),
+        "x",
+        "at most 1.5",
+    );
 }
 
 /// The server of all customers.
@@ -64,8 +74,8 @@ struct Customers {
 /// takes `window`. With `is_full_run`, it also waits for the first minute to end and for the
 /// circuit breakers to open.
 pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, is_full_run: bool) {
-    let (customers, listener) =
-        (Arc::new(Customers::default()), TcpListener::bind("127.0.0.1:0").await.expect("a port"));
+    let customers = Arc::new(Customers::default());
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     let routes = Router::new().route("/healthy", post(healthy)).route("/unreliable", post(unreliable));
     let server = tokio::spawn(axum::serve(listener, routes.with_state(customers.clone())).into_future());
@@ -75,7 +85,8 @@ pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, is_fu
     let options = RelayOptions { concurrency: 80, ..RelayOptions::default() };
     let relays = Relays::start_with(&outbox, host.handlers(), 1, options).await;
     let rate = async |time: Duration| {
-        let (started, before) = (Instant::now(), customers.delivered.load(Relaxed));
+        let started = Instant::now();
+        let before = customers.delivered.load(Relaxed);
         while started.elapsed() < time {
             refill(&outbox).await;
             sleep(Duration::from_secs(1)).await;
@@ -97,7 +108,11 @@ pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, is_fu
             assert!(started.elapsed() < Duration::from_secs(600), "the circuit breakers do not open");
             rate(Duration::from_secs(1)).await;
         }
-        report.add("endpoints, 100 of 1,000 hanging: until all breakers are open", started.elapsed().as_secs_f64(), "s");
+        report.add(
+            "endpoints, 100 of 1,000 hanging: until all breakers are open",
+            started.elapsed().as_secs_f64(),
+            "s",
+        );
         let open = rate(window).await;
         report.add_with_target("endpoints, 100 of 1,000 hanging: breakers open", open / baseline, "x", "at least 0.8");
     }
@@ -135,7 +150,8 @@ async fn start_plugin() -> (Arc<PluginHost>, TempDir) {
 /// Makes an outbox with one endpoint for each of the tenants `0`, `1`, … Every tenth is unreliable.
 async fn with_endpoints(stage: &Stage, endpoints: u64, url: &str) -> Outbox {
     let outbox = stage.postgres(OnDelivered::Delete).await;
-    let (secret, every) = (outboxd_store::new_endpoint_secret(), ACTIVE / HANGING);
+    let secret = outboxd_store::new_endpoint_secret();
+    let every = ACTIVE / HANGING;
     let fill = format!(
         "insert into outbox_endpoints (id, tenant, slot, url, secret)
         select 'ep_' || n, n, 1, '{url}/' || case n % {every} when 0 then 'unreliable' else 'healthy' end, '{secret}'

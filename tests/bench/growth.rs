@@ -19,7 +19,8 @@ struct Load {
 }
 
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
-    let (target, usual) = (Target::start(), Load { messages, topics: 1, keys: None, events: 1 });
+    let target = Target::start();
+    let usual = Load { messages, topics: 1, keys: None, events: 1 };
     for (name, once, tenfold) in [
         ("backlog", usual, Load { messages: 10 * messages, ..usual }),
         ("keys", Load { keys: Some(100), ..usual }, Load { keys: Some(1000), ..usual }),

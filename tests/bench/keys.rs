@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::drain::{Relays, drain, ratio};
 use crate::plugins::{CONCURRENCY, Component};
 use crate::report::{Report, median, percentile};
-use crate::stage::{Outbox, Stage, HoldReason};
+use crate::stage::{HoldReason, Outbox, Stage};
 
 /// The slots of a relay; ten hung calls leave most of them free.
 const MANY_SLOTS: usize = 64;
@@ -55,7 +55,8 @@ impl Handler for HungHandler {
         // The names with two characters are `k0` to `k9`.
         if claim.message.key.as_ref().is_some_and(|key| key.len() == 2) {
             self.until.cancelled().await;
-            let (reason, error) = (Reason::Interrupted, "stopped".into());
+            let reason = Reason::Interrupted;
+            let error = "stopped".into();
             return Handled::new(Outcome::Fault { reason, error, blame: Blame::Host });
         }
         self.inner.handle(claim, call).await
@@ -76,7 +77,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
     for (name, order, hold_reason) in
         [("in order", IN_ORDER, HoldReason::Blocked), ("two at once of a key", TWO_AT_ONCE, HoldReason::Paused)]
     {
-        let (mut plain, mut by_key) = (vec![], vec![]);
+        let mut plain = vec![];
+        let mut by_key = vec![];
         for _ in 0..rounds {
             for (rates, order) in [(&mut plain, Order::None), (&mut by_key, order)] {
                 let outbox = stage.postgres(OnDelivered::Delete).await;
@@ -87,7 +89,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         report.add(format!("drain, 1000 keys, {name}"), median(&by_key), "messages/s");
         report.add_with_target(format!("{name}, over in no order"), ratio(&by_key, &plain), "x", "at least 0.6");
 
-        let (mut healthy, mut beside) = (vec![], vec![]);
+        let mut healthy = vec![];
+        let mut beside = vec![];
         let most = messages / 100 * 90;
         for _ in 0..rounds {
             let outbox = stage.postgres(OnDelivered::Delete).await;
@@ -97,7 +100,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
             let outbox = stage.postgres(OnDelivered::Delete).await;
             outbox.fill_keys(messages, 100).await;
             let end_hang = CancellationToken::new();
-            beside.push(rate_beside(&outbox, handlers(order, MANY_SLOTS, Some(end_hang.clone())), most, end_hang).await);
+            beside
+                .push(rate_beside(&outbox, handlers(order, MANY_SLOTS, Some(end_hang.clone())), most, end_hang).await);
         }
         let hung = format!("{name}: 90 keys beside 10 that hang, 64 slots, over alone");
         report.add_with_target(hung, ratio(&beside, &healthy), "x", "at least 0.9");
@@ -123,7 +127,13 @@ async fn rate_beside(outbox: &Outbox, handlers: Arc<dyn Handlers>, messages: u64
 
 /// Returns the p99 duration of a claim in seconds, while `held` messages wait for a thousand
 /// blocked or paused keys.
-async fn claims_p99(stage: &Stage, handlers: Arc<dyn Handlers>, messages: u64, held: u64, hold_reason: HoldReason) -> f64 {
+async fn claims_p99(
+    stage: &Stage,
+    handlers: Arc<dyn Handlers>,
+    messages: u64,
+    held: u64,
+    hold_reason: HoldReason,
+) -> f64 {
     let outbox = stage.postgres(OnDelivered::Delete).await;
     outbox.fill_held(held, hold_reason).await;
     outbox.fill_keys(messages, 1000).await;

@@ -9,7 +9,7 @@ use outboxd_store::OnDelivered;
 use sqlx::Connection as _;
 
 use crate::drain::Relays;
-use crate::plugins::{Component, ArrivalRecorder};
+use crate::plugins::{ArrivalRecorder, Component};
 use crate::report::{Report, percentile};
 use crate::stage::{Outbox, PAYLOAD, Stage};
 use crate::sustained::sustain;
@@ -73,7 +73,8 @@ async fn publish_paced(outbox: &Outbox, pace: &Pace, lasts: Duration) -> Vec<(Me
     let messages = vec![NewMessage::from_json("t0", PAYLOAD); pace.batch];
     let mut ticks = tokio::time::interval(pace.pause);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut published, started) = (Vec::new(), Instant::now());
+    let mut published = Vec::new();
+    let started = Instant::now();
     while started.elapsed() < lasts {
         ticks.tick().await;
         let mut transaction = connection.begin().await.expect("begins");

@@ -34,9 +34,11 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64) {
 /// `seconds`, and after `idle_time`, in which it frees the memory. The relays of all senders are
 /// idle at the same time.
 pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, idle_time: Duration) {
-    let (folder, mut idle_relays) = (tempfile::tempdir().expect("a temporary folder"), Vec::new());
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let mut idle_relays = Vec::new();
     for sender in senders(folder.path()) {
-        let (target, outbox) = (Target::start(), stage.postgres(OnDelivered::Keep).await);
+        let target = Target::start();
+        let outbox = stage.postgres(OnDelivered::Keep).await;
         let project = Project::new(&sender, &format!("{}?takes=200", target.url), "relay.concurrency = 'auto'", "");
         let mut relay = project.relay("", &outbox.url).spawn().expect("outboxd starts");
         outbox.fill(1, 1).await;
@@ -48,7 +50,8 @@ pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, idle_time: 
         report.add(format!("burst, {}: before", sender.name), resident(), "MiB");
 
         outbox.fill(5_000 * seconds, 1).await;
-        let (end, mut peak) = (Instant::now() + Duration::from_secs(seconds), 0.0);
+        let end = Instant::now() + Duration::from_secs(seconds);
+        let mut peak = 0.0;
         while Instant::now() < end {
             peak = resident().max(peak);
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -73,7 +76,8 @@ async fn peak_mib(stage: &Stage, folder: &Path, flags: &[&str], messages: u64) -
     command.args(["run", "--admin", "off", "--database", &outbox.url, "--plugins"]).arg(folder).args(flags);
     let mut relay = command.stderr(Stdio::null()).spawn().expect("outboxd starts");
 
-    let (mut connection, mut peak) = (outbox.connection().await, 0.0);
+    let mut connection = outbox.connection().await;
+    let mut peak = 0.0;
     loop {
         let has_exited = relay.try_wait().expect("a process of ours").is_some();
         peak = resident_mib(relay.id()).unwrap_or_default().max(peak);

@@ -11,16 +11,20 @@ use sqlx::{AssertSqlSafe, Connection, MySqlConnection, Row};
 
 use crate::cpu;
 use crate::drain::{Relays, drain, ratio};
-use crate::plugins::{Component, Native, ArrivalRecorder};
+use crate::plugins::{ArrivalRecorder, Component, Native};
 use crate::report::{Report, median, percentile};
 use crate::stage::{Outbox, PAYLOAD};
 
 pub async fn measure(report: &mut Report, messages: u64, rounds: usize, seconds: u64) {
     let name = if TestMySql::is_mariadb() { "MariaDB" } else { "MySQL" };
-    let (server, component) = (TestMySql::start_with(&["innodb-buffer-pool-size=256M"]), Component::load().await);
+    let server = TestMySql::start_with(&["innodb-buffer-pool-size=256M"]);
+    let component = Component::load().await;
     // The server tidies up for a while after a drain, so the idle relay comes first.
     idle(&server, &component, report, name, Duration::from_secs(4 * seconds)).await;
-    let (mut raw, mut deleted, mut kept, mut native) = (vec![], vec![], vec![], vec![]);
+    let mut raw = vec![];
+    let mut deleted = vec![];
+    let mut kept = vec![];
+    let mut native = vec![];
     for _ in 0..rounds {
         raw.push(raw_loop(&filled(&server, OnDelivered::Delete, messages).await, messages).await);
         let outbox = filled(&server, OnDelivered::Delete, messages).await;
@@ -58,7 +62,8 @@ async fn raw_loop(outbox: &Outbox, messages: u64) -> f64 {
         set state = 'processing', attempts = attempts + 1, available_at = utc_timestamp(6) + interval 30 second";
     let mut connection = connect(outbox).await;
     run(&mut connection, "set session transaction isolation level read committed".into()).await;
-    let (started, mut drained) = (Instant::now(), 0);
+    let started = Instant::now();
+    let mut drained = 0;
     while drained < messages {
         let rows = sqlx::raw_sql(LOCK).fetch_all(&mut connection).await.expect("claimed");
         assert!(!rows.is_empty(), "the raw loop left messages");
@@ -73,7 +78,8 @@ async fn raw_loop(outbox: &Outbox, messages: u64) -> f64 {
 async fn idle(server: &TestMySql, component: &Component, report: &mut Report, name: &str, lasts: Duration) {
     let outbox = filled(server, OnDelivered::Keep, 100).await;
     let shares = async || {
-        let (own, of_server) = (cpu::own(), cpu::of_threads(server.pid()));
+        let own = cpu::own();
+        let of_server = cpu::of_threads(server.pid());
         tokio::time::sleep(lasts).await;
         let used = [cpu::own() - own, cpu::of_threads(server.pid()).saturating_sub(of_server)];
         used.map(|used| 100.0 * used.div_duration_f64(lasts))
@@ -86,14 +92,17 @@ async fn idle(server: &TestMySql, component: &Component, report: &mut Report, na
     report.add_with_target(format!("{name} idle relay: here"), own, "% of a core", "at most 1");
     report.add_with_target(format!("{name} idle relay: the server"), of_server - by_itself, "% of a core", "at most 1");
 
-    let (mut connection, mut waits, started) = (connect(&outbox).await, Vec::new(), Instant::now());
+    let mut connection = connect(&outbox).await;
+    let mut waits = Vec::new();
+    let started = Instant::now();
     while started.elapsed() < lasts {
         // A random pause keeps the producer out of step with the relay's probe.
         tokio::time::sleep(Duration::from_millis(fastrand::u64(100..300))).await;
         let mut transaction = connection.begin().await.expect("begins");
         let published = publish(&mut transaction, &Default::default(), NewMessage::from_json("t0", PAYLOAD)).await;
         transaction.commit().await.expect("committed");
-        let (committed, id) = (Instant::now(), MessageId(published.expect("published").id));
+        let committed = Instant::now();
+        let id = MessageId(published.expect("published").id);
         relays.stats.wait_for_delivered(101 + waits.len() as u64).await;
         let arrived = recorder.arrivals.lock().unwrap_or_else(PoisonError::into_inner)[&id];
         waits.push(arrived.saturating_duration_since(committed).as_secs_f64() * 1000.0);

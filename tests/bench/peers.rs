@@ -33,7 +33,8 @@ const PEERS: [Peer; 6] = [
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let component = Component::load().await;
     for Peer { name, messages_max, target } in PEERS {
-        let (mut ours, mut theirs) = (vec![], vec![]);
+        let mut ours = vec![];
+        let mut theirs = vec![];
         for _ in 0..rounds {
             let outbox = stage.postgres(OnDelivered::Delete).await;
             outbox.fill(messages, 1).await;

@@ -39,7 +39,8 @@ impl Setup {
 
     /// Starts a relay for `topic`. `behavior` is added to the query of the target's URL, and `more` to the manifest.
     fn start(&self, topic: &str, concurrency: &str, behavior: &str, more: &str) -> Running {
-        let (project, url) = (Project::on(self.outbox.url.clone()), &self.target.url);
+        let project = Project::on(self.outbox.url.clone());
+        let url = &self.target.url;
         let config = format!(
             "database = {:?}\nrelay.concurrency = {concurrency}\nsandbox.private_networks = ['127.0.0.0/8']",
             self.outbox.url
@@ -68,7 +69,8 @@ impl Setup {
     }
 
     async fn wait_for(&self, messages: u64) {
-        let (deadline, mut arrived) = (Instant::now() + Duration::from_secs(600), 0);
+        let deadline = Instant::now() + Duration::from_secs(600);
+        let mut arrived = 0;
         while arrived < messages {
             assert!(Instant::now() < deadline, "only {arrived} of {messages} messages have arrived");
             sleep(Duration::from_millis(10)).await;
@@ -78,7 +80,8 @@ impl Setup {
 
     /// Returns the CPU time that the server needs for a steady stream.
     async fn steady_cpu(&self, seconds: u64) -> f64 {
-        let (mut producer, mut tick) = (self.outbox.connection().await, interval(Duration::from_millis(20)));
+        let mut producer = self.outbox.connection().await;
+        let mut tick = interval(Duration::from_millis(20));
         let before = cpu::with_children(self.server_pid);
         for _ in 0..50 * seconds {
             tick.tick().await;
@@ -155,8 +158,8 @@ pub async fn snapshot(stage: &Stage, report: &mut Report, messages: u64, seconds
 
 /// The table has many delivered messages, or many that wait for a later time.
 pub async fn large_tables(stage: &Stage, report: &mut Report, rows: u64, seconds: u64) {
-    let (delivered, waiting) =
-        ("'delivered', now() - interval '1 day', now()", "'pending', null, now() + interval '1 day'");
+    let delivered = "'delivered', now() - interval '1 day', now()";
+    let waiting = "'pending', null, now() + interval '1 day'";
     for (name, values, rows) in [("delivered", delivered, 2 * rows), ("waiting", waiting, rows)] {
         let setup = Setup::open(stage).await;
         let relay = setup.start_new_project();
@@ -174,7 +177,8 @@ pub async fn large_tables(stage: &Stage, report: &mut Report, rows: u64, seconds
         report.add_with_target(format!("{rows} {name} rows, the server's CPU"), ratio, "x", "at most 1.5");
         let by_key = format!("/api/search?state=delivered&key=order-{}", rows / 2);
         let took = ["/", "/messages", "/failures", "/metrics", &by_key].map(|path| {
-            let (began, page) = (Instant::now(), get(&relay.0.admin(), path));
+            let began = Instant::now();
+            let page = get(&relay.0.admin(), path);
             assert!(path != by_key || name != "delivered" || page.contains("order-"), "{page}");
             began.elapsed().as_secs_f64()
         });
@@ -195,7 +199,8 @@ pub async fn key_index(stage: &Stage, report: &mut Report, messages: u64, rounds
             setup.outbox.sql("drop index outbox_by_key").await;
         }
         setup.outbox.fill_keys(messages, messages).await;
-        let (_relay, began) = (setup.start_new_project(), Instant::now());
+        let _relay = setup.start_new_project();
+        let began = Instant::now();
         setup.wait_for(messages).await;
         1.0 / began.elapsed().as_secs_f64()
     };
@@ -209,7 +214,8 @@ pub async fn key_index(stage: &Stage, report: &mut Report, messages: u64, rounds
 /// Many producers commit while one relay is busy, with and without another relay that has nothing to do.
 pub async fn idle_relay(stage: &Stage, report: &mut Report, seconds: u64, rounds: usize) {
     let commits = async |has_idle_relay: bool| {
-        let (setup, mut producers) = (Setup::open(stage).await, JoinSet::new());
+        let setup = Setup::open(stage).await;
+        let mut producers = JoinSet::new();
         let _relays = (setup.start_new_project(), has_idle_relay.then(|| setup.start("other", AUTOMATIC, "", "")));
         let end = Instant::now() + Duration::from_secs(seconds);
         for _ in 0..32 {

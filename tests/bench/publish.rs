@@ -22,7 +22,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64, rounds: u
     let outbox = stage.postgres(OnDelivered::Delete).await;
     outbox.sql("create table orders (id bigserial primary key, body text not null)").await;
     let lasts = Duration::from_secs(seconds);
-    let (mut without, mut with) = (vec![], vec![]);
+    let mut without = vec![];
+    let mut with = vec![];
     for _ in 0..rounds {
         without.push(commits(&outbox, Writes::OrderAlone, lasts).await);
         with.push(commits(&outbox, Writes::OrderAndMessage, lasts).await);
@@ -36,7 +37,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64, rounds: u
 async fn commits(outbox: &Outbox, writes: Writes, lasts: Duration) -> f64 {
     let mut connection = outbox.connection().await;
     let table = outboxd_client::Outbox::default();
-    let (mut commits, started) = (0_u32, Instant::now());
+    let mut commits = 0_u32;
+    let started = Instant::now();
     while started.elapsed() < lasts {
         let mut transaction = connection.begin().await.expect("begins");
         let order = sqlx::query("insert into orders (body) values ($1)").bind(PAYLOAD);

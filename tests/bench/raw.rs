@@ -15,7 +15,8 @@ const BATCH: i64 = 500;
 /// connection, without handler, lease, fence or history.
 pub async fn drain(outbox: &Outbox, messages: u64) -> DrainResult {
     let mut connection = outbox.connection().await;
-    let (started, own) = (Instant::now(), cpu::own());
+    let started = Instant::now();
+    let own = cpu::own();
     let mut drained = 0;
     loop {
         let claim = "update outbox set state = 'processing', attempts = attempts + 1, available_at = now() + interval '30 seconds'

@@ -9,7 +9,7 @@ use outboxd::plugin::{Ceiling, Manifest, OnePlugin, SandboxOptions, read_one};
 use outboxd_core::RetryPolicy;
 use outboxd_test_support::{repository, tools};
 
-use crate::calls::{concurrent_cost, cli, handlers, run};
+use crate::calls::{cli, concurrent_cost, handlers, run};
 use crate::cpu::micros;
 use crate::report::Report;
 use crate::target::{Target, UNSIGNED};
@@ -19,10 +19,12 @@ const RELEASED: &str = "7db7fb2";
 
 /// Measures calls on fresh instances, in interleaved rounds that last `during` for each form of a handler.
 pub async fn measure(report: &mut Report, during: Duration, rounds: usize) {
-    let (folder, target) = (tempfile::tempdir().expect("a temporary folder"), Target::start());
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let target = Target::start();
     let folder = folder.path();
     for (name, work) in [("request", "one request"), ("parse", "no request")] {
-        let (source, built) = (handlers().join(name).with_extension("js"), folder.join(name).with_extension("wasm"));
+        let source = handlers().join(name).with_extension("js");
+        let built = folder.join(name).with_extension("wasm");
         run(cli(folder).args(["plugin", "build"]).arg(&source).arg("-o").arg(&built));
         let released = built_by_release(folder, &source);
         let mut forms = vec![];
@@ -91,7 +93,8 @@ fn built_by_release(folder: &Path, handler: &Path) -> Option<PathBuf> {
         return None;
     }
     run(Command::new("tar").arg("-xf").arg(archive).current_dir(folder));
-    let (project, component) = (folder.join("plugins/templates/js"), folder.join("released.wasm"));
+    let project = folder.join("plugins/templates/js");
+    let component = folder.join("released.wasm");
     let text = fs::read_to_string(handler).expect("a handler").replace("from 'outboxd'", "from './outboxd.js'");
     fs::write(project.join("plugin.js"), text).expect("written");
     let path = std::env::var_os("PATH").unwrap_or_default();

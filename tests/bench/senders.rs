@@ -22,7 +22,8 @@ pub struct Sender {
 }
 
 pub fn senders(folder: &Path) -> Vec<Sender> {
-    let (source, built) = (handlers().join("webhook.js"), folder.join("webhook.wasm"));
+    let source = handlers().join("webhook.js");
+    let built = folder.join("webhook.wasm");
     run(cli(folder).args(["plugin", "build"]).arg(&source).arg("-o").arg(&built));
     let sender = |name, file, messages_divisor, goal| Sender { name, file, manifest: "", messages_divisor, goal };
     let mut senders = vec![

@@ -37,7 +37,8 @@ impl Stage {
     /// Makes an SQLite outbox that deletes delivered messages.
     pub async fn sqlite(&self, sqlite_synchronous: SqliteSynchronous) -> Outbox {
         let file = self.folder.path().join(format!("{}.db", uuid::Uuid::now_v7()));
-        let (url, on_delivered) = (format!("sqlite:{}", file.display()), OnDelivered::Delete);
+        let url = format!("sqlite:{}", file.display());
+        let on_delivered = OnDelivered::Delete;
         Outbox::migrated(StoreOptions { url, on_delivered, sqlite_synchronous, ..StoreOptions::default() }).await
     }
 }

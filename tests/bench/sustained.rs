@@ -34,7 +34,8 @@ pub async fn sustain(stage: &Stage, component: &Component, seconds: u64) -> Sust
     let table = outboxd_client::Outbox::default();
     let messages = vec![NewMessage::from_json("t0", PAYLOAD); BATCH];
 
-    let (mut published, started) = (0_u64, Instant::now());
+    let mut published = 0_u64;
+    let started = Instant::now();
     while started.elapsed() < Duration::from_secs(seconds) {
         let mut transaction = connection.begin().await.expect("begins");
         publish_all(&mut transaction, &table, &messages).await.expect("published");

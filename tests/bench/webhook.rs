@@ -49,7 +49,8 @@ pub async fn measure(
         outbox.fill(messages, 1).await;
         outbox
     };
-    let (mut all, mut beside_peer) = (vec![], vec![]);
+    let mut all = vec![];
+    let mut beside_peer = vec![];
     for _ in 0..rounds {
         let bare = without_target_cpu(&target, messages, bare_loop(&target.url, messages)).await;
         let fresh = relay(&filled().await, &target, messages, "instances.reuse = 1").await;
@@ -93,7 +94,11 @@ fn add_rounds(report: &mut Report, all: &[Round]) {
     sender("relay", |round| round.reused, Some("at most 90"));
     sender("64 at once", |round| round.wide, Some("at most 90"));
     sender("with fresh instances", |round| round.fresh, None);
-    report.add("webhook, CPU over the bare loop's", per_round(all, |round| round.reused.own_cpu / round.bare.own_cpu), "x");
+    report.add(
+        "webhook, CPU over the bare loop's",
+        per_round(all, |round| round.reused.own_cpu / round.bare.own_cpu),
+        "x",
+    );
     report.add(
         "webhook, 64 at once, CPU over the bare loop's",
         per_round(all, |round| round.wide.own_cpu / round.bare.own_cpu),
@@ -181,14 +186,17 @@ async fn without_target_cpu(target: &Target, messages: u64, sending: impl Future
 
 /// Signs and sends, without a database, sandbox, SSRF protection, timeouts or metrics.
 async fn bare_loop(url: &str, messages: u64) -> DrainResult {
-    let (started, own, mut callers) = (Instant::now(), cpu::own(), JoinSet::new());
+    let started = Instant::now();
+    let own = cpu::own();
+    let mut callers = JoinSet::new();
     let client = Client::builder(TokioExecutor::new()).build_http();
     for caller in 0..CONCURRENCY as u64 {
-        let (client, url) = (client.clone(), url.to_owned());
+        let client = client.clone();
+        let url = url.to_owned();
         callers.spawn(async move {
             for n in (caller..messages).step_by(CONCURRENCY) {
-                let (id, timestamp) =
-                    (format!("{n:036}"), UNIX_EPOCH.elapsed().expect("a clock").as_secs().to_string());
+                let id = format!("{n:036}");
+                let timestamp = UNIX_EPOCH.elapsed().expect("a clock").as_secs().to_string();
                 let request = http::Request::post(&url)
                     .header("content-type", "application/json")
                     .header("webhook-signature", signature(&id, &timestamp, PAYLOAD.as_bytes()))

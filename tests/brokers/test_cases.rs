@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::broker_stage::{MANIFEST, BrokerStage as _};
+use crate::broker_stage::{BrokerStage as _, MANIFEST};
 use outboxd_test_support::stage::Stage;
 
 /// Runs one test case. If it fails, the error is all that the command printed.
@@ -45,7 +45,8 @@ fn each_error_of_a_broker_can_be_mocked() {
 
 #[test]
 fn a_mocked_broker_has_the_rules_of_its_protocol() {
-    let test_case = json!({"brokers": {"events": "kafka"}, "expect": {"outcome": "cancel", "error": "no topic of Kafka"}});
+    let test_case =
+        json!({"brokers": {"events": "kafka"}, "expect": {"outcome": "cancel", "error": "no topic of Kafka"}});
 
     assert_eq!(run_test_case(MANIFEST, test_case), Ok(()));
 }
@@ -64,7 +65,8 @@ fn a_send_needs_its_grant_and_spends_the_calls_budget() {
 
 #[test]
 fn a_dry_run_does_not_connect_to_a_broker() {
-    let (stage, broker) = (Stage::sqlite(), std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let stage = Stage::sqlite();
+    let broker = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     stage.configure(&format!(
         "[brokers]\nevents = {{ url = \"nats://{}\" }}",
         broker.local_addr().expect("its address")

@@ -19,7 +19,8 @@ const SCREEN: u32 = 800;
 #[test]
 fn four_clicks_lead_from_a_customers_name_to_a_resent_webhook() {
     let mut browser = Browser::start();
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     let hooks = format!("{SUBSCRIBER}\nendpoints.tenant = '{{header.tenant}}'\nsettings.format = 'standard'");
     std::fs::write(stage.plugins().join("hooks.toml"), hooks).unwrap();
     stage.outboxd(&["endpoints", "add", "acme", &target.url("/erp")]).ok();
@@ -56,7 +57,8 @@ fn four_clicks_lead_from_a_customers_name_to_a_resent_webhook() {
 #[test]
 fn ten_plugins_fit_into_two_screens_and_routing_is_not_counted() {
     let mut browser = Browser::start();
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     target.answer(|request| Answer::status(if request.path == "/0" { 500 } else { 200 }));
     for n in 0..10 {
         let manifest = format!("{SUBSCRIBER}\nsettings.url = '{}'", target.url(&format!("/{n}")));

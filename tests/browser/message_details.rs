@@ -19,7 +19,8 @@ pub fn assert_shows(browser: &mut Browser, parts: &[&str]) {
 #[test]
 fn links_lead_from_a_redriven_message_to_a_dead_copy_which_a_filter_discards() {
     let mut browser = Browser::start();
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     let id = set_up_plugin_chain(&stage, &target);
     let delayed = stage.outboxd(&["publish", "verbs", "--payload", "{}", "--delay", "30d"]).ok();
     let (_relay, port) = relay(&stage);
@@ -61,7 +62,8 @@ fn links_lead_from_a_redriven_message_to_a_dead_copy_which_a_filter_discards() {
 #[test]
 fn a_dry_run_offers_a_delivered_response_and_accepts_a_custom_one() {
     let mut browser = Browser::start();
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     set_up_two_charges(&stage, &target, r#"{"id": "ch_1"}"#);
     let (_relay, port) = relay(&stage);
     let page = format!("http://127.0.0.1:{port}/try");

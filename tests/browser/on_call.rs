@@ -40,7 +40,8 @@ pub fn assert_accessible(browser: &mut Browser) {
 #[test]
 fn six_clicks_lead_from_an_alert_through_a_dry_run_to_a_delivered_message() {
     let mut browser = Browser::start();
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     let ids = set_up_moved_target(&stage, &target);
     let candidate = write_fixed_plugin(&stage, &target);
     let (relay, port) = relay(&stage);

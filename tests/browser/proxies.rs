@@ -54,7 +54,8 @@ fn submit_a_forged_form(browser: &mut Browser, site: &str, id: &str) {
 #[test]
 fn forms_work_behind_nginx_and_under_a_prefix_but_not_for_another_site() {
     let mut browser = Browser::start();
-    let (stage, other_site) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let other_site = Receiver::start();
     other_site.answer(|_| Answer::status(200).header("content-type", "text/html"));
     with_tokens(&stage, "admin_prefix = \"/kept\"");
     let (_relay, port) = relay(&stage);
@@ -88,7 +89,8 @@ fn without_a_token_forms_work_through_a_tunnel_but_not_under_a_rebound_name() {
     let nginx = Nginx::start(&stage, &format!("location / {{ proxy_pass http://127.0.0.1:{port}; }}"));
     // Browsers treat localhost like an HTTPS site: both get Sec-Fetch-Site.
     discard_a_message(&mut browser, &stage, &format!("http://localhost:{}/", nginx.port));
-    let (id, rebound) = (stage.publish("unrouted", "{}"), format!("http://evil.example:{}/", nginx.port));
+    let id = stage.publish("unrouted", "{}");
+    let rebound = format!("http://evil.example:{}/", nginx.port);
     browser.open(&rebound);
     submit_a_forged_form(&mut browser, &rebound, &id);
     assert_eq!(stage.show(&id)["state"], "pending");

@@ -15,14 +15,14 @@ use outboxd_test_support::wait_for;
 use sqlx::Connection;
 use uuid::Uuid;
 
+use crate::database;
 use crate::fault_injection::{Deadline, FaultCounts, inject_relay_faults};
-use crate::round::{run_exclusively, block_on};
-use crate::scenario::{ROUND_MAX, RESPONSE_TIME_MAX};
+use crate::round::{block_on, run_exclusively};
+use crate::scenario::{RESPONSE_TIME_MAX, ROUND_MAX};
 use crate::seed::Seed;
 use crate::server::Server;
 use crate::sink::{Delivery, Reaction};
 use crate::stage::{LeaseExpiryLimit, ORDERED_TOPIC, Stage, TOPIC};
-use crate::database;
 
 const RELAYS: usize = 2;
 const PRODUCERS: usize = 4;
@@ -72,7 +72,8 @@ fn round<DB: OutboxDatabase>(url: Option<String>) {
     let seed = Seed::of_run();
     println!("OUTBOXD_CHAOS_SEED={}", seed.0);
     let stage = Stage::new(url, LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
-    let (committed, stop) = (Arc::new(Committed::default()), AtomicBool::new(false));
+    let committed = Arc::new(Committed::default());
+    let stop = AtomicBool::new(false);
     let shared = committed.clone();
     stage.sink.hook(Box::new(move |id, _| match shared.to_cancel.lock().unwrap().contains(&id) {
         true => Reaction::Refuse,
@@ -88,7 +89,9 @@ fn round<DB: OutboxDatabase>(url: Option<String>) {
         || found(|one| one.in_flight) >= 10 && found(|one| one.attempted) > 0 && found(|one| one.cancelled) > 0;
     thread::scope(|scope| {
         for number in 0..PRODUCERS {
-            let (url, committed, stop) = (stage.database(), &*committed, &stop);
+            let url = stage.database();
+            let committed = &*committed;
+            let stop = &stop;
             let rng = seed.stream(&format!("producer {number}"));
             scope.spawn(move || block_on(produce::<DB>(url, rng, committed, stop)));
         }
@@ -102,11 +105,13 @@ fn round<DB: OutboxDatabase>(url: Option<String>) {
         wait_for(PATIENCE, has_raced);
         stop.store(true, SeqCst);
     });
-    let is_drained = wait_for(PATIENCE, || block_on(database::unfinished(stage.database())).is_ok_and(|left| left == 0));
+    let is_drained =
+        wait_for(PATIENCE, || block_on(database::unfinished(stage.database())).is_ok_and(|left| left == 0));
     drop(relays);
 
     let problems = check(&committed, &stage.sink.deliveries());
-    let (replaced, cancels) = (committed.tickets.load(SeqCst), committed.cancels.lock().unwrap().len());
+    let replaced = committed.tickets.load(SeqCst);
+    let cancels = committed.cancels.lock().unwrap().len();
     println!("{replaced} replacements, {cancels} cancels, {} of them in flight", found(|one| one.in_flight));
     assert!(problems.is_empty() && is_drained, "drained: {is_drained}, {problems:#?}; see {:?}", stage.keep());
     assert!(has_raced(), "too few cancels met an attempt");
@@ -174,13 +179,12 @@ async fn replace_one<DB: OutboxDatabase>(
     Ok(())
 }
 
-async fn publish_and_cancel<DB: OutboxDatabase>(
-    connection: &mut DB::Connection,
-    rng: &mut Rng,
-    committed: &Committed,
-) {
-    let (outbox, key, topic) = (Outbox::default(), Uuid::new_v4().to_string(), [TOPIC, ORDERED_TOPIC][rng.usize(..2)]);
-    let (message, by_id) = (NewMessage::from_json(topic, "1").key(&key), rng.bool());
+async fn publish_and_cancel<DB: OutboxDatabase>(connection: &mut DB::Connection, rng: &mut Rng, committed: &Committed) {
+    let outbox = Outbox::default();
+    let key = Uuid::new_v4().to_string();
+    let topic = [TOPIC, ORDERED_TOPIC][rng.usize(..2)];
+    let message = NewMessage::from_json(topic, "1").key(&key);
+    let by_id = rng.bool();
     let mut transaction = connection.begin().await.expect("begin");
     let Ok(to_cancel) = publish(&mut transaction, &outbox, message.clone()).await else { return };
     committed.to_cancel.lock().unwrap().insert(to_cancel.id);

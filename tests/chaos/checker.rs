@@ -9,11 +9,11 @@ use std::time::{Duration, SystemTime};
 
 use uuid::Uuid;
 
+use crate::database::DatabaseContents;
 use crate::faults::{Fault, FaultKind};
 use crate::producer::CommitResults;
 use crate::sink::Delivery;
 use crate::stage::lease;
-use crate::database::DatabaseContents;
 use crate::verdict::{Cause, DeliveryList, Verdict};
 
 /// The longest time from a target's response to the settle, on a loaded machine without faults. It
@@ -100,7 +100,8 @@ fn check_order(evidence: &Evidence, deliveries: &HashMap<Uuid, Vec<&Delivery>>, 
         let (Some(settled), Some(handed_over)) = (settled, handed_over) else { continue };
         verdict.in_order += 1;
         if handed_over.at + Duration::from_millis(2) < settled {
-            let [earlier, later] = [pair[0], pair[1]];
+            let earlier = pair[0];
+            let later = pair[1];
             verdict
                 .broken
                 .push(format!("{later}: handed over before {earlier}, the one before it of its key, was settled"));
@@ -136,7 +137,8 @@ fn check_message(
 
     // The attempt number rises with every claim, so a settle of a lower one came from a lost lease.
     if row.settled_attempt != Some(row.attempts) {
-        let (settled, attempts) = (row.settled_attempt, row.attempts);
+        let settled = row.settled_attempt;
+        let attempts = row.attempts;
         verdict.broken.push(format!("{id}: settled by attempt {settled:?}, though attempt {attempts} had the lease"));
     }
 
@@ -165,7 +167,13 @@ fn check_message(
 
 /// Checks that a settled message is never sent again. The exception is a relay that was paused
 /// during the settle, which may still finish its call.
-fn check_nothing_after(evidence: &Evidence, id: Uuid, settled: SystemTime, accepted: &[&Delivery], verdict: &mut Verdict) {
+fn check_nothing_after(
+    evidence: &Evidence,
+    id: Uuid,
+    settled: SystemTime,
+    accepted: &[&Delivery],
+    verdict: &mut Verdict,
+) {
     for late in accepted.iter().filter(|delivery| delivery.at > settled + settled_within()) {
         if !evidence.faults.iter().any(|fault| sender_just_resumed(fault, late) && fault.from <= settled) {
             verdict.broken.push(format!("{id}: handed over again after it was settled: {}", DeliveryList(accepted)));
@@ -289,7 +297,8 @@ mod tests {
             check(&evidence)
         };
 
-        let (sound, early) = (handed_over_at(120), handed_over_at(110));
+        let sound = handed_over_at(120);
+        let early = handed_over_at(110);
         assert!(sound.is_clean() && sound.in_order == 1, "{sound:?}");
         assert_eq!(early.broken.len(), 1);
     }
@@ -378,7 +387,8 @@ mod tests {
     fn a_missing_response_explains_a_duplicate_only_after_the_plugins_timeout() {
         let again_after = |waited: u64, responded_at| {
             let (id, mut evidence) = delivered_once();
-            let (asked, again) = (100, 100 + waited);
+            let asked = 100;
+            let again = 100 + waited;
             evidence.deliveries = vec![delivery(id, 1, asked), delivery(id, 2, again)];
             evidence.deliveries[0].responded_at = responded_at;
             row(&mut evidence, id).delivered_at = Some(at(again + 20));

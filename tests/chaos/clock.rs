@@ -10,7 +10,7 @@ use outboxd_test_support::wait_for;
 
 use crate::faults::FaultKind;
 use crate::producer::sell_at_once;
-use crate::round::{Producers, run_exclusively, block_on};
+use crate::round::{Producers, block_on, run_exclusively};
 use crate::seed::Seed;
 use crate::stage::{LeaseExpiryLimit, Stage};
 
@@ -30,7 +30,8 @@ fn a_jump_of_a_relays_clock_loses_and_duplicates_nothing() {
     let stage = Stage::new(Some(TestPostgres::shared().database()), LeaseExpiryLimit::Default, RESPONSE_TIME_MAX);
     let seed = Seed::of_run();
     let producers = Producers::start(&stage, stage.database(), seed);
-    let (mut skewed, mut normal) = (stage.relay(), stage.relay());
+    let mut skewed = stage.relay();
+    let mut normal = stage.relay();
     clock.environment().iter().for_each(|(name, value)| skewed.set_env(name, value));
     skewed.start();
     normal.start();
@@ -43,7 +44,8 @@ fn a_jump_of_a_relays_clock_loses_and_duplicates_nothing() {
         // The reload writes a log line, which shows the time by the relay's clock.
         skewed.swap_plugins();
         let jumped = || {
-            let (logged, now) = (last_log_time(&skewed.log()), SystemTime::now());
+            let logged = last_log_time(&skewed.log());
+            let now = SystemTime::now();
             let off = if ahead_s > 0 { logged.duration_since(now) } else { now.duration_since(logged) };
             off.is_ok_and(|off| off.abs_diff(HOUR) < Duration::from_secs(60))
         };

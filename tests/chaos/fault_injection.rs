@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use fastrand::Rng;
 use outboxd_test_support::proxy::{Behavior, Proxy};
 
-use crate::faults::{FaultLog, FaultKind};
+use crate::faults::{FaultKind, FaultLog};
 use crate::seed::Seed;
 use crate::server::Server;
 use crate::stage::{Relay, lease};
@@ -84,7 +84,8 @@ impl FaultCounts {
 }
 
 fn shuffled(counts_by_kind: &[(FaultKind, usize)], rng: &mut Rng) -> VecDeque<FaultKind> {
-    let mut faults: Vec<FaultKind> = counts_by_kind.iter().flat_map(|(kind, count)| std::iter::repeat_n(*kind, *count)).collect();
+    let mut faults: Vec<FaultKind> =
+        counts_by_kind.iter().flat_map(|(kind, count)| std::iter::repeat_n(*kind, *count)).collect();
     rng.shuffle(&mut faults);
     faults.into()
 }
@@ -130,8 +131,15 @@ pub fn inject_relay_faults(relay: &mut Relay<'_>, count: usize, counts: &FaultCo
 
 /// Injects the faults of the database server and of the network in front of it. Both work again
 /// afterwards.
-pub fn inject_database_faults(server: &Server, faults: &FaultLog, counts: &FaultCounts, seed: Seed, deadline: Deadline) {
-    let (mut rng, proxy) = (seed.stream("database"), &server.proxy);
+pub fn inject_database_faults(
+    server: &Server,
+    faults: &FaultLog,
+    counts: &FaultCounts,
+    seed: Seed,
+    deadline: Deadline,
+) {
+    let mut rng = seed.stream("database");
+    let proxy = &server.proxy;
     for kind in counts.of_database(&mut rng) {
         let wait = Duration::from_millis(rng.u64(500..4_000));
         // The fault lasts longer than a statement may take, which is half a lease plus the margin
@@ -151,7 +159,9 @@ pub fn inject_database_faults(server: &Server, faults: &FaultLog, counts: &Fault
             FaultKind::HalfOpen => proxy.half_open(),
             FaultKind::Blackhole => apply_to_proxy(proxy, Behavior::Blackhole, long),
             FaultKind::Delayed => apply_to_proxy(proxy, Behavior::Delay(Duration::from_secs(2)), long),
-            FaultKind::RepliesSwallowed => apply_to_proxy(proxy, Behavior::SwallowReplies { after_bytes: bytes }, long / 3),
+            FaultKind::RepliesSwallowed => {
+                apply_to_proxy(proxy, Behavior::SwallowReplies { after_bytes: bytes }, long / 3)
+            }
             _ => unreachable!("in no deck of a database"),
         }
         faults.record(kind, None, from);

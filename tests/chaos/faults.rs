@@ -99,7 +99,8 @@ impl Fault {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (from, until) = (milliseconds(self.from), milliseconds(self.until));
+        let from = milliseconds(self.from);
+        let until = milliseconds(self.until);
         let whom = self.incarnation.map_or("all".into(), |incarnation| incarnation.to_string());
         write!(f, "{from},{until},{:?},{whom}", self.kind)
     }

@@ -29,7 +29,13 @@ const FAULTS: FaultCounts = FaultCounts {
 fn nothing_is_lost_when_relays_server_and_network_fail() {
     let _exclusive = run_exclusively();
     Round::repeat(if TestMySql::is_mariadb() { "mariadb" } else { "mysql" }, |seed| {
-        let rare = [RareEvent::Recovered, RareEvent::Fenced, RareEvent::UnknownSettle, RareEvent::Duplicate, RareEvent::InOrder];
+        let rare = [
+            RareEvent::Recovered,
+            RareEvent::Fenced,
+            RareEvent::UnknownSettle,
+            RareEvent::Duplicate,
+            RareEvent::InOrder,
+        ];
         run_round(&Server::mysql(), &FAULTS, seed).require_events(&rare)
     });
 }

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant, SystemTime};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::process::{SIGKILL, send_signal};
 
+use crate::database;
 use crate::faults::FaultKind;
 use crate::producer::sell_at_once;
-use crate::round::{Producers, run_exclusively, block_on};
+use crate::round::{Producers, block_on, run_exclusively};
 use crate::seed::Seed;
 use crate::sink::Reaction;
 use crate::stage::{LeaseExpiryLimit, Stage};
-use crate::database;
 
 const RELAYS: usize = 4;
 const RESPONSE_TIME_MAX: Duration = Duration::from_millis(200);
@@ -42,7 +42,9 @@ fn poison(stage: Stage) {
         block_on(sell_at_once::<sqlx::Postgres>(database, 1))[0]
     };
     let deaths = Arc::new(AtomicUsize::new(0));
-    let (pids, faults, killed) = (stage.pids(), stage.faults.clone(), deaths.clone());
+    let pids = stage.pids();
+    let faults = stage.faults.clone();
+    let killed = deaths.clone();
     stage.sink.hook(Box::new(move |id, incarnation| match pids.of(incarnation) {
         Some(pid) if id == poison => {
             let from = SystemTime::now();
@@ -64,7 +66,8 @@ fn poison(stage: Stage) {
     let round = producers.stop_and_check(&stage, seed, began.elapsed());
 
     println!("{round}");
-    let (lost, deaths) = (&round.verdict.lost, deaths.load(Ordering::Relaxed));
+    let lost = &round.verdict.lost;
+    let deaths = deaths.load(Ordering::Relaxed);
     assert!(deaths <= 3, "{deaths} relays died of one message");
     assert!(matches!(&lost[..], [only] if only.contains(&poison.to_string()) && only.contains("crashed")), "{lost:?}");
     assert!(round.verdict.messages > 50, "too few innocents to tell");

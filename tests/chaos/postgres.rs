@@ -19,8 +19,15 @@ const KILLS: FaultCounts = FaultCounts {
 };
 
 /// The faults of the network in one round.
-const NETWORK: FaultCounts =
-    FaultCounts { kills: 20, cuts: 6, blackholes: 3, half_opens: 3, delays: 3, swallowed_replies: 10, ..FaultCounts::NONE };
+const NETWORK: FaultCounts = FaultCounts {
+    kills: 20,
+    cuts: 6,
+    blackholes: 3,
+    half_opens: 3,
+    delays: 3,
+    swallowed_replies: 10,
+    ..FaultCounts::NONE
+};
 
 #[test]
 fn nothing_is_lost_when_relays_and_database_are_killed() {

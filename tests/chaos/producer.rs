@@ -209,7 +209,8 @@ impl Producer {
         route: Route,
     ) -> Option<DB::Connection> {
         let mut sale = Sale::default();
-        let sold = timeout(DATABASE_TIMEOUT, transaction::<DB>(&mut connection, interface, end, &route, &mut sale)).await;
+        let sold =
+            timeout(DATABASE_TIMEOUT, transaction::<DB>(&mut connection, interface, end, &route, &mut sale)).await;
         let done = matches!(sold, Ok(Ok(())));
         let mut commits = self.commit_log.lock();
         match sale.stage {

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant, SystemTime};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::wait_for;
 
+use crate::database;
 use crate::faults::FaultKind;
 use crate::producer::sell_at_once;
-use crate::round::{Producers, run_exclusively, block_on};
+use crate::round::{Producers, block_on, run_exclusively};
 use crate::seed::Seed;
 use crate::stage::{LeaseExpiryLimit, POLL, Stage, lease};
-use crate::database;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -37,7 +37,8 @@ fn messages_of_a_killed_relay_are_delivered_within_a_lease_and_a_poll_on_sqlite(
 fn redelivered_in_time(stage: &Stage, sell: impl Fn(usize) -> Vec<uuid::Uuid>) {
     let bound = lease() + POLL + Duration::from_secs(1);
     let mut took = Vec::new();
-    let (mut victim, mut other) = (stage.relay(), stage.relay());
+    let mut victim = stage.relay();
+    let mut other = stage.relay();
     victim.start();
     other.start();
     for _ in 0..10 {
@@ -109,7 +110,9 @@ fn a_graceful_shutdown_causes_no_duplicate() {
     let producers = Producers::start(&stage, stage.database(), seed);
     let mut relays: Vec<_> = (0..3).map(|_| stage.relay()).collect();
     relays.iter_mut().for_each(|relay| relay.start());
-    let (began, mut rng, mut took) = (Instant::now(), seed.stream("leaves"), Vec::new());
+    let began = Instant::now();
+    let mut rng = seed.stream("leaves");
+    let mut took = Vec::new();
     for number in 0..60 {
         let relay = &mut relays[number % 3];
         let incarnation = relay.incarnation();

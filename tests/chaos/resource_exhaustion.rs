@@ -10,12 +10,12 @@ use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::wait_for;
 use sqlx::{Connection, PgConnection};
 
+use crate::database;
 use crate::faults::FaultKind;
 use crate::producer::{sell_at_once, sell_large};
-use crate::round::{Producers, run_exclusively, block_on};
+use crate::round::{Producers, block_on, run_exclusively};
 use crate::seed::Seed;
 use crate::stage::{LeaseExpiryLimit, Stage, lease};
-use crate::database;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const RESPONSE_TIME_MAX: Duration = Duration::from_millis(40);
@@ -149,18 +149,21 @@ fn nothing_is_lost_when_a_relay_gets_no_more_memory() {
     let stage = Stage::new(Some(TestPostgres::shared().database()), LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
     let seed = Seed::of_run();
     let producers = Producers::start(&stage, stage.database(), seed);
-    let (mut starved, mut healthy) = (stage.relay(), stage.relay());
+    let mut starved = stage.relay();
+    let mut healthy = stage.relay();
     starved.start();
     healthy.start();
     let began = Instant::now();
-    let (mut died, mut refused) = (0, 0);
+    let mut died = 0;
+    let mut refused = 0;
     for _ in 0..STARVATIONS {
         let before = SystemTime::now();
         let delivers =
             || stage.sink.first_since(before, |delivery| delivery.incarnation == starved.incarnation()).is_some();
         assert!(wait_for(PATIENCE, delivers), "it delivers nothing: {}", starved.log());
 
-        let (from, log_start) = (SystemTime::now(), starved.log().len());
+        let from = SystemTime::now();
+        let log_start = starved.log().len();
         limit(starved.pid(), &format!("--data={}:", data_bytes(starved.pid())));
         // The messages need more memory than the relay can get.
         let large = block_on(sell_large(stage.database(), LARGE_COUNT, LARGE_BYTES));

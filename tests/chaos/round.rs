@@ -17,12 +17,12 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::checker::{Evidence, check};
+use crate::database;
 use crate::faults::FaultKind;
+use crate::producer::{CommitLog, Producer};
 use crate::python_producer::PythonProducer;
-use crate::producer::{Producer, CommitLog};
 use crate::seed::Seed;
 use crate::stage::{LEASE_DEFAULT, Stage, lease};
-use crate::database;
 use crate::verdict::{Cause, Verdict};
 
 const PRODUCERS: usize = 4;
@@ -84,7 +84,8 @@ impl Producers {
         let commit_log = Arc::<CommitLog>::default();
         let python = |commit_log| PythonProducer::start(url, seed.stream("other language").u64(..), commit_log);
         let python_producer = if url.starts_with("postgres") { python(commit_log.clone()) } else { None };
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let stop = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let producers = Producers { runtime, commit_log, stop, tasks, python_producer };
         for number in 0..PRODUCERS {
             let producer = Producer {
@@ -93,7 +94,9 @@ impl Producers {
                 rng: seed.stream(&format!("producer {number}")),
                 commit_log: producers.commit_log.clone(),
             };
-            let (stop, commit_log, accepted) = (producers.stop.clone(), producers.commit_log.clone(), stage.sink.accepted_counter());
+            let stop = producers.stop.clone();
+            let commit_log = producers.commit_log.clone();
+            let accepted = stage.sink.accepted_counter();
             let may_continue = move || commit_log.committed() < accepted.count() + BACKLOG_MAX;
             let _in_runtime = producers.runtime.enter();
             if url.starts_with("sqlite") {
@@ -137,7 +140,16 @@ impl Producers {
             *faults.entry(fault.kind).or_default() += 1;
         }
         let log_counts = LogCounts::of(&stage.logs());
-        Round { seed, took, drained, faults, log_counts, verdict: check(&evidence), failure: None, missing_events: Vec::new() }
+        Round {
+            seed,
+            took,
+            drained,
+            faults,
+            log_counts,
+            verdict: check(&evidence),
+            failure: None,
+            missing_events: Vec::new(),
+        }
     }
 }
 
@@ -198,7 +210,9 @@ impl Round {
         let lease = (lease() != LEASE_DEFAULT).then(|| format!(" lease {}ms", lease().as_millis()));
         let mut run = ChaosRun::begin(&format!("{suite}{}", lease.unwrap_or_default()));
         let first = Seed::of_run();
-        let (mut seed, mut missing_events, mut spare_rounds) = (first, None::<Vec<RareEvent>>, 4);
+        let mut seed = first;
+        let mut missing_events = None::<Vec<RareEvent>>;
+        let mut spare_rounds = 4;
         loop {
             println!("OUTBOXD_CHAOS_SEED={}", seed.0);
             run.seeds = format!("{}..{}", first.0, seed.0);
@@ -213,7 +227,8 @@ impl Round {
                 return;
             }
             assert!(spare_rounds > 0, "no round saw {missing_events:?}");
-            (seed, spare_rounds) = (seed.next(), spare_rounds - u32::from(!run.continues()));
+            seed = seed.next();
+            spare_rounds -= u32::from(!run.continues());
         }
     }
 
@@ -280,7 +295,8 @@ fn lost_leases(logs: &str) -> HashSet<Uuid> {
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Round { seed, took, drained, faults, log_counts, verdict, .. } = self;
-        let (took, drained) = (took.as_secs_f64(), drained.as_secs_f64());
+        let took = took.as_secs_f64();
+        let drained = drained.as_secs_f64();
         writeln!(f, "seed {}: {took:.0} s of chaos, drained in {drained:.1} s", seed.0)?;
         writeln!(f, "  faults: {faults:?}")?;
         writeln!(
@@ -328,13 +344,16 @@ impl Round {
         for (what, which) in violations.into_iter().filter(|(_, which)| !which.is_empty()) {
             let with_evidence = |violation: &String| {
                 let id = violation.split_once(':').map(|(id, _)| id).filter(|id| Uuid::parse_str(id).is_ok());
-                [vec![violation.clone()], id.map(|id| stage.evidence_about(id)).unwrap_or_default()].concat().join("\n    ")
+                [vec![violation.clone()], id.map(|id| stage.evidence_about(id)).unwrap_or_default()]
+                    .concat()
+                    .join("\n    ")
             };
             let shown: Vec<String> = which.iter().take(10).map(with_evidence).collect();
             text.push_str(&format!("{what}:\n  {}\n", shown.join("\n  ")));
         }
         if !text.is_empty() {
-            let (seed, kept) = (self.seed.0, stage.keep());
+            let seed = self.seed.0;
+            let kept = stage.keep();
             println!(
                 "{text}logs, histories, deliveries and faults are in {kept:?}; OUTBOXD_CHAOS_SEED={seed} repeats the faults"
             );

@@ -4,8 +4,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::faults::FaultKind;
 use crate::fault_injection::{Deadline, FaultCounts, inject_database_faults, inject_relay_faults};
+use crate::faults::FaultKind;
 use crate::round::{LEASE_EXPIRIES_MAX, Producers, Round};
 use crate::seed::Seed;
 use crate::server::Server;

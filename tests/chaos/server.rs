@@ -29,12 +29,18 @@ impl Server {
     pub fn postgres() -> Server {
         let server = TestPostgres::start();
         let proxy = Proxy::for_postgres(server.socket_folder());
-        Server { url: server.url(), proxy_url: proxy.postgres_url("postgres"), proxy, process: Process::Postgres(server) }
+        Server {
+            url: server.url(),
+            proxy_url: proxy.postgres_url("postgres"),
+            proxy,
+            process: Process::Postgres(server),
+        }
     }
 
     pub fn mysql() -> Server {
         let server = TestMySql::start();
-        let (proxy, url) = (Proxy::for_socket(server.socket()), server.database());
+        let proxy = Proxy::for_socket(server.socket());
+        let url = server.database();
         Server { proxy_url: TestMySql::url_through(&proxy, &url), url, proxy, process: Process::MySql(server) }
     }
 

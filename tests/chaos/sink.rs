@@ -198,7 +198,8 @@ fn response_time(random: u64, response_time_max: Duration) -> Duration {
 /// Writes all deliveries that have arrived, and syncs once for all of them.
 fn write(mut file: File, mut received: mpsc::UnboundedReceiver<(String, oneshot::Sender<()>)>) {
     while let Some((line, written)) = received.blocking_recv() {
-        let (mut text, mut waiting) = (line, vec![written]);
+        let mut text = line;
+        let mut waiting = vec![written];
         while let Ok((line, written)) = received.try_recv() {
             text.push_str(&line);
             waiting.push(written);

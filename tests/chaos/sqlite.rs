@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use outboxd_test_support::wait_for;
 
+use crate::database;
 use crate::fault_injection::{Deadline, FaultCounts, inject_relay_faults};
-use crate::round::{Producers, RareEvent, Round, run_exclusively, block_on};
+use crate::round::{Producers, RareEvent, Round, block_on, run_exclusively};
 use crate::scenario::{RESPONSE_TIME_MAX, duplicates_max};
 use crate::seed::Seed;
 use crate::stage::{LeaseExpiryLimit, Stage};
-use crate::database;
 
 /// SQLite's write lock isn't fair, so with more relays, one may wait for most of a short lease.
 pub const RELAYS: usize = 2;
@@ -26,7 +26,9 @@ const FAULTS: FaultCounts = FaultCounts { kills: 200, pauses: 10, shutdowns: 10,
 #[test]
 fn nothing_is_lost_when_relays_on_sqlite_are_killed() {
     let _exclusive = run_exclusively();
-    Round::repeat("sqlite", |seed| run_round(seed).require_events(&[RareEvent::Recovered, RareEvent::Duplicate, RareEvent::InOrder]));
+    Round::repeat("sqlite", |seed| {
+        run_round(seed).require_events(&[RareEvent::Recovered, RareEvent::Duplicate, RareEvent::InOrder])
+    });
 }
 
 fn run_round(seed: Seed) -> Round {
@@ -36,7 +38,8 @@ fn run_round(seed: Seed) -> Round {
     relays.iter_mut().for_each(|relay| relay.start());
 
     let began = Instant::now();
-    let (over, checks) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let over = AtomicBool::new(false);
+    let checks = AtomicUsize::new(0);
     thread::scope(|scope| {
         scope.spawn(|| {
             while !wait_for(CHECK_EVERY, || over.load(Ordering::Relaxed)) {

@@ -15,7 +15,7 @@ use outboxd_test_support::process::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM, Starter,
 use outboxd_test_support::{guests, wait_for};
 use tempfile::TempDir;
 
-use crate::faults::{FaultLog, FaultKind};
+use crate::faults::{FaultKind, FaultLog};
 use crate::sink::{SENDER, Sink};
 use crate::stalls;
 
@@ -114,7 +114,12 @@ impl Stage {
     }
 
     /// Makes a stage whose schema and relays are those of `build`.
-    pub fn of(build: Build, database: Option<String>, lease_expiry_limit: LeaseExpiryLimit, response_time_max: Duration) -> Stage {
+    pub fn of(
+        build: Build,
+        database: Option<String>,
+        lease_expiry_limit: LeaseExpiryLimit,
+        response_time_max: Duration,
+    ) -> Stage {
         let dir = TempDir::new().expect("a temporary folder");
         let database = database.unwrap_or_else(|| format!("sqlite:{}", dir.path().join("outbox.db").display()));
         let sink = Sink::start(&dir.path().join("deliveries.csv"), response_time_max);

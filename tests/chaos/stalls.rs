@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use crate::faults::{FaultLog, FaultKind};
+use crate::faults::{FaultKind, FaultLog};
 
 const CHECK_EVERY: Duration = Duration::from_millis(100);
 /// A check that takes this long counts as a stall. Leases last 2 s, and a relay settles within half

@@ -9,12 +9,12 @@ use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
 
 use crate::fault_injection::{Deadline, FaultCounts, inject_database_faults, inject_relay_faults};
-use crate::round::{Producers, RareEvent, Round, run_exclusively, block_on};
-use crate::scenario::{RELAYS, ROUND_MAX, RESPONSE_TIME_MAX, duplicates_max};
+use crate::round::{Producers, RareEvent, Round, block_on, run_exclusively};
+use crate::scenario::{RELAYS, RESPONSE_TIME_MAX, ROUND_MAX, duplicates_max};
 use crate::seed::Seed;
 use crate::server::Server;
 use crate::stage::{Build, LeaseExpiryLimit, Relay, Stage};
-use crate::{sqlite, database};
+use crate::{database, sqlite};
 
 /// The faults of each step.
 const FAULTS: FaultCounts = FaultCounts { kills: 60, pauses: 4, shutdowns: 4, database_kills: 3, ..FaultCounts::NONE };
@@ -108,7 +108,8 @@ fn from_release(release: &str, schema: i64, name: &'static str, server: fn() -> 
 }
 
 fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed) -> Round {
-    let (old, new) = (released.join("outboxd"), Build::current().program);
+    let old = released.join("outboxd");
+    let new = Build::current().program;
     let build = Build { program: old.clone(), webhook: released.join("webhook.wasm") };
     let stage = Stage::of(build, server.map(|server| server.url.clone()), LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
     let producers = Producers::start(&stage, stage.database(), seed);
@@ -117,9 +118,11 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
     relays.iter_mut().for_each(Relay::start);
     relays.iter().for_each(|relay| wait_for_a_delivery(&stage, relay));
 
-    let (began, mut seeds) = (Instant::now(), seed.stream("steps"));
+    let began = Instant::now();
+    let mut seeds = seed.stream("steps");
     for step in STEPS {
-        let (seed, deadline) = (Seed(seeds.u64(..)), Deadline(Instant::now() + ROUND_MAX));
+        let seed = Seed(seeds.u64(..));
+        let deadline = Deadline(Instant::now() + ROUND_MAX);
         thread::scope(|scope| {
             for (index, relay) in relays.iter_mut().enumerate() {
                 relay.kill();
@@ -138,7 +141,11 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
 
     let round = producers.stop_and_check(&stage, seed, began.elapsed());
     drop(relays);
-    round.fail_on_violations(stage, duplicates_max(count)).require_events(&[RareEvent::Recovered, RareEvent::Duplicate, RareEvent::InOrder])
+    round.fail_on_violations(stage, duplicates_max(count)).require_events(&[
+        RareEvent::Recovered,
+        RareEvent::Duplicate,
+        RareEvent::InOrder,
+    ])
 }
 
 /// Checks that the relay delivers at all, because one that does nothing would lose nothing either.

@@ -36,8 +36,10 @@ impl Drop for Terminal {
 
 #[test]
 fn two_customers_verify_their_own_events_with_the_official_libraries() {
-    let (python, node) = (tool("python"), tool("node"));
-    let (dir, database) = (TempDir::new().unwrap(), TestPostgres::shared().database());
+    let python = tool("python");
+    let node = tool("node");
+    let dir = TempDir::new().unwrap();
+    let database = TestPostgres::shared().database();
     let ports = [reserve_port(), reserve_port()];
     let outboxd = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap().to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -53,7 +55,8 @@ fn two_customers_verify_their_own_events_with_the_official_libraries() {
     };
     let tutorial = TUTORIAL.replace("9001", "ACME_PORT").replace("9002", &ports[1].to_string());
     let tutorial = tutorial.replace("ACME_PORT", &ports[0].to_string());
-    let (mut terminals, mut printed) = (Vec::new(), String::new());
+    let mut terminals = Vec::new();
+    let mut printed = String::new();
 
     for block in tutorial.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()) {
         if block.starts_with("python3 acme.py") || block.starts_with("node globex.js") {

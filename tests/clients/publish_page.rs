@@ -192,7 +192,8 @@ fn java_on_mysql() {
 }
 
 fn java(shop: &Shop, heading: &str) {
-    let (jars, _) = (tool("spring"), tool("jdk"));
+    let jars = tool("spring");
+    tool("jdk");
     let program = shop.write("Shop.java", heading);
     shop.run(Command::new("java").arg("-cp").arg(jars.join("*")).arg(program));
     shop.assert_one_order_published();

@@ -89,7 +89,8 @@ fn javascript_verifier() -> Command {
 fn the_official_python_and_javascript_libraries_accept_only_a_valid_signature() {
     let [received] = &deliver_signed("NEW", vec![])[..] else { panic!("one request") };
     let genuine = request(received, NEW);
-    let (mut forged, mut late) = (genuine.clone(), genuine.clone());
+    let mut forged = genuine.clone();
+    let mut late = genuine.clone();
     forged["body"] = json!(PAYLOAD.replace('7', "8"));
     late["headers"]["webhook-timestamp"] = json!("1700000000");
 
@@ -191,7 +192,8 @@ fn each_format_of_the_migration_guide_is_accepted_by_its_vendors_library() {
     assert_eq!(formats.clone().count(), vendors.len());
 
     for (format, (vendor, secret)) in formats.zip(vendors) {
-        let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+        let stage = Stage::sqlite();
+        let receiver = Receiver::start();
         let manifest =
             format!("component = 'builtin:webhook'\ngrants.endpoints.hosts = ['{}']\n{format}", receiver.url(""));
         std::fs::write(stage.plugins().join("orders.toml"), manifest).unwrap();

@@ -46,7 +46,8 @@ impl Prometheus {
         let mut command = Command::new(program("prometheus", "prometheus"));
         command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0"]);
         command.current_dir(&folder).stdout(Stdio::null()).stderr(std::fs::File::create(&log).unwrap());
-        let (starter, mut address) = (Starter::new(), None);
+        let starter = Starter::new();
+        let mut address = None;
         let child = starter.start(command).unwrap();
         assert!(wait_for(PATIENCE, || {
             let log = std::fs::read_to_string(&log).unwrap();
@@ -73,7 +74,8 @@ impl Prometheus {
 
     #[track_caller]
     fn expect(&mut self, names: &str) {
-        let (wanted, mut seen) = (BTreeSet::from_iter(names.split(' ').map(str::to_owned)), BTreeSet::new());
+        let wanted = BTreeSet::from_iter(names.split(' ').map(str::to_owned));
+        let mut seen = BTreeSet::new();
         wait_for(PATIENCE, || {
             seen.extend(self.firing());
             wanted.is_subset(&seen)
@@ -108,7 +110,9 @@ fn relay(stage: &Stage) -> RelayProcess {
 #[test]
 #[ignore = "takes minutes; tests/long alerts"]
 fn each_alert_fires_when_its_condition_happens_and_not_before() {
-    let (mut prometheus, server, receiver) = (Prometheus::start(), TestPostgres::start(), Receiver::start());
+    let mut prometheus = Prometheus::start();
+    let server = TestPostgres::start();
+    let receiver = Receiver::start();
     let stage = Stage::on(server.database());
     stage.lease("6s");
     stage.install_verbs("deadline = '2m'");

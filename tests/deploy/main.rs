@@ -37,7 +37,8 @@ fn alerts_and_the_dashboard_use_only_documented_metrics() {
         words.filter(|word| word.starts_with("outboxd_")).collect::<Vec<_>>()
     };
 
-    let (in_rules, in_dashboard) = (named(rules), named(&shown));
+    let in_rules = named(rules);
+    let in_dashboard = named(&shown);
 
     assert!(in_rules.len() >= 6 && in_dashboard.len() >= 10, "{in_rules:?} {in_dashboard:?}");
     for name in in_rules.into_iter().chain(in_dashboard) {
@@ -52,7 +53,8 @@ fn prometheus_understands_the_rules_and_they_fire_when_they_should() {
     let promtool = program("promtool", "prometheus");
     let run = |args: &[&str]| Command::new(&promtool).args(args).current_dir(&folder).output().expect("promtool runs");
 
-    let (checked, tried) = (run(&["check", "rules", "alerts.yml"]), run(&["test", "rules", "alerts.test.yml"]));
+    let checked = run(&["check", "rules", "alerts.yml"]);
+    let tried = run(&["test", "rules", "alerts.test.yml"]);
 
     let said = [checked.stdout, checked.stderr, tried.stdout, tried.stderr].concat();
     assert!(checked.status.success() && tried.status.success(), "{}", String::from_utf8_lossy(&said));

@@ -26,7 +26,8 @@ fn install_actions(target: &Receiver) -> Stage {
 
 /// Returns the outcome and the error of one call.
 fn invoke(stage: &Stage, file: &str, action: &str) -> String {
-    let (file, payload) = (format!("plugins/{file}"), json!({ "do": action }).to_string());
+    let file = format!("plugins/{file}");
+    let payload = json!({ "do": action }).to_string();
     let finished = stage.outboxd(&["plugin", "invoke", &file, "--payload", &payload, "--json"]);
     let Ok(result) = serde_json::from_str::<Value>(&finished.stdout) else { return finished.stderr };
     format!("{}: {}", result["outcome"].as_str().expect("an outcome"), result["error"].as_str().unwrap_or_default())

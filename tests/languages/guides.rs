@@ -405,7 +405,8 @@ fn a_payload_that_is_not_an_order_is_cancelled(stage: &Stage) {
     for (id, payload) in ids.iter().zip(payloads) {
         let message = stage.wait_until(id, "dead");
 
-        let has_expected_error = message["last_error"].as_str().is_some_and(|error| error.starts_with("the payload is "));
+        let has_expected_error =
+            message["last_error"].as_str().is_some_and(|error| error.starts_with("the payload is "));
         assert!(has_expected_error && message["reason"] == "cancelled", "{payload}: {message:#}");
     }
 }
@@ -421,7 +422,8 @@ fn unusual_response_bodies_appear_in_the_error(stage: &Stage, receiver: &Receive
         let id = stage.publish("orders", r#"{"id": 7, "total": 1.5}"#);
 
         let message = stage.wait_until(&id, "dead");
-        let has_expected_error = message["last_error"].as_str().is_some_and(|error| error.starts_with("HTTP 400: told: "));
+        let has_expected_error =
+            message["last_error"].as_str().is_some_and(|error| error.starts_with("HTTP 400: told: "));
         assert!(has_expected_error, "{message:#}");
     }
 

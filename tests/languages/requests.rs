@@ -96,7 +96,8 @@ fn a_request_keeps_its_idempotency_key_whichever_response_comes_first() {
 
 #[test]
 fn a_redirect_keeps_credentials_only_within_its_origin() {
-    let (source, other) = (Source::new(), Receiver::start());
+    let source = Source::new();
+    let other = Receiver::start();
     let redirect = |status, to: &str| Answer::status(status).header("location", to);
     source.target.script([redirect(308, "/moved"), redirect(307, &other.url("/away"))]);
     other.script([redirect(303, "/seen")]);

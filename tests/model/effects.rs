@@ -54,7 +54,8 @@ impl World {
             self.calls[relay] = Some(Call { column: self.column.clone(), has_sent: false });
             return if self.lease.replace(relay) == Some(1 - relay) { "taken over" } else { "claimed" };
         };
-        let (last, request) = (Checkpoint::from_column(&column), done(&column) + 1);
+        let last = Checkpoint::from_column(&column);
+        let request = done(&column) + 1;
         if !has_sent {
             self.sent.insert((request, Checkpoint::idempotency_key(last.as_ref(), MessageId(Uuid::nil()))));
             self.calls[relay] = Some(Call { column, has_sent: true });
@@ -65,7 +66,9 @@ impl World {
             self.calls[relay] = Some(Call { column: self.column.clone(), has_sent: false });
             "saved"
         } else if has_lease {
-            (self.is_delivered, self.lease, self.follow_ups) = (true, None, self.follow_ups + 1);
+            self.is_delivered = true;
+            self.lease = None;
+            self.follow_ups += 1;
             "settled"
         } else {
             self.follow_ups += u8::from(request == REQUESTS && self.bug == Some(Bug::PublishesWithoutAFence));
@@ -78,7 +81,8 @@ impl Model for World {
     fn steps(&self) -> Vec<(&'static str, World)> {
         let mut steps = Vec::new();
         for relay in 0..2 {
-            let (mut worked, mut crashed) = (self.clone(), self.clone());
+            let mut worked = self.clone();
+            let mut crashed = self.clone();
             let event = worked.work(relay);
             if event == "settled" {
                 steps.push(("settled without an answer", World { calls: self.calls.clone(), ..worked.clone() }));

@@ -36,7 +36,9 @@ impl World {
                 self.messages[id] = (Pending, true);
             }
         }
-        (self.has_row, self.head, self.turns) = (!arranged.is_over, arranged.head, arranged.turns);
+        self.has_row = !arranged.is_over;
+        self.head = arranged.head;
+        self.turns = arranged.turns;
     }
 
     fn may_claim(&self, id: usize) -> bool {

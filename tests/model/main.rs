@@ -21,7 +21,8 @@ use protocol::{Event, MAX_ATTEMPTS, MAX_LAPSES, RELAYS, Rules, World};
 /// events that occurred, or the first step that breaks an invariant.
 fn explore<const N: usize>(rules: Rules, form: fn(World<N>) -> World<N>) -> Result<(u64, BTreeSet<Event>), String> {
     let start = form(World::new());
-    let (mut known, mut waiting) = (HashSet::from([start.packed()]), VecDeque::from([start]));
+    let mut known = HashSet::from([start.packed()]);
+    let mut waiting = VecDeque::from([start]);
     let mut events = BTreeSet::new();
     while let Some(world) = waiting.pop_front() {
         let next = world.next(rules);
@@ -74,9 +75,17 @@ fn assert_sound<const N: usize>() {
 
     println!("{N} messages, {RELAYS} relays, {MAX_ATTEMPTS} attempts: {states} states");
     use Event::*;
-    for rare in
-        [Refused, Interrupted, SettledLate, Fenced, SettleResponseLost, ResultDropped, NoticedLostLease, LeaseExpiredDuringCall, Redriven]
-    {
+    for rare in [
+        Refused,
+        Interrupted,
+        SettledLate,
+        Fenced,
+        SettleResponseLost,
+        ResultDropped,
+        NoticedLostLease,
+        LeaseExpiredDuringCall,
+        Redriven,
+    ] {
         assert!(events.contains(&rare), "the space holds no {rare:?}");
     }
 }
@@ -95,7 +104,8 @@ fn the_invariants_hold_in_every_state_and_everything_can_end() {
 #[test]
 fn the_reduced_space_behaves_like_the_whole_space() {
     let start = World::<1>::new().sorted();
-    let (mut known, mut waiting) = (HashSet::from([start.packed()]), VecDeque::from([start]));
+    let mut known = HashSet::from([start.packed()]);
+    let mut waiting = VecDeque::from([start]);
     while let Some(world) = waiting.pop_front() {
         let [whole, reduced] = [world, world.reduced()].map(|world| {
             let next = world.next(Rules::AsBuilt).into_iter();

@@ -253,7 +253,9 @@ impl<const N: usize> World<N> {
         next.push((Event::ClaimResponseLost, world));
         let refused = admit(&claim(attempts, lapses), &policy(), MAX_LAPSES).err();
         let (event, result) = match refused {
-            Some(refused) if rules != Rules::CallsExhaustedMessages => (Event::Refused, Some(decided(refused, attempts))),
+            Some(refused) if rules != Rules::CallsExhaustedMessages => {
+                (Event::Refused, Some(decided(refused, attempts)))
+            }
             _ => (Event::Claimed, None),
         };
         let message = message as u8;
@@ -391,10 +393,12 @@ fn decided(outcome: Outcome, attempt: u8) -> Write {
 
 fn claim(attempts: u8, lapses: u8) -> Claim {
     let payload = Payload::Bytes(Vec::new());
-    let (topic, headers) = (String::new(), Vec::new());
+    let topic = String::new();
+    let headers = Vec::new();
     let message =
         Message { id: MessageId(Uuid::nil()), topic: topic.into(), key: None, payload, headers, created_at_ms: 0 };
-    let (attempt, lapses) = (Attempt(attempts.into()), lapses.into());
+    let attempt = Attempt(attempts.into());
+    let lapses = lapses.into();
     Claim {
         message,
         lease_id: LeaseId(Uuid::nil()),

@@ -68,9 +68,15 @@ impl Row {
         let is_exhausted = u32::from(self.attempts) > MAX_ATTEMPTS || u32::from(self.lapses) >= MAX_LAPSES;
         match self.state {
             // Nobody claims a finished message, and a redrive resets the counts.
-            RowState::Delivered | RowState::Dead => (self.attempts, self.lapses) = (0, 0),
+            RowState::Delivered | RowState::Dead => {
+                self.attempts = 0;
+                self.lapses = 0;
+            }
             // The host refuses the message, whichever count is exhausted.
-            _ if is_exhausted => (self.attempts, self.lapses) = (MAX_ATTEMPTS as u8 + 1, MAX_LAPSES as u8),
+            _ if is_exhausted => {
+                self.attempts = MAX_ATTEMPTS as u8 + 1;
+                self.lapses = MAX_LAPSES as u8;
+            }
             _ => {}
         }
         // Once a duplicate is explained, it doesn't matter whether the message has succeeded.
@@ -81,7 +87,8 @@ impl Row {
     /// deliver them again, and that explains any later duplicate.
     fn forget_successes(&mut self) {
         if matches!(self.state, RowState::Delivered | RowState::Dead) {
-            (self.has_succeeded, self.may_repeat) = (false, true);
+            self.has_succeeded = false;
+            self.may_repeat = true;
         }
     }
 }

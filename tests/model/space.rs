@@ -16,7 +16,8 @@ pub trait Model: Clone + Debug + Eq + Hash {
 /// an end without one of the `faults`.
 pub fn explore<M: Model>(start: M, faults: &[&str]) -> Result<BTreeSet<&'static str>, String> {
     let mut comes_from = HashMap::from([(start.clone(), Vec::new())]);
-    let (mut waiting, mut events) = (vec![start], BTreeSet::new());
+    let mut waiting = vec![start];
+    let mut events = BTreeSet::new();
     while let Some(state) = waiting.pop() {
         for (event, next) in state.steps() {
             if let Some(invariant) = next.broken_invariant() {

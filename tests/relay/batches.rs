@@ -113,7 +113,8 @@ fn backlogs_of_ordered_keys_arrive_in_order_and_in_large_batches() {
 
 #[test]
 fn a_message_that_breaks_its_batch_dies_alone_and_does_not_park_the_plugin() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let limits = "limits = { cpu = \"200ms\", deadline = \"3s\" }\nretry.max_attempts = 1";
     install(&stage, &receiver, &format!("batch = {{ count = 8, wait = \"1s\" }}\n{limits}"));
     // The first call of all fails, and so do three neighbours.
@@ -148,7 +149,8 @@ fn a_batch_that_times_out_uses_an_attempt_and_is_retried_in_smaller_ones() {
 
 #[test]
 fn a_handler_that_saves_a_checkpoint_is_parked_and_uses_no_attempt() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, &receiver, "batch = { count = 50, wait = \"1s\" }\nretry.max_attempts = 1");
     stage.publish_lines("rows", &vec![json!({ "do": "save" }).to_string(); 50]);
     let relay = stage.relay();
@@ -161,7 +163,8 @@ fn a_handler_that_saves_a_checkpoint_is_parked_and_uses_no_attempt() {
 
 #[test]
 fn a_batch_that_exceeds_the_request_budget_costs_no_attempt() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, &receiver, "batch = { count = 20, wait = \"10s\" }\nlimits.requests = 3");
     stage.publish_lines("rows", &vec![json!({ "do": "alone" }).to_string(); 20]);
     let _relay = stage.relay();
@@ -173,7 +176,8 @@ fn a_batch_that_exceeds_the_request_budget_costs_no_attempt() {
 
 #[test]
 fn no_message_of_a_batch_can_put_a_secret_into_a_url() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     stage.configure("[secrets]\nKEY = { env = \"KEY\" }");
     let grant = format!("grants.secrets.KEY = [{:?}]", receiver.url(""));
     install(&stage, &receiver, &format!("batch = {{ count = 4, wait = \"1s\" }}\n{grant}"));
@@ -191,7 +195,8 @@ fn no_message_of_a_batch_can_put_a_secret_into_a_url() {
 
 #[test]
 fn a_new_message_shares_no_batch_with_a_retry() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, &receiver, "batch = { count = 10, wait = \"2s\" }\nretry.base = \"1ms\"");
     let first = publish(&stage, 1, &[(0, "retry")]);
     let _relay = stage.relay();
@@ -205,7 +210,8 @@ fn a_new_message_shares_no_batch_with_a_retry() {
 
 #[test]
 fn batches_of_retries_that_hang_leave_a_call_for_a_new_message() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let seen = Mutex::new(BTreeSet::new());
     receiver.answer(move |request| match seen.lock().insert(rows(request)[0]["id"].to_string()) {
         true => Answer::status(200),
@@ -227,7 +233,9 @@ fn batches_of_retries_that_hang_leave_a_call_for_a_new_message() {
 
 #[test]
 fn hung_batches_block_no_other_plugin_and_a_lost_lease_releases_their_other_messages() {
-    let (stage, receiver, other) = (Stage::sqlite(), Receiver::start(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    let other = Receiver::start();
     stage.lease("6s");
     receiver.script([Answer::status(200).after(FOREVER)]);
     // The batch is larger than the relay's result buffer.
@@ -248,7 +256,8 @@ fn hung_batches_block_no_other_plugin_and_a_lost_lease_releases_their_other_mess
 
 #[test]
 fn a_broken_canary_is_rolled_back_although_its_batch_exceeds_its_calls() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, &receiver, "batch = { count = 200, wait = \"300ms\" }\nrollout = { canary = 0.5, calls = 20 }");
     let relay = stage.relay();
     relay.wait_for_log("delivering from");
@@ -263,7 +272,8 @@ fn a_broken_canary_is_rolled_back_although_its_batch_exceeds_its_calls() {
 
 #[test]
 fn a_request_to_slow_down_pauses_only_the_keys_of_failed_messages() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     receiver.answer(|request| match rows(request)[0]["key"].as_str() {
         Some("busy") => Answer::status(429).header("retry-after", "600"),
         _ => Answer::status(200),
@@ -281,7 +291,8 @@ fn a_request_to_slow_down_pauses_only_the_keys_of_failed_messages() {
 
 #[test]
 fn partial_batches_of_a_slow_target_stay_within_the_relays_limit() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     stage.concurrency(16);
     receiver.answer(|_| Answer::status(200).after(FOREVER));
     // Each message is a batch of its own, and the relay has 16 slots.
@@ -302,7 +313,8 @@ fn partial_batches_of_a_slow_target_stay_within_the_relays_limit() {
 
 #[test]
 fn a_batch_never_mixes_outboxes() {
-    let (stages, receiver) = ([Stage::sqlite(), Stage::sqlite()], Receiver::start());
+    let stages = [Stage::sqlite(), Stage::sqlite()];
+    let receiver = Receiver::start();
     install(&stages[0], &receiver, "batch = { count = 100, wait = \"1s\" }");
     let ids = stages.each_ref().map(|stage| publish(stage, 150, &[]));
     let config = fs::read_to_string(stages[0].config()).unwrap();
@@ -322,7 +334,8 @@ fn a_batch_never_mixes_outboxes() {
 
 #[test]
 fn test_cases_and_invoke_take_batches() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, &receiver, "batch.count = 2");
     fs::create_dir(stage.plugins().join("rows.tests")).unwrap();
     let test = |expect: Value| {
@@ -371,7 +384,8 @@ fn a_plugin_without_a_batch_handler_is_rejected_at_load() {
 
 #[test]
 fn the_guides_handler_cancels_the_rejected_rows() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let block = |language: &str| {
         let guide = include_str!("../../docs/guides/batches.md");
         guide.split(&format!("```{language}\n")).nth(1).and_then(|rest| rest.split("```").next()).unwrap()

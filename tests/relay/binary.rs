@@ -25,7 +25,8 @@ fn bytes(count: usize) -> Vec<u8> {
 
 /// Installs a webhook that posts to `/NAME`. `head` begins its manifest, and `settings` ends it.
 fn install_webhook(stage: &Stage, name: &str, head: &str, receiver: &Receiver, settings: &str) {
-    let (host, url) = (receiver.url(""), receiver.url(&format!("/{name}")));
+    let host = receiver.url("");
+    let url = receiver.url(&format!("/{name}"));
     let manifest = format!(
         "component = \"builtin:webhook\"\n{head}\ngrants.hosts = [{host:?}]\n[settings]\nurl = {url:?}\n{settings}"
     );
@@ -74,7 +75,8 @@ fn bytes_reach_webhooks_signed_through_fan_out_and_follow_ups(stage: Stage) {
 
 #[test]
 fn a_binary_dead_letter_can_be_shown_safely_recorded_dry_run_and_redriven() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     receiver.script([Answer::status(410)]);
     install_webhook(&stage, "orders", "", &receiver, "");
     let id = stage.publish_binary("orders", ORDER, PROTOBUF);

@@ -78,7 +78,8 @@ fn the_memory_of_publish_does_not_grow_with_the_number_of_lines() {
         peak.trim().trim_end_matches(" kB").parse::<u64>().expect("a number")
     };
 
-    let (few, many) = (peak_kib(3_000), peak_kib(60_000));
+    let few = peak_kib(3_000);
+    let many = peak_kib(60_000);
 
     assert!(many < few + 8 * 1024, "{few} KiB for 3,000 lines, {many} KiB for 60,000");
 }
@@ -245,7 +246,8 @@ fn long_commands_show_progress_only_on_a_terminal() {
 
 #[test]
 fn stats_reports_parked_topics_only_from_a_relay_on_the_same_outbox() {
-    let (stage, other) = (Stage::sqlite(), Stage::sqlite());
+    let stage = Stage::sqlite();
+    let other = Stage::sqlite();
     stage.install_verbs("");
     stage.publish("verbs", r#"{"do":"trap"}"#);
     other.publish("verbs", "{}");

@@ -21,7 +21,8 @@ fn expire_leases(stage: &Stage) {
 fn a_relay_does_not_repeat_its_own_running_call_after_the_lease_expires() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
-    let ((tell, called), (go, gone)) = (channel::<()>(), channel::<()>());
+    let (tell, called) = channel::<()>();
+    let (go, gone) = channel::<()>();
     receiver.answer(move |_| {
         let _ = tell.send(());
         let _ = gone.recv_timeout(PATIENCE);

@@ -40,7 +40,8 @@ impl Folders {
 }
 
 fn assert_nothing_was_lost(output: &Output) {
-    let (table, story) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let table = String::from_utf8_lossy(&output.stdout);
+    let story = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{story}\n{table}");
     let number = |name: &str| {
         let line = table.lines().find(|line| line.trim_start().starts_with(name)).unwrap_or_else(|| panic!("{table}"));
@@ -70,7 +71,8 @@ fn on_sqlite_the_demo_loses_nothing_and_cleans_up() {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn on_postgres_the_demo_loses_nothing_and_cleans_up() {
-    let (folders, url) = (Folders::new(), TestPostgres::shared().database());
+    let folders = Folders::new();
+    let url = TestPostgres::shared().database();
 
     let output = folders.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
 
@@ -84,7 +86,8 @@ fn on_postgres_the_demo_loses_nothing_and_cleans_up() {
 async fn on_mysql_the_demo_loses_nothing_and_cleans_up() {
     const LEFT: &str = "select 1 from information_schema.tables where table_schema = database()
         union all select 1 from information_schema.routines where routine_schema = database()";
-    let (folders, url) = (Folders::new(), TestMySql::shared().database());
+    let folders = Folders::new();
+    let url = TestMySql::shared().database();
 
     let output = folders.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
 

@@ -100,7 +100,8 @@ fn the_commands_of_the_guide_to_source_files_work() {
 
 /// Shell lines that name the databases of the guides to several outboxes.
 fn with_databases(shop: &str, script: &str) -> String {
-    let (eu, us) = (TestPostgres::shared().database(), TestMySql::shared().database());
+    let eu = TestPostgres::shared().database();
+    let us = TestMySql::shared().database();
     format!(
         "```sh\nunset DATABASE_URL\nexport SHOP_DATABASE='{shop}' EU_DATABASE='{eu}' US_DATABASE='{us}'\n{script}```\n"
     )
@@ -127,7 +128,8 @@ fn the_scaling_guide_delivers_from_a_file_and_from_shards() {
 #[test]
 #[ignore = "needs PostgreSQL and MariaDB"]
 fn the_commands_of_the_guide_to_several_outboxes_work() {
-    let (guide, shop) = (include_str!("../../docs/guides/multiple-outboxes.md"), TestPostgres::shared().database());
+    let guide = include_str!("../../docs/guides/multiple-outboxes.md");
+    let shop = TestPostgres::shared().database();
     outboxd_test_support::sql::execute(&shop, "create schema acme; create table tenants as select 'acme' as name");
     let settings = outboxd_test_support::docs::block(guide, "Serve several outboxes");
     let setup = format!(
@@ -171,8 +173,7 @@ fn a_relay_exports_its_metrics_with_help_and_the_documented_labels() {
 #[ignore = "needs PostgreSQL"]
 fn the_guide_to_environments_ends_with_each_order_at_its_own_target() {
     let receiver = Receiver::start();
-    let guides =
-        [include_str!("../../docs/guides/environments.md"), include_str!("../../docs/guides/retention.md")];
+    let guides = [include_str!("../../docs/guides/environments.md"), include_str!("../../docs/guides/retention.md")];
 
     follow(&guides.concat(), &receiver, None);
 

@@ -48,7 +48,8 @@ fn assert_says(finding: &Value, verdict: &str, found: &str, advice: &str) {
 }
 
 fn execute(url: &str, sql: &str) {
-    let (url, sql) = (url.to_owned(), sql.to_owned());
+    let url = url.to_owned();
+    let sql = sql.to_owned();
     block_on(async move {
         let mut connection = PgConnection::connect(&url).await.expect("connects");
         sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut connection).await.expect("executed");

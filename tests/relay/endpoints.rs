@@ -94,7 +94,8 @@ impl Shop {
     }
 
     fn publish(&self, topic: &str, tenant: &str, more: &[&str]) -> String {
-        let (header, payload) = (format!("tenant={tenant}"), json!({ "tenant": tenant }).to_string());
+        let header = format!("tenant={tenant}");
+        let payload = json!({ "tenant": tenant }).to_string();
         let args = [&["publish", topic, "--header", &header, "--payload", &payload], more].concat();
         self.stage.outboxd(&args).ok().trim().to_owned()
     }
@@ -182,7 +183,8 @@ fn a_message_reaches_its_tenants_matching_endpoints_and_no_others(stage: Stage) 
 fn a_waiting_copy_follows_a_new_url_and_secret_and_ends_with_its_endpoint() {
     let shop = Shop::open(Stage::any(), "retry = { base = \"1h\", max = \"1h\", jitter = 0.0 }");
     shop.receiver.answer(|request| Answer::status(if request.path == "/new" { 200 } else { 500 }));
-    let (moved, deleted) = (shop.add("acme", "/old", "*"), shop.add("acme", "/deleted", "*"));
+    let moved = shop.add("acme", "/old", "*");
+    let deleted = shop.add("acme", "/deleted", "*");
     let id = shop.publish("orders.paid", "acme", &[]);
     shop.run_once();
 

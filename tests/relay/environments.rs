@@ -107,7 +107,8 @@ fn the_check_of_a_folder_fails_if_its_only_file_has_a_default_export() {
 
 #[test]
 fn a_relay_uses_its_environments_settings_and_test_cases_use_their_own() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     write(&stage, "shop.ts", HANDLER);
     // `[sandbox]` doesn't allow this address.
     write(
@@ -126,7 +127,8 @@ fn a_relay_uses_its_environments_settings_and_test_cases_use_their_own() {
         );
     }
     stage.configure("[plugin.shop]\nsettings.url = { env = 'URL' }\ngrants.hosts = { env = 'HOSTS' }");
-    let (url, hosts) = (receiver.url("/staging"), format!("https://a.example, {}", receiver.url("")));
+    let url = receiver.url("/staging");
+    let hosts = format!("https://a.example, {}", receiver.url(""));
     let variables = [("URL", &*url), ("HOSTS", &*hosts)];
     stage.publish("orders", "1");
 

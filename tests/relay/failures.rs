@@ -21,7 +21,8 @@ const POST: &str = "await fetch(setting('url'), { method: 'POST', body: JSON.str
 
 /// Writes a configuration without the short times of other tests.
 fn use_defaults(stage: &Stage, more: &str) {
-    let (database, plugins) = (&stage.database, stage.plugins());
+    let database = &stage.database;
+    let plugins = stage.plugins();
     let sandbox = "sandbox.private_networks = [\"127.0.0.0/8\"]";
     fs::write(
         stage.config(),
@@ -73,8 +74,8 @@ fn bad_messages_hurt_only_themselves() {
     let receiver = Receiver::start();
     receiver.answer(|request| Answer::status(if request.body.ends_with(b"null}") { 500 } else { 202 }));
     use_defaults(&stage, "");
-    let (early, thrown) =
-        ("jsonOf(message).customer.email.trim();", format!("if (!({POST}).ok) throw new Error('no');"));
+    let early = "jsonOf(message).customer.email.trim();";
+    let thrown = format!("if (!({POST}).ok) throw new Error('no');");
     let limited = "limits.per_key = 2";
     let plugins = [
         ("early", "", early),
@@ -130,7 +131,8 @@ fn a_recovery_and_a_new_version_retry_what_has_failed(stage: Stage) {
 
 #[test]
 fn a_plugin_that_loops_or_crashes_starves_no_other_and_does_not_flood_the_log() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     use_defaults(&stage, "");
     install(&stage, &receiver, "loops", "limits.cpu = \"200ms\"", "for (;;) {}");
     install(&stage, &receiver, "crashes", "", "throw new Error('broken');");
@@ -149,7 +151,8 @@ fn a_plugin_that_loops_or_crashes_starves_no_other_and_does_not_flood_the_log() 
 
 #[test]
 fn one_retry_before_any_request_is_an_ordinary_retry() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     use_defaults(&stage, "");
     install(&stage, &receiver, "orders", "", "if (message.attempt < 2) throw retry('not yet');");
     let id = stage.publish("orders", "{}");

@@ -31,7 +31,8 @@ fn bodies(receiver: &Receiver) -> Vec<String> {
 
 #[test]
 fn a_copy_whose_topic_matches_a_subscription_is_not_copied_again_even_without_its_manifest() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     for name in ["audit", "orders"] {
         webhook(&stage, name, &receiver.url("/"), "subscribe = [\"orders/*\"]");
     }
@@ -62,7 +63,8 @@ fn doctor_offers_to_discard_copies_but_no_ordinary_topic_with_a_slash() {
 
 #[test]
 fn a_canarys_schedule_and_its_new_topics_apply_at_once() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let install = |more: &str| webhook(&stage, "report", &receiver.url("/"), &format!("rollout.canary = 0.01\n{more}"));
     install("");
     let relay = stage.relay();
@@ -78,7 +80,8 @@ fn a_canarys_schedule_and_its_new_topics_apply_at_once() {
 
 #[test]
 fn an_ordered_key_continues_when_its_head_expires_during_a_long_backoff() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     receiver.script([Answer::status(500)]);
     webhook(&stage, "sync", &receiver.url("/"), "ordered = true\nretry = { base = \"1h\", max = \"1h\" }");
     let _relay = stage.relay();
@@ -92,7 +95,8 @@ fn an_ordered_key_continues_when_its_head_expires_during_a_long_backoff() {
 
 #[test]
 fn a_message_that_is_cancelled_while_its_batch_waits_is_left_out() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let source = "import { jsonOf, post, setting } from 'outboxd';
         export function handleBatch(messages) { post(setting('url'), messages.map(jsonOf)); }";
     write(&stage, "rows.js", source);
@@ -118,7 +122,8 @@ fn a_message_that_is_cancelled_in_its_last_attempt_gets_no_dead_letter_event_and
     let source = "import { jsonOf, post, setting } from 'outboxd';
         export function handleBatch(messages) { post(setting('url'), messages.map(jsonOf)); throw new Error('bug'); }";
     for count in [1, 2] {
-        let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+        let stage = Stage::sqlite();
+        let receiver = Receiver::start();
         write(&stage, "rows.js", source);
         let retry = "retry = { max_attempts = 1, dead_letter_topic = \"failed\" }";
         let batch = format!("batch = {{ count = {count}, wait = \"10s\" }}");
@@ -141,7 +146,8 @@ fn a_message_that_is_cancelled_in_its_last_attempt_gets_no_dead_letter_event_and
 
 #[test]
 fn an_ordered_endpoint_gets_what_it_missed_before_the_events_that_are_due() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let manifest = format!("component = \"builtin:webhook\"\n{HOSTS}\nendpoints.tenant = \"{{key}}\"\nordered = true");
     write(&stage, "hooks.toml", &manifest);
     let added: Value =
@@ -179,9 +185,11 @@ fn a_replay_says_that_follow_ups_are_published_again_and_skips_a_replaced_versio
 
 #[test]
 fn a_webhook_names_its_tenant_and_a_pause_says_that_it_misses_later_tenants() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     sql::execute(&stage.database, "create table tenants (name); insert into tenants values ('acme')");
-    let (control, tenant) = (&stage.database, format!("sqlite:{}/{{name}}.db", stage.path().display()));
+    let control = &stage.database;
+    let tenant = format!("sqlite:{}/{{name}}.db", stage.path().display());
     let entry = format!(
         "[outboxes.tenants]\ndatabase = {tenant:?}\ndiscover = {{ database = {control:?}, query = \"select name from tenants\" }}"
     );

@@ -137,7 +137,8 @@ fn wait_until_open(relay: &RelayProcess, outbox: &str) {
 #[ignore = "needs PostgreSQL and MariaDB"]
 fn outboxes_on_every_database_deliver_beside_ones_that_are_down_unmigrated_or_named_twice() {
     let fleet = Fleet::new("");
-    let (postgres, unmigrated) = (TestPostgres::shared().database(), TestPostgres::shared().database());
+    let postgres = TestPostgres::shared().database();
+    let unmigrated = TestPostgres::shared().database();
     let working = [("pg", postgres.clone()), ("my", TestMySql::shared().database()), ("lite", fleet.sqlite("lite"))];
     let down = format!("postgres://relay:s3cret-canary@localhost/gone?host={}", fleet.stage.path().display());
     let mut outboxes: String = working.iter().map(|(name, database)| entry(name, database)).collect();
@@ -267,9 +268,10 @@ fn a_frozen_server_stops_only_its_outboxes_and_the_relay_is_ready_while_one_work
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn hung_tenants_do_not_block_the_relay_or_commands_for_a_healthy_tenant_at_the_same_address() {
-    let (server, fleet) = (TestPostgres::shared(), Fleet::printing(""));
-    let (pooler, healthy) =
-        (pausing::Pausing::before(server.socket(), pausing::Hang::AtLogin), fleet.migrated(server.database()));
+    let server = TestPostgres::shared();
+    let fleet = Fleet::printing("");
+    let pooler = pausing::Pausing::before(server.socket(), pausing::Hang::AtLogin);
+    let healthy = fleet.migrated(server.database());
     let hung: Vec<String> = (0..8).map(|number| format!("a{number}")).collect();
     pooler.pause(&hung);
     hung.iter().for_each(|name| fleet.add_tenant(name));

@@ -116,11 +116,13 @@ async fn delivery_stats(database: &str, topic: &str) -> DeliveryStats {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn hot_reloads_under_steady_load_cost_no_message_an_attempt() {
-    let (stage, swaps) = (Stage::postgres(), reloads());
+    let stage = Stage::postgres();
+    let swaps = reloads();
     let manifest = "topics = [\"warm\", \"calm\", \"swapped\"]\n";
     stage.install("verbs", &guests::guest("verbs"), manifest);
     let component = std::fs::read(guests::guest("verbs")).expect("a component");
-    let (file, aside) = (stage.plugins().join("verbs.wasm"), stage.plugins().join("_next"));
+    let file = stage.plugins().join("verbs.wasm");
+    let aside = stage.plugins().join("_next");
     let relay = stage.relay();
     relay.wait_for_log("delivering from");
 
@@ -141,7 +143,8 @@ fn hot_reloads_under_steady_load_cost_no_message_an_attempt() {
 
     let mut last = None;
     let all = wait_for(PATIENCE, || {
-        let [calm, swapped] = ["calm", "swapped"].map(|topic| runtime().block_on(delivery_stats(&stage.database, topic)));
+        let [calm, swapped] =
+            ["calm", "swapped"].map(|topic| runtime().block_on(delivery_stats(&stage.database, topic)));
         let done = calm.count == calm.untroubled && swapped.count == swapped.untroubled;
         last = Some((calm, swapped));
         done

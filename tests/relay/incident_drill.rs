@@ -101,7 +101,8 @@ fn a_target_breaks_a_relay_is_killed_the_binary_is_upgraded_and_nothing_is_lost(
     let stage = Stage::postgres();
     stage.lease("10s");
     stage.install_webhook(&receiver.url("/orders"));
-    let (old, new) = (PathBuf::from(env!("CARGO_BIN_EXE_outboxd")), stage.path().join("outboxd-new"));
+    let old = PathBuf::from(env!("CARGO_BIN_EXE_outboxd"));
+    let new = stage.path().join("outboxd-new");
     let installed = stage.path().join("outboxd");
     std::os::unix::fs::symlink(&old, &installed).expect("installed");
     let mut published = BTreeSet::new();

@@ -70,7 +70,8 @@ fn a_delayed_message_is_scheduled_and_shows_its_due_time() {
 
 #[test]
 fn a_deleted_original_still_leads_to_its_dead_copy() {
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     stage.configure("[retention]\ndelivered = \"0s\"");
     set_up_plugin_chain(&stage, &target);
     stage.outboxd(&["run", "--once"]).ok();

@@ -26,7 +26,8 @@ fn json_of(stage: &Stage, args: &[&str]) -> Value {
 fn a_failed_order_is_found_grouped_by_cause_dry_run_and_redriven(stage: Stage) {
     let target = Receiver::start();
     let ids = set_up_moved_target(&stage, &target);
-    let (candidate, cause) = (write_fixed_plugin(&stage, &target), format!("410 from {}", target.address()));
+    let candidate = write_fixed_plugin(&stage, &target);
+    let cause = format!("410 from {}", target.address());
 
     let found = json_of(&stage, &["ls", "--text", "no-1042", "--since", "1h", "--topic", "mail", "--topic", "orders"]);
     assert_eq!((&found[0]["id"], found.get(1)), (&json!(ids[1]), None));

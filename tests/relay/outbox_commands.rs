@@ -124,7 +124,8 @@ fn schemas_keep_their_case_and_one_that_fails_stops_no_other() {
 #[test]
 #[ignore = "needs MariaDB"]
 fn databases_are_discovered_by_show_on_mysql() {
-    let (stage, database) = (Stage::sqlite(), TestMySql::shared().database());
+    let stage = Stage::sqlite();
+    let database = TestMySql::shared().database();
     let name = database_name(&database);
     let discover = format!("{{ database = {database:?}, query = \"show databases like '{name}'\" }}");
     configure(
@@ -190,7 +191,8 @@ fn an_id_in_two_copies_of_a_database_changes_neither() {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn a_frozen_server_and_a_second_name_are_reported_beside_the_others() {
-    let ((stage, [id, _]), server) = (two_files(), TestPostgres::start());
+    let (stage, [id, _]) = two_files();
+    let server = TestPostgres::start();
     let frozen = format!("{}&password=canary", server.url());
     let mut outboxes = "[outboxes]\na = { database = 'sqlite:a.db' }\nb = { database = 'sqlite:b.db' }\nb2 = { database = 'sqlite:./b.db' }".to_owned();
     outboxes

@@ -25,7 +25,8 @@ fn a_message_with_huge_headers_dies_alone_and_passes_with_a_higher_payload_max()
         let message = |topic| NewMessage::from_json(topic, "{}").key(bytes.to_string()).header("a", "x".repeat(bytes));
         ["plain", "ordered"].map(|topic| publish(&stage, message(topic)).unwrap())
     };
-    let (huge, large) = (with_headers(4 << 20), with_headers(1 << 20));
+    let huge = with_headers(4 << 20);
+    let large = with_headers(1 << 20);
 
     stage.outboxd(&["run", "--once"]).ok();
 

@@ -55,7 +55,8 @@ fn a_backlog_is_paced_and_a_handler_cannot_catch_being_held_back() {
 #[test]
 fn a_host_that_hangs_takes_no_slots_from_another() {
     let stage = Stage::any();
-    let [slow, quick] = [Receiver::start(), Receiver::start()];
+    let slow = Receiver::start();
+    let quick = Receiver::start();
     slow.answer(|_| Answer::status(200).after(10 * PATIENCE));
     let hosts = [slow.url(""), quick.url("")];
     let handler = "import { jsonOf } from 'outboxd';

@@ -76,7 +76,8 @@ fn a_running_relay_follows_a_pause_through_its_api() {
 
 #[test]
 fn a_pause_covers_the_topics_that_a_deploy_adds() {
-    let (stage, target) = (Stage::any(), Receiver::start());
+    let stage = Stage::any();
+    let target = Receiver::start();
     let deploy = |topics: &str| {
         let manifest =
             format!("component = 'builtin:webhook'\ngrants.hosts = ['http://127.0.0.1:*']\ntopics = [{topics}]");
@@ -98,7 +99,8 @@ fn a_pause_covers_the_topics_that_a_deploy_adds() {
 
 #[test]
 fn the_webhooks_of_a_paused_plugin_are_found_by_their_tenant() {
-    let (stage, target) = (Stage::any(), Receiver::start());
+    let stage = Stage::any();
+    let target = Receiver::start();
     let manifest = "component = 'builtin:webhook'\nsubscribe = ['orders']\nendpoints.tenant = '{key}'";
     std::fs::write(stage.plugins().join("hooks.toml"), format!("{manifest}\ngrants.hosts = ['http://127.0.0.1:*']"))
         .unwrap();

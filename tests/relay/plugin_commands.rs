@@ -125,7 +125,8 @@ fn plugin_check_prints_the_digest_that_a_relay_lists() {
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let admin = relay.admin();
     let list = |more: &[&str]| stage.outboxd(&[&["plugin", "list", "--admin", &admin], more].concat()).ok();
-    let (listed, shown) = (list(&["--json"]), list(&[]));
+    let listed = list(&["--json"]);
+    let shown = list(&[]);
 
     let [checked, listed] = [checked, listed].map(|said| serde_json::from_str::<Value>(&said).expect("JSON"));
     let digest = checked["digest"].as_str().expect("a digest");

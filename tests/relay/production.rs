@@ -8,7 +8,8 @@ use outboxd_test_support::sql::execute;
 use outboxd_test_support::stage::Stage;
 
 fn with_slow_target() -> (Stage, Receiver) {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200).after(Duration::from_millis(500)));
     stage.install_webhook(&receiver.url("/"));
     stage.publish_lines("orders", &vec!["1".into(); 3000]);

@@ -59,7 +59,8 @@ async fn many_messages_keep_their_order_beside_large_ones_and_dedup_keys() {
 #[ignore = "needs MariaDB"]
 async fn a_duplicate_of_a_message_newer_than_the_snapshot_is_found() {
     let stage = stage();
-    let (mut mine, mut other) = (begin(&stage).await, begin(&stage).await);
+    let mut mine = begin(&stage).await;
+    let mut other = begin(&stage).await;
     assert!(ids(&mut mine).await.is_empty());
     let first = deduplicated(&mut other, "k").await;
     other.commit().await.unwrap();
@@ -72,7 +73,8 @@ async fn a_duplicate_of_a_message_newer_than_the_snapshot_is_found() {
 async fn an_open_transaction_with_a_duplicate_blocks_no_other_publisher() {
     let stage = stage();
     stage.outboxd(&["publish", "orders", "--payload", "1", "--dedup-key", "b"]).ok();
-    let (mut mine, mut other) = (begin(&stage).await, begin(&stage).await);
+    let mut mine = begin(&stage).await;
+    let mut other = begin(&stage).await;
 
     assert_eq!(deduplicated(&mut mine, "b").await.insertion, Insertion::Duplicate);
     assert_eq!(deduplicated(&mut other, "a").await.insertion, Insertion::Inserted);
@@ -83,7 +85,8 @@ async fn an_open_transaction_with_a_duplicate_blocks_no_other_publisher() {
 async fn a_message_beyond_a_limit_is_refused_before_any_is_written() {
     let server = TestMySql::start_with(&["max-allowed-packet=2M"]);
     let mut mine = begin(&Stage::on(server.database())).await;
-    let (outbox, good) = (Outbox::default().payload_max(8 << 20), NewMessage::from_json("orders", "1"));
+    let outbox = Outbox::default().payload_max(8 << 20);
+    let good = NewMessage::from_json("orders", "1");
 
     for (message, said) in [
         (good.clone().key("ä".repeat(501)), "the key has 1002 bytes; MySQL and MariaDB take at most 1000"),

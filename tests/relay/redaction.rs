@@ -76,7 +76,8 @@ proptest! {
 }
 
 fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize]) {
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     let hook = target.url(&format!("/services/{}", tokens[SETTINGS.len()]));
     for (name, value) in [("SENT", &secrets[0]), ("UNUSED", &secrets[1]), ("BROKER", &secrets[2]), ("HOOK", &hook)] {
         std::fs::write(stage.path().join(name), value).expect("written");
@@ -100,7 +101,8 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
     write("invalid", &format!("https://shop:{0}@a.example/{0}", tokens[SETTINGS.len() + 1]), "");
     let mut ids = Vec::new();
     for (number, (settings, token)) in SETTINGS.iter().zip(tokens).enumerate() {
-        let (name, address) = (format!("p{number}"), target.address().to_string());
+        let name = format!("p{number}");
+        let address = target.address().to_string();
         write(&name, "http://127.0.0.1:*", &settings.replace("TARGET", &address).replace("TOKEN", token));
         let payload = |(echo, padding)| json!({ "echo": echo, "padding": padding }).to_string();
         let payloads: Vec<String> = (0..ECHOES.len()).cycle().zip(paddings).map(payload).collect();
@@ -168,7 +170,8 @@ fn a_mistyped_database_url_does_not_show_its_password() {
 
 #[test]
 fn a_token_that_a_handler_fetches_is_not_kept() {
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     target.answer(|_| Answer::status(200).body(r#"{"access_token":"canary-1234","token_type":"bearer"}"#));
     stage.install_verbs("requests = 1");
     let quoted = stage.publish("verbs", &json!({ "do": "echo-http", "url": target.url("/token") }).to_string());
@@ -176,7 +179,8 @@ fn a_token_that_a_handler_fetches_is_not_kept() {
 
     let log = printed(&stage, &["run", "--once"]);
 
-    let (quoted, followed) = (stage.show(&quoted), stage.show(&followed));
+    let quoted = stage.show(&quoted);
+    let followed = stage.show(&followed);
     assert_eq!(quoted["history"][0]["response"], r#"{"access_token":"[secret]","token_type":"bearer"}"#);
     // The second request was refused, so the attempt has no response.
     assert_eq!(json!([followed["history"][0]["http_status"], followed["history"][0]["response"]]), json!([null, null]));

@@ -152,7 +152,8 @@ fn the_admin_ui_of_a_relay_knows_its_subscribers_and_tenants() {
 
 #[test]
 fn a_dead_test_event_does_not_block_an_ordered_endpoint_after_a_resend() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     receiver.script([Answer::status(410)]);
     install(&stage, "hooks", &format!("{ORDERS}\nordered = true"), None);
     let added = json(&stage, &format!("endpoints add acme {} --topic orders.*", receiver.url("/")));
@@ -169,7 +170,8 @@ fn a_dead_test_event_does_not_block_an_ordered_endpoint_after_a_resend() {
 #[test]
 fn the_commands_import_a_secret_send_a_test_event_and_escape_a_customers_text() {
     const SECRET: &str = "whsec_Y2FuYXJ5Y2FuYXJ5Y2FuYXJ5Y2FuYXJ5";
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200).body("\x1b[2Jcleared"));
     install(&stage, "hooks", ORDERS, None);
     std::fs::write(stage.path().join("secret"), format!("{SECRET}\n")).unwrap();

@@ -11,7 +11,8 @@ const PLUGIN: &str = "plugins/verbs.wasm";
 
 #[test]
 fn a_dry_run_offers_the_response_of_a_delivered_message_and_accepts_any_other() {
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     let [delivered, dead] = set_up_two_charges(&stage, &target, "{\r\n  \"id\": \"ch_1\"\r\n}");
     std::fs::write(stage.path().join("body.json"), r#"{"id": "ch_2"}"#).expect("written");
     let try_with = |flags: &[&str]| stage.outboxd(&[&["plugin", "try", PLUGIN], flags].concat());
@@ -39,7 +40,8 @@ fn a_dry_run_offers_the_response_of_a_delivered_message_and_accepts_any_other() 
 
 #[test]
 fn a_recorded_test_case_passes_with_the_offered_response_and_redacts_it() {
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     let [_, dead] = set_up_two_charges(&stage, &target, r#"{"id": "ch_1", "email": "canary@a.example"}"#);
     let record = |flags: &[&str]| stage.outboxd(&[&["messages", "record", &dead], flags].concat());
     let file = "plugins/verbs.tests/charge.json";
@@ -57,7 +59,8 @@ fn a_recorded_test_case_passes_with_the_offered_response_and_redacts_it() {
 
 #[test]
 fn the_first_fields_of_a_truncated_response_are_used_with_a_warning() {
-    let (stage, target) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
     let body = json!({ "id": "ch_1", "note": "x".repeat(2000) }).to_string();
     let [delivered, dead] = set_up_two_charges(&stage, &target, &body);
 
@@ -71,17 +74,20 @@ fn the_first_fields_of_a_truncated_response_are_used_with_a_warning() {
 
 #[test]
 fn plugin_commands_deny_the_database_as_a_relay_does() {
-    let (stage, database) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let database = Receiver::start();
     stage.configure(&format!("tcp = [\"{}\"]", database.address()));
     let grants = format!("[grants]\nhosts = [\"http://127.0.0.1:*\"]\ntcp = [\"{}\"]", database.address());
     stage.install("verbs", &guests::guest("verbs"), &grants);
     let payload = json!({ "do": "http", "url": database.url("/") }).to_string();
     let url = format!("postgres://shop@{}/shop", database.address());
     let run = |command: &[&str], url: &str| stage.outboxd(&[command, &["--database", url]].concat());
-    let (invoke, check) = (["plugin", "invoke", PLUGIN, "--payload", &payload], ["plugin", "check", PLUGIN]);
+    let invoke = ["plugin", "invoke", PLUGIN, "--payload", &payload];
+    let check = ["plugin", "check", PLUGIN];
     run(&invoke, &stage.database).ok();
 
-    let (invoked, checked) = (run(&invoke, &url), run(&check, &url).ok());
+    let invoked = run(&invoke, &url);
+    let checked = run(&check, &url).ok();
 
     assert!(invoked.stdout.contains("its database") && database.count() == 1, "{}", invoked.stdout);
     assert!(checked.contains(&format!("denied    tcp://{}", database.address())), "{checked}");

@@ -253,7 +253,8 @@ fn a_misused_idempotency_key_is_reported_by_the_test_command_and_once_by_the_rel
         ("send({ at: Date.now() }, message.id)", "the body of POST URL changes on a retry", "from the message"),
         ("send(1, message.id); send(2, message.id)", "POST URL is sent with different bodies", "a name of its own"),
     ] {
-        let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+        let stage = Stage::sqlite();
+        let receiver = Receiver::start();
         let handler = format!(
             "import {{ post, retry, setting, uuid }} from 'outboxd';
             const send = (body, key) => post(setting('url'), body, {{ 'Idempotency-Key': key }});
@@ -388,7 +389,8 @@ fn a_failed_attempt_keeps_its_last_log_lines_without_secrets() {
           if (attempt === 1) throw retry('busy', '1ms');
         }";
     save(&stage, "orders.js", source);
-    let (relay, id) = (relay_with_admin(&stage), stage.publish("orders", "{}"));
+    let relay = relay_with_admin(&stage);
+    let id = stage.publish("orders", "{}");
     stage.wait_until(&id, "delivered");
 
     let page = outboxd_test_support::http::get(&relay.admin(), &format!("/messages/{id}"));

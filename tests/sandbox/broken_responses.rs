@@ -60,7 +60,11 @@ async fn a_success_with_malformed_headers_is_still_a_response() {
     ] {
         let handled = call_server("POST", "", writes(head)).await;
 
-        assert_eq!((outcome_name(&handled.outcome), handled.http_status), ("cancelled", Some(200)), "{head:?}: {handled:?}");
+        assert_eq!(
+            (outcome_name(&handled.outcome), handled.http_status),
+            ("cancelled", Some(200)),
+            "{head:?}: {handled:?}"
+        );
     }
 }
 
@@ -74,7 +78,8 @@ async fn a_request_without_a_response_does_not_get_the_status_of_the_previous_on
     let manifest = format!("[grants]\nhosts = [\"{}\"]", server.url());
     let plugin = load(&sends("POST", &server.url(), REPORT_RESPONSE), &manifest).await.unwrap();
 
-    let (first, second) = (call(&plugin, "{}").await, call(&plugin, "{}").await);
+    let first = call(&plugin, "{}").await;
+    let second = call(&plugin, "{}").await;
 
     assert_eq!(error(&first.outcome), "first");
     assert!(error(&second.outcome).starts_with("6 [the target closed the connection before"), "{second:?}");

@@ -14,7 +14,8 @@ const SHOWS_ITS_CODE: &str = r#"
 
 #[tokio::test]
 async fn a_guest_reads_its_code_section_and_changing_the_section_compiles_nothing() {
-    let (interpreter, cache) = (guest::build(SHOWS_ITS_CODE), tempfile::tempdir().unwrap());
+    let interpreter = guest::build(SHOWS_ITS_CODE);
+    let cache = tempfile::tempdir().unwrap();
     let with = |code: &'static str| (outboxd_files::with_code(&interpreter, code.as_bytes()), code);
 
     for (component, code) in [(interpreter.clone(), ""), with("first"), with("second")] {

@@ -73,7 +73,8 @@ async fn two_new_plugins_with_one_topic_are_rejected_until_one_is_removed() {
 
 #[tokio::test]
 async fn the_plugin_that_served_a_contested_topic_keeps_it_after_a_restart() {
-    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let state_dir = tempfile::tempdir().unwrap();
     let start = || {
         let options = PluginOptions { cache_dir: Some(state_dir.path().into()), ..options_of(dir.path()) };
         PluginHost::start(options).unwrap()
@@ -94,7 +95,8 @@ async fn the_plugin_that_served_a_contested_topic_keeps_it_after_a_restart() {
 
 #[tokio::test]
 async fn a_plugin_that_goes_live_after_a_conflict_is_saved_as_the_last_good_version() {
-    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let state_dir = tempfile::tempdir().unwrap();
     let start = || {
         let options = PluginOptions { cache_dir: Some(state_dir.path().into()), ..options_of(dir.path()) };
         PluginHost::start(options).unwrap()

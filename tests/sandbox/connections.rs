@@ -11,7 +11,7 @@ use outboxd_core::Outcome;
 
 use crate::guest::{REPORT_RESPONSE, gets_its_payload, sends_with};
 use crate::harness::{call, error, load, outcome_name};
-use crate::server::{Server, respond, read_request};
+use crate::server::{Server, read_request, respond};
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -102,7 +102,8 @@ async fn a_target_that_keeps_the_host_busy_spends_nothing_of_the_plugins_cpu() {
 async fn one_dead_connection_closes_the_other_idle_ones() {
     let together = Barrier::new(3);
     let is_replaced = Arc::new(AtomicBool::new(false));
-    let (replaced, (ended, was_used)) = (is_replaced.clone(), mpsc::channel());
+    let replaced = is_replaced.clone();
+    let (ended, was_used) = mpsc::channel();
     let server = Server::raw(move |stream, _| {
         let is_old = !replaced.load(Ordering::SeqCst);
         read_request(stream).unwrap();
@@ -113,7 +114,8 @@ async fn one_dead_connection_closes_the_other_idle_ones() {
         // The connection looks open until it is used again.
         ended.send(read_request(stream).is_some()).ok();
     });
-    let (plugin, url) = (granted(&server, "").await, server.url());
+    let plugin = granted(&server, "").await;
+    let url = server.url();
     tokio::join!(call(&plugin, &url), call(&plugin, &url), call(&plugin, &url));
     is_replaced.store(true, Ordering::SeqCst);
 

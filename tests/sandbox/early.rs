@@ -47,7 +47,8 @@ impl Upload {
             }
             hand_over.send(stream.try_clone().unwrap()).unwrap();
         });
-        let (url, length) = (server.url(), server.url().len());
+        let url = server.url();
+        let length = server.url().len();
         let guest = match interface {
             Interface::Wasi => posts(&server.address, (BYTES / 4096) as u32, Some(BYTES)),
             Interface::Simple => format!(

@@ -61,7 +61,13 @@ async fn a_request_goes_out_in_origin_form_with_the_hosts_own_headers() {
 #[tokio::test]
 async fn a_guest_may_set_its_own_user_agent_and_encodings() {
     let server = Server::start(|stream, _| respond(stream, "200 OK", "thanks"));
-    let guest = sends_with("POST", &server.url(), &[("User-Agent", "shop/1"), ("Accept-Encoding", "gzip")], "", REPORT_RESPONSE);
+    let guest = sends_with(
+        "POST",
+        &server.url(),
+        &[("User-Agent", "shop/1"), ("Accept-Encoding", "gzip")],
+        "",
+        REPORT_RESPONSE,
+    );
     let plugin = load(&guest, &grant(&server)).await.unwrap();
 
     call(&plugin, "{}").await;

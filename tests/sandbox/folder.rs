@@ -70,7 +70,8 @@ pub(crate) fn watch_folder_with(options: PluginOptions) -> WatchedFolder {
     let host = start_with(options);
     let shutdown = CancellationToken::new();
     tokio::spawn({
-        let (host, shutdown) = (host.clone(), shutdown.clone());
+        let host = host.clone();
+        let shutdown = shutdown.clone();
         async move { host.watch(shutdown).await }
     });
     WatchedFolder { host, _end: shutdown.drop_guard() }

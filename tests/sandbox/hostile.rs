@@ -143,7 +143,9 @@ async fn all_hostile_guests_at_once_stay_within_the_memory_that_is_promised() {
     let slots = Arc::new(tokio::sync::Semaphore::new(SLOTS as usize));
     let mut calls = tokio::task::JoinSet::new();
     for n in 0..cases.len() * 2 {
-        let (host, slots, cases) = (host.clone(), slots.clone(), cases.clone());
+        let host = host.clone();
+        let slots = slots.clone();
+        let cases = cases.clone();
         calls.spawn(async move {
             let _slot = slots.acquire().await.unwrap();
             let case = &cases[n / 2];
@@ -155,7 +157,9 @@ async fn all_hostile_guests_at_once_stay_within_the_memory_that_is_promised() {
     while let Some(done) = calls.join_next().await {
         peak = peak.max(resident());
         let (n, outcome) = done.unwrap();
-        if let Some(outcome) = outcome.filter(|outcome| outcome_name(outcome) == "overload" || outcome_name(outcome) == "panic") {
+        if let Some(outcome) =
+            outcome.filter(|outcome| outcome_name(outcome) == "overload" || outcome_name(outcome) == "panic")
+        {
             failures.push(format!("{}: {}", cases[n].name, error(&outcome)));
         }
     }

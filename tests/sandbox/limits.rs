@@ -110,7 +110,10 @@ async fn a_request_has_a_hundred_headers_at_most_and_a_url_of_eight_kibibytes() 
     let long = |bytes: usize| format!("{}/{}", server.url(), "p".repeat(bytes));
     let run = async |text: String| call(&guest(&text, &server, "").await, "{}").await.outcome;
 
-    assert_eq!(outcome_name(&run(sends_with("GET", &server.url(), &headers[..100], "", REPORT_RESPONSE)).await), "cancelled");
+    assert_eq!(
+        outcome_name(&run(sends_with("GET", &server.url(), &headers[..100], "", REPORT_RESPONSE)).await),
+        "cancelled"
+    );
     let many = run(sends_with("GET", &server.url(), &headers, "", REPORT_RESPONSE)).await;
     assert!(error(&many).contains("more than 100 headers"), "{many:?}");
     let large = "v".repeat(40_000);
@@ -135,10 +138,16 @@ async fn a_line_break_in_a_header_or_a_method_is_an_error_and_nothing_is_sent() 
         ("CONNECT", "x-a", "1"),
         ("TRACE", "x-a", "1"),
     ] {
-        let handled =
-            call(&guest(&sends_with(method, &server.url(), &[(name, value)], "", REPORT_RESPONSE), &server, "").await, "{}").await;
+        let handled = call(
+            &guest(&sends_with(method, &server.url(), &[(name, value)], "", REPORT_RESPONSE), &server, "").await,
+            "{}",
+        )
+        .await;
 
-        assert!(["retry", "denied"].contains(&outcome_name(&handled.outcome)), "{method:?} {name:?} {value:?}: {handled:?}");
+        assert!(
+            ["retry", "denied"].contains(&outcome_name(&handled.outcome)),
+            "{method:?} {name:?} {value:?}: {handled:?}"
+        );
         assert_eq!(handled.target, Target::Unseen);
     }
     assert_eq!(server.connections(), 0);
@@ -230,11 +239,13 @@ async fn connections_to_many_hosts_are_not_all_kept() {
     let listener = tokio::net::TcpListener::bind("0.0.0.0:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let open = Arc::new(AtomicUsize::new(0));
-    let (counted, served) = (open.clone(), Arc::new(AtomicUsize::new(0)));
+    let counted = open.clone();
+    let served = Arc::new(AtomicUsize::new(0));
     let answered = served.clone();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let (open, answered) = (counted.clone(), answered.clone());
+            let open = counted.clone();
+            let answered = answered.clone();
             open.fetch_add(1, Ordering::SeqCst);
             tokio::spawn(async move {
                 let mut buffer = [0; 4096];

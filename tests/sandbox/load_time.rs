@@ -58,7 +58,8 @@ fn assert_all_serve(list: &[PluginInfo], number: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_uses_cached_code_but_runs_every_test_case_again() {
-    let (dir, cache) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let cache = tempfile::tempdir().unwrap();
     let webhook = std::fs::read(guests::plugin("webhook")).unwrap();
     for n in 0..3 {
         let name = format!("shop{n}");
@@ -93,14 +94,16 @@ async fn a_restart_uses_cached_code_but_runs_every_test_case_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rust_plugin_goes_live_after_a_slow_copy() {
-    let (dir, cache) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let cache = tempfile::tempdir().unwrap();
     let webhook = std::fs::read(guests::plugin("webhook")).unwrap();
     install(dir.path(), "webhook", "shop", &webhook);
     let host = start(dir.path(), cache.path(), Path::new(env!("CARGO_BIN_EXE_outboxd")));
     host.scan_once().await;
     let shutdown = CancellationToken::new();
     let watching = tokio::spawn({
-        let (host, shutdown) = (host.clone(), shutdown.clone());
+        let host = host.clone();
+        let shutdown = shutdown.clone();
         async move { host.watch(shutdown).await }
     });
 

@@ -10,7 +10,8 @@ use outboxd_core::Outcome;
 use tempfile::TempDir;
 
 use crate::folder::{
-    cancels, options_with_compiler, deliver, entry, large, skip_time, start_with, wait_until, wait_until_serving, watch_folder_with,
+    cancels, deliver, entry, large, options_with_compiler, skip_time, start_with, wait_until, wait_until_serving,
+    watch_folder_with,
 };
 use crate::guest::build;
 use crate::harness::claim;

@@ -72,7 +72,8 @@ fn p99(seen: &[Observations]) -> Duration {
 async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
     let swaps = reloads();
     let dir = tempfile::tempdir().unwrap();
-    let (file, aside) = (dir.path().join("orders.wasm"), dir.path().join("_new"));
+    let file = dir.path().join("orders.wasm");
+    let aside = dir.path().join("_new");
     std::fs::write(&file, build(&cancels("version 0"))).unwrap();
     // Compile as a relay does: in a child process with a lower priority.
     let compiler = Compiler::Child(ChildCompiler::new(env!("CARGO_BIN_EXE_outboxd").into()));
@@ -105,7 +106,8 @@ async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
 async fn reloads_leak_no_memory() {
     outboxd_test_support::tools::linux_only();
     let reloads = reloads();
-    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let state_dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("orders.wasm");
     let options = PluginOptions {
         dir: dir.path().into(),
@@ -114,7 +116,8 @@ async fn reloads_leak_no_memory() {
         ..PluginOptions::default()
     };
     let host = PluginHost::start(options).unwrap();
-    let mapped = || std::fs::read_to_string("/proc/self/maps").unwrap().matches(state_dir.path().to_str().unwrap()).count();
+    let mapped =
+        || std::fs::read_to_string("/proc/self/maps").unwrap().matches(state_dir.path().to_str().unwrap()).count();
     let mut resident = Vec::new();
 
     for number in 0..reloads {
@@ -124,7 +127,8 @@ async fn reloads_leak_no_memory() {
         resident.push(resident_kib());
     }
 
-    let (early, late) = (resident[reloads / 4], resident[reloads - 1]);
+    let early = resident[reloads / 4];
+    let late = resident[reloads - 1];
     println!("{reloads} reloads: {early} KiB of memory after a quarter of them, {late} KiB at the end");
     // A component is a handful of mappings; a hundred would be hundreds.
     assert!((1..=12).contains(&mapped()), "{} mappings of compiled code after {reloads} reloads", mapped());

@@ -31,7 +31,8 @@ fn corrupt(dir: &Path, good: &[Vec<u8>], random: &mut fastrand::Rng) {
         let kind = if random.u8(..4) == 0 { "toml" } else { "wasm" };
         dir.join(format!("junk{}.{kind}", random.u8(..5)))
     };
-    let (file, other) = (path(random), path(random));
+    let file = path(random);
+    let other = path(random);
     let remove = |file: &Path| fs::remove_file(file).or_else(|_| fs::remove_dir_all(file)).ok();
     let component = random.choice(good).expect("a component").clone();
     // A change that fails, such as a link in the place of a folder, is skipped.

@@ -6,7 +6,7 @@ use outboxd::handler::CallControl;
 use outboxd_core::{Blame, Outcome, Reason};
 use tokio_util::sync::CancellationToken;
 
-use crate::harness::{blame, call, claim, error, load, run, outcome_name};
+use crate::harness::{blame, call, claim, error, load, outcome_name, run};
 
 const PANIC: &str = r#"
 (import "wasi:cli/stderr@0.2.12" "get-stderr" (func $stderr (result i32)))

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use outboxd_core::Outcome;
 
-use crate::folder::{WatchedFolder, cancels, options_with_compiler, deliver, entry, start_with, wait_until_serving, watch_folder_with};
+use crate::folder::{
+    WatchedFolder, cancels, deliver, entry, options_with_compiler, start_with, wait_until_serving, watch_folder_with,
+};
 use crate::guest::build;
 
 #[tokio::test]
 async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
-    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let state_dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("orders.wasm");
     std::fs::write(&file, build(&cancels("calm"))).unwrap();
     let log = state_dir.path().join("log");
@@ -42,8 +45,10 @@ async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
 
 #[tokio::test]
 async fn the_hashed_bytes_are_compiled_though_the_file_has_changed_by_then() {
-    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (file, second) = (dir.path().join("orders.wasm"), state_dir.path().join("second"));
+    let dir = tempfile::tempdir().unwrap();
+    let state_dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("orders.wasm");
+    let second = state_dir.path().join("second");
     std::fs::write(&file, build(&cancels("first"))).unwrap();
     std::fs::write(&second, build(&cancels("second"))).unwrap();
     let script = format!("/bin/cp {second:?} {file:?}; COMPILE");

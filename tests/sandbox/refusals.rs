@@ -40,8 +40,10 @@ async fn a_denied_destination_from_the_plugins_code_is_blamed_on_the_plugin() {
 
 #[tokio::test]
 async fn an_invalid_header_from_the_payload_does_not_park_the_plugin() {
-    let (headers, manifest) = ([("x-note", "two\nlines")], format!("retry.max_attempts = 1\n{GRANT}"));
-    let plugin = load(&sends_with("POST", "https://hooks.example.com", &headers, "", REPORT_RESPONSE), &manifest).await.unwrap();
+    let headers = [("x-note", "two\nlines")];
+    let manifest = format!("retry.max_attempts = 1\n{GRANT}");
+    let plugin =
+        load(&sends_with("POST", "https://hooks.example.com", &headers, "", REPORT_RESPONSE), &manifest).await.unwrap();
 
     let spoiled = outcome(&plugin, r#"{"note": "two\nlines"}"#).await;
     let by_itself = outcome(&plugin, "{}").await;

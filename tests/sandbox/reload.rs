@@ -9,7 +9,9 @@ use outboxd_test_support::guests;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::folder::{OK, WatchedFolder, cancels, deliver, entry, large, start, wait_until, wait_until_serving, watch_folder};
+use crate::folder::{
+    OK, WatchedFolder, cancels, deliver, entry, large, start, wait_until, wait_until_serving, watch_folder,
+};
 use crate::guest::build;
 use crate::harness::{claim, options, outcome_name};
 
@@ -75,7 +77,8 @@ async fn a_new_version_is_live_soon_after_it_is_written_and_a_removed_one_is_unl
     let host = start(dir.path());
     let shutdown = CancellationToken::new();
     let watching = tokio::spawn({
-        let (host, shutdown) = (host.clone(), shutdown.clone());
+        let host = host.clone();
+        let shutdown = shutdown.clone();
         async move { host.watch(shutdown).await }
     });
 
@@ -83,7 +86,8 @@ async fn a_new_version_is_live_soon_after_it_is_written_and_a_removed_one_is_unl
     for answer in ["one", "two", "one"] {
         std::fs::write(&file, build(&cancels(answer))).unwrap();
         let written = Instant::now();
-        wait_until(answer, async || deliver(&host, "orders").await == Some(Outcome::Cancel { error: answer.into() })).await;
+        wait_until(answer, async || deliver(&host, "orders").await == Some(Outcome::Cancel { error: answer.into() }))
+            .await;
         println!("version {answer:?} was live {:?} after its last byte", written.elapsed());
     }
     std::fs::remove_file(&file).unwrap();

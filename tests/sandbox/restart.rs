@@ -25,7 +25,8 @@ async fn the_last_good_version_serves_after_a_restart_beside_a_bad_file() {
         // This test case belongs to the next version, which is not there yet.
         ("a golden message that it does not pass", "orders.tests/succeeds.json", TEST_CASE),
     ] {
-        let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let state_dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("orders.tests")).unwrap();
         std::fs::write(dir.path().join("orders.wasm"), build(&cancels("good"))).unwrap();
         start(dir.path(), state_dir.path()).scan_once().await;
@@ -44,7 +45,8 @@ async fn the_last_good_version_serves_after_a_restart_beside_a_bad_file() {
 
 #[tokio::test]
 async fn a_plugin_that_was_removed_while_no_relay_ran_does_not_come_back() {
-    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let state_dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("orders.wasm");
     std::fs::write(&file, build(&cancels("old"))).unwrap();
     start(dir.path(), state_dir.path()).scan_once().await;
@@ -61,7 +63,8 @@ async fn a_plugin_that_was_removed_while_no_relay_ran_does_not_come_back() {
 
 #[tokio::test]
 async fn a_last_good_version_that_is_not_trusted_any_more_does_not_serve() {
-    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let state_dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("orders.wasm"), build(&cancels("good"))).unwrap();
     start(dir.path(), state_dir.path()).scan_once().await;
 

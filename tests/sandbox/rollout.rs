@@ -19,8 +19,12 @@ const BROKEN: &str = "(func $main (result i32) unreachable)";
 const MANIFEST: &str = "[rollout]\ncanary = 0.5\ncalls = 30";
 
 fn start(dir: &Path, state_dir: &Path) -> Arc<PluginHost> {
-    let options =
-        PluginOptions { dir: dir.into(), cache_dir: Some(state_dir.into()), sandbox: options(), ..PluginOptions::default() };
+    let options = PluginOptions {
+        dir: dir.into(),
+        cache_dir: Some(state_dir.into()),
+        sandbox: options(),
+        ..PluginOptions::default()
+    };
     PluginHost::start(options).unwrap()
 }
 
@@ -30,7 +34,8 @@ async fn deliver(host: &PluginHost) -> Handled {
 }
 
 async fn with_old_version() -> (tempfile::TempDir, tempfile::TempDir, Arc<PluginHost>) {
-    let (dir, state_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let state_dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("orders.wasm"), build(OLD)).unwrap();
     std::fs::write(dir.path().join("orders.toml"), MANIFEST).unwrap();
     let host = start(dir.path(), state_dir.path());
@@ -91,7 +96,9 @@ async fn a_canary_that_fails_is_rolled_back_and_no_message_is_blamed() {
     let failed: Vec<&Handled> = results.iter().filter(|handled| handled.outcome != old()).collect();
     assert!(failed.len() >= 3 && failed.len() < 10, "{} failed", failed.len());
     assert!(
-        failed.iter().all(|handled| outcome_name(&handled.outcome) == "trap" && blame(&handled.outcome) == Some(Blame::Plugin))
+        failed
+            .iter()
+            .all(|handled| outcome_name(&handled.outcome) == "trap" && blame(&handled.outcome) == Some(Blame::Plugin))
     );
     let entry = &host.list()[0];
     assert_eq!((entry.state, &entry.digest), ("live", &good));

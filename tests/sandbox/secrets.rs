@@ -7,7 +7,7 @@ use outboxd::plugin::SandboxOptions;
 use outboxd_core::Outcome;
 
 use crate::guest::{REPORT_RESPONSE, sends_with};
-use crate::harness::{SECRET, call, error, load, load_with, options, watch_logs, outcome_name};
+use crate::harness::{SECRET, call, error, load, load_with, options, outcome_name, watch_logs};
 use crate::resolver::FakeResolver;
 use crate::server::{Server, respond};
 
@@ -56,7 +56,8 @@ async fn a_secret_reaches_the_host_it_is_bound_to_and_shows_nowhere_else() {
 
 #[tokio::test]
 async fn a_placeholder_is_filled_only_for_the_hosts_its_secret_is_bound_to() {
-    let (bound, other) = (echo(), echo());
+    let bound = echo();
+    let other = echo();
     let manifest = format!(
         "[grants]\nhosts = [\"{}\", \"{}\"]\n[grants.secrets]\nAPI_KEY = [\"{}\"]\nOTHER = []",
         bound.url(),
@@ -94,12 +95,15 @@ async fn a_whole_url_may_be_a_secret_and_shows_nowhere() {
     let logs = watch_logs();
     let server = Server::start(|stream, request| {
         let path = request.split(' ').nth(1).unwrap_or_default();
-        let (before_query, token) = (path.split('?').next(), path.rsplit('/').next());
+        let before_query = path.split('?').next();
+        let token = path.rsplit('/').next();
         respond(stream, "404 Not Found", &format!("{path}, {}, {}", before_query.unwrap(), token.unwrap()));
     });
     let (options, hook) = with_hook(&server);
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHOOK = [\"{0}\"]", server.url());
-    let plugin = load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "{}", REPORT_RESPONSE), &manifest).await.unwrap();
+    let plugin = load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "{}", REPORT_RESPONSE), &manifest)
+        .await
+        .unwrap();
 
     let handled = call(&plugin, "{}").await;
 
@@ -130,7 +134,8 @@ async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
     let server = echo();
     let (options, _) = with_hook(&server);
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHOOK = [\"{0}\"]", server.url());
-    let plugin = load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "", REPORT_RESPONSE), &manifest).await.unwrap();
+    let plugin =
+        load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "", REPORT_RESPONSE), &manifest).await.unwrap();
 
     let handled = call(&plugin, r#"{"url": "{{secret:HOOK}}"}"#).await;
 
@@ -142,7 +147,8 @@ async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
 async fn a_placeholder_in_a_body_is_sent_only_if_it_comes_from_the_message() {
     let server = echo();
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
-    let plugin = load(&sends_with("POST", &server.url(), &[], "{{secret:API_KEY}}", REPORT_RESPONSE), &manifest).await.unwrap();
+    let plugin =
+        load(&sends_with("POST", &server.url(), &[], "{{secret:API_KEY}}", REPORT_RESPONSE), &manifest).await.unwrap();
 
     let refused = call(&plugin, "{}").await;
     call(&plugin, r#"{"note": "{{secret:API_KEY}}"}"#).await;
@@ -157,10 +163,13 @@ async fn a_secret_with_a_line_break_is_denied_in_a_header() {
     let secrets = [("API_KEY".to_string(), "canary-line\r\nx-evil: 1".to_string())].into_iter().collect();
     let options = SandboxOptions { secrets, resolver: Arc::new(FakeResolver::default()), ..options() };
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
-    let plugin =
-        load_with(options, &sends_with("POST", &server.url(), &[("x", "{{secret:API_KEY}}")], "", REPORT_RESPONSE), &manifest)
-            .await
-            .unwrap();
+    let plugin = load_with(
+        options,
+        &sends_with("POST", &server.url(), &[("x", "{{secret:API_KEY}}")], "", REPORT_RESPONSE),
+        &manifest,
+    )
+    .await
+    .unwrap();
 
     let handled = call(&plugin, "{}").await;
 

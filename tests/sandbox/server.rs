@@ -39,14 +39,17 @@ impl Server {
         let address = listener.local_addr().unwrap();
         let connections = Arc::new(AtomicUsize::new(0));
         let requests = Arc::new(Mutex::new(vec![]));
-        let (count, behave, kept) = (connections.clone(), Arc::new(behave), requests.clone());
+        let count = connections.clone();
+        let behave = Arc::new(behave);
+        let kept = requests.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let Ok(mut stream) = stream else { return };
                 count.fetch_add(1, Ordering::SeqCst);
                 stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
                 stream.set_write_timeout(Some(Duration::from_secs(20))).unwrap();
-                let (behave, kept) = (behave.clone(), kept.clone());
+                let behave = behave.clone();
+                let kept = kept.clone();
                 std::thread::spawn(move || behave(&mut stream, &kept));
             }
         });

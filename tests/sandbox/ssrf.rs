@@ -126,14 +126,16 @@ async fn run_in_namespace() {
     let mut failures = vec![];
     for url in &forms {
         let handled = call(&plugin, url).await;
-        let (came_to, said) = (outcome_name(&handled.outcome), error(&handled.outcome));
+        let came_to = outcome_name(&handled.outcome);
+        let said = error(&handled.outcome);
         if !["retry", "denied"].contains(&came_to) || !(said.starts_with("0 [denied") || said.starts_with("6 ")) {
             failures.push(format!("{url}: {came_to} {said}"));
         }
     }
     for peer in &peers {
         let handled = call(&raw, &json!({ "do": "tcp", "address": peer }).to_string()).await;
-        let (came_to, said) = (outcome_name(&handled.outcome), error(&handled.outcome));
+        let came_to = outcome_name(&handled.outcome);
+        let said = error(&handled.outcome);
         if came_to != "cancelled" || !said.starts_with("0 times, then ") || !said.contains("not a public address") {
             failures.push(format!("TCP to {peer}: {came_to} {said}"));
         }

@@ -14,7 +14,8 @@ use crate::server::{Server, respond};
 /// is closed while it writes.
 pub(crate) fn posts(address: &std::net::SocketAddr, chunks: u32, length: Option<u64>) -> String {
     let authority = address.to_string();
-    let (authority_len, path_at) = (authority.len(), 1024 + authority.len());
+    let authority_len = authority.len();
+    let path_at = 1024 + authority.len();
     let digits = length.map(|length| length.to_string()).unwrap_or_default();
     let announce = match length {
         Some(_) => format!(
@@ -83,7 +84,8 @@ pub(crate) fn posts(address: &std::net::SocketAddr, chunks: u32, length: Option<
 /// nothing arrives for `between_bytes`.
 fn gets(address: &std::net::SocketAddr, between_bytes: Duration) -> String {
     let authority = address.to_string();
-    let (authority_len, path_at) = (authority.len(), 1024 + authority.len());
+    let authority_len = authority.len();
+    let path_at = 1024 + authority.len();
     let between_ns = between_bytes.as_nanos();
     format!(
         r#"

@@ -81,7 +81,8 @@ fn mistakes() -> Vec<Mistake> {
 
 #[tokio::test]
 async fn a_manifest_with_any_mistake_gets_every_copy_and_delays_nobody() {
-    let (dir, mistakes) = (folder(), mistakes());
+    let dir = folder();
+    let mistakes = mistakes();
     let mut names = vec!["lake".to_owned()];
     for (number, mistake) in mistakes.iter().enumerate() {
         for name in [format!("alone{number}"), format!("beside{number}")] {
@@ -163,7 +164,8 @@ async fn an_owner_whose_switch_to_a_subscription_has_a_typo_does_not_deliver_pas
 
 #[tokio::test]
 async fn a_folder_that_cannot_be_listed_changes_no_subscription() {
-    let (dir, away) = (folder(), tempfile::tempdir().unwrap());
+    let dir = folder();
+    let away = tempfile::tempdir().unwrap();
     let host = scanned(dir.path()).await;
 
     fs::rename(dir.path(), away.path().join("plugins")).unwrap();

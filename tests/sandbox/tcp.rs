@@ -35,7 +35,8 @@ impl Peer {
     fn responding_with(response: &'static [u8]) -> Peer {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let peer = Peer { address: listener.local_addr().unwrap(), connections: Arc::default(), gone: Arc::default() };
-        let (connections, gone) = (peer.connections.clone(), peer.gone.clone());
+        let connections = peer.connections.clone();
+        let gone = peer.gone.clone();
         std::thread::spawn(move || {
             for connection in listener.incoming() {
                 connections.fetch_add(1, Ordering::SeqCst);
@@ -92,7 +93,8 @@ fn ping(address: impl ToString) -> Value {
 
 #[tokio::test]
 async fn a_granted_address_is_reached_and_no_other() {
-    let (peer, other) = (Peer::start(), Peer::start());
+    let peer = Peer::start();
+    let other = Peer::start();
     let plugin = granted(&peer.address.to_string(), "").await;
 
     assert_eq!(run_command(&plugin, ping(peer.address)).await, "read pong");
@@ -236,7 +238,8 @@ async fn a_peer_has_failed_when_none_of_its_addresses_accepts_a_connection() {
 #[tokio::test]
 async fn a_failed_lookup_is_no_target_failure_if_another_name_connects() {
     let peer = Peer::start();
-    let (gone, name) = (format!("gone.test:{}", peer.port()), format!("redis.test:{}", peer.port()));
+    let gone = format!("gone.test:{}", peer.port());
+    let name = format!("redis.test:{}", peer.port());
     let granted = [gone.clone(), name.clone()];
     let names = Arc::new(FakeResolver::default());
     names.set("redis.test", &[&["127.0.0.1"]]);

@@ -13,7 +13,13 @@ const MANIFEST: &str =
 
 /// Returns a guest that POSTs to a granted host, and reports the response.
 fn posts() -> String {
-    sends_with("POST", "https://hooks.example.com/orders", &[("x-key", "{{secret:API_KEY}}")], "{\"n\": 1}", REPORT_RESPONSE)
+    sends_with(
+        "POST",
+        "https://hooks.example.com/orders",
+        &[("x-key", "{{secret:API_KEY}}")],
+        "{\"n\": 1}",
+        REPORT_RESPONSE,
+    )
 }
 
 const TEST_CASE: &str = r#"{
@@ -63,7 +69,10 @@ async fn a_failed_test_case_names_the_difference() {
         assert!(error.contains(says), "{error}");
     }
     let slash = TEST_CASE.replace("com/orders\", \"headers", "com/orders/\", \"headers");
-    assert!(run_test_case(&slash).await.unwrap_err().contains("expected POST https://hooks.example.com/orders/"), "{slash}");
+    assert!(
+        run_test_case(&slash).await.unwrap_err().contains("expected POST https://hooks.example.com/orders/"),
+        "{slash}"
+    );
     assert!(Golden::parse(&TEST_CASE.replace("replies", "answers")).is_err());
 }
 

@@ -32,8 +32,10 @@ fn sign(key: &SigningKey, bytes: &[u8]) -> String {
 #[tokio::test]
 async fn only_plugins_with_a_signature_by_the_key_serve() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, signature) = (dir.path().join("orders.wasm"), dir.path().join("orders.wasm.minisig"));
-    let (ours, other) = (SigningKey::from_bytes(&[1; 32]), SigningKey::from_bytes(&[2; 32]));
+    let file = dir.path().join("orders.wasm");
+    let signature = dir.path().join("orders.wasm.minisig");
+    let ours = SigningKey::from_bytes(&[1; 32]);
+    let other = SigningKey::from_bytes(&[2; 32]);
     let trust = Trust { minisign_key: Some(public(&ours)), ..Trust::default() };
     let host = PluginHost::start(PluginOptions { trust, ..options_of(dir.path()) }).unwrap();
     let component = build(OK);
@@ -84,7 +86,8 @@ async fn only_pinned_plugins_serve_if_pins_are_required() {
 
 #[tokio::test]
 async fn each_file_that_a_source_imports_needs_its_own_signature() {
-    let (dir, key) = (tempfile::tempdir().unwrap(), SigningKey::from_bytes(&[1; 32]));
+    let dir = tempfile::tempdir().unwrap();
+    let key = SigningKey::from_bytes(&[1; 32]);
     let trust = Trust { minisign_key: Some(public(&key)), ..Trust::default() };
     let write = |file: &str, text: &str| std::fs::write(dir.path().join(file), text).unwrap();
     let admitted = || trust.admit("orders", &outboxd::plugin::read_one(&dir.path().join("orders.js")).unwrap().1);

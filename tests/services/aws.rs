@@ -104,8 +104,10 @@ fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_duplicates() {
 #[test]
 fn a_topic_takes_a_message_signed_with_temporary_keys_and_refuses_a_large_one() {
     let moto = Moto::shared();
-    let (stage, endpoint) = (Stage::sqlite(), &moto.account.endpoint);
-    let (id, large) = (publish_order(&stage), publish_bytes(&stage, 270_000));
+    let stage = Stage::sqlite();
+    let endpoint = &moto.account.endpoint;
+    let id = publish_order(&stage);
+    let large = publish_bytes(&stage, 270_000);
     let for_a_queue = manifest(moto, "");
     let (grants, _) = for_a_queue.split_once("[settings]").expect("settings");
     let manifest = format!(
@@ -124,7 +126,8 @@ fn a_topic_takes_a_message_signed_with_temporary_keys_and_refuses_a_large_one() 
 fn a_message_that_is_too_large_is_dead_at_once() {
     let moto = Moto::shared();
     let stage = Stage::sqlite();
-    let (large, largest) = (publish_bytes(&stage, 2_000), publish_bytes(&stage, 1 << 20));
+    let large = publish_bytes(&stage, 2_000);
+    let largest = publish_bytes(&stage, 1 << 20);
 
     let _relay = relay(&stage, &manifest(moto, "small"), &moto.account.user);
 
@@ -171,12 +174,14 @@ fn the_host_signs_only_with_granted_keys() {
 #[test]
 fn a_role_from_sts_signs_for_the_plugin() {
     let moto = Moto::shared();
-    let (stage, endpoint) = (Stage::sqlite(), moto.account.endpoint.as_str());
+    let stage = Stage::sqlite();
+    let endpoint = moto.account.endpoint.as_str();
     stage.configure(&block(README, "Roles").replace(" }", &format!(", endpoint = {endpoint:?} }}")));
     let grant = README.split("```toml\n").find(|block| block.starts_with("[grants.credentials]")).expect("a grant");
     let grant = grant.split("```").next().expect("a block").replace("https://sqs.eu-west-1.amazonaws.com", endpoint);
     let manifest = manifest(moto, "by-role");
-    let (before, after) = (manifest.split_once("[grants.secrets]"), manifest.split_once("[settings]"));
+    let before = manifest.split_once("[grants.secrets]");
+    let after = manifest.split_once("[settings]");
     let manifest = [before.expect("secrets").0, &grant, "[settings]", after.expect("settings").1].concat();
     std::fs::write(stage.plugins().join("aws.toml"), manifest).expect("the manifest is written");
     std::fs::write(stage.path().join("token"), "a projected token").expect("written");

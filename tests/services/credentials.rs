@@ -61,7 +61,8 @@ fn request(stage: &Stage, mut request: Value) -> Value {
 
 /// A token endpoint that issues `canary-token-1`, `canary-token-2` and so on, and the credential `crm` for it.
 fn token_endpoint() -> (Receiver, String) {
-    let (endpoint, issued) = (Receiver::start(), AtomicUsize::new(1));
+    let endpoint = Receiver::start();
+    let issued = AtomicUsize::new(1);
     endpoint.answer(move |_| {
         let token = format!("canary-token-{}", issued.fetch_add(1, Ordering::Relaxed));
         Answer::status(200).body(json!({ "access_token": token, "expires_in": "3600" }).to_string())
@@ -81,7 +82,9 @@ fn payloads(count: usize) -> Vec<String> {
 
 #[test]
 fn the_example_of_the_guide_delivers_a_backlog_with_one_token() {
-    let ((endpoint, _), target, stage) = (token_endpoint(), Receiver::start(), Stage::sqlite());
+    let (endpoint, _) = token_endpoint();
+    let target = Receiver::start();
+    let stage = Stage::sqlite();
     // Slow enough that many calls wait for it.
     endpoint.script([Answer::status(200).body(r#"{"access_token": "first"}"#).after(Duration::from_millis(200))]);
     stage.configure(&block(GUIDE, "Use a credential").replace("https://login.example.com", &endpoint.url("")));
@@ -100,7 +103,9 @@ fn the_example_of_the_guide_delivers_a_backlog_with_one_token() {
 
 #[test]
 fn a_token_server_that_does_not_decode_the_basic_header_gets_it_unescaped() {
-    let (endpoint, target, stage) = (Receiver::start(), Receiver::start(), Stage::sqlite());
+    let endpoint = Receiver::start();
+    let target = Receiver::start();
+    let stage = Stage::sqlite();
     let unescaped = format!("Basic {}", STANDARD.encode("shop:a+b"));
     endpoint.answer(move |request| match request.header("authorization") == Some(&unescaped) {
         true => Answer::status(200).body(r#"{"access_token": "first"}"#),
@@ -117,7 +122,8 @@ fn a_token_server_that_does_not_decode_the_basic_header_gets_it_unescaped() {
 
 #[test]
 fn a_credential_replaces_the_header_only_where_it_is_granted() {
-    let (target, other) = (Receiver::start(), Receiver::start());
+    let target = Receiver::start();
+    let other = Receiver::start();
     let stage = stage("api = { bearer = $ }\nsms = { basic = 'AC1', password = $ }\npay = { basic = $ }");
     let grants = ["api", "sms", "pay"].map(|name| format!("{name} = [{:?}]\n", target.url(&format!("/{name}"))));
     verbs(&stage, &grants.concat());
@@ -129,7 +135,8 @@ fn a_credential_replaces_the_header_only_where_it_is_granted() {
     request(&stage, json!({ "url": other.url("/api") }));
 
     let basic = |pair: String| format!("Basic {}", STANDARD.encode(pair));
-    let (bearer, dummy) = (format!("Bearer {SECRET}"), "dummy".to_owned());
+    let bearer = format!("Bearer {SECRET}");
+    let dummy = "dummy".to_owned();
     let expected = [bearer, basic(format!("AC1:{SECRET}")), basic(format!("{SECRET}:")), dummy.clone(), dummy];
     assert_eq!(authorizations(&target), expected);
     assert_eq!(authorizations(&other), ["none"]);
@@ -137,7 +144,8 @@ fn a_credential_replaces_the_header_only_where_it_is_granted() {
 
 #[test]
 fn a_revoked_token_is_replaced_within_the_attempt() {
-    let ((endpoint, credential), target) = (token_endpoint(), Receiver::start());
+    let (endpoint, credential) = token_endpoint();
+    let target = Receiver::start();
     target.answer(|request| {
         Answer::status(if request.header("authorization") == Some("Bearer canary-token-1") { 401 } else { 200 })
     });
@@ -155,7 +163,8 @@ fn a_revoked_token_is_replaced_within_the_attempt() {
 
 #[test]
 fn a_target_that_rejects_every_token_uses_attempts_and_does_not_flood_the_endpoint() {
-    let ((endpoint, credential), target) = (token_endpoint(), Receiver::start());
+    let (endpoint, credential) = token_endpoint();
+    let target = Receiver::start();
     target.answer(|_| Answer::status(401));
     let stage = stage(&credential);
     webhook(&stage, "orders", &format!("crm = [{:?}]", target.url("")), &target.url("/"));
@@ -170,7 +179,8 @@ fn a_target_that_rejects_every_token_uses_attempts_and_does_not_flood_the_endpoi
 
 #[test]
 fn after_a_401_other_plugins_keep_using_the_token_until_there_is_a_new_one() {
-    let ((endpoint, credential), target) = (token_endpoint(), Receiver::start());
+    let (endpoint, credential) = token_endpoint();
+    let target = Receiver::start();
     endpoint.script([Answer::status(200).body(r#"{"access_token": "valid"}"#)]);
     endpoint.answer(|_| Answer::status(429).header("retry-after", "3600"));
     target.answer(|request| Answer::status(if request.path == "/reports" { 401 } else { 204 }));
@@ -178,7 +188,8 @@ fn after_a_401_other_plugins_keep_using_the_token_until_there_is_a_new_one() {
     for name in ["orders", "reports"] {
         webhook(&stage, name, &format!("crm = [{:?}]", target.url("")), &target.url(&format!("/{name}")));
     }
-    let (_relay, report) = (stage.relay(), stage.publish("reports", "{}"));
+    let _relay = stage.relay();
+    let report = stage.publish("reports", "{}");
     let error = || stage.show(&report)["last_error"].to_string();
     assert!(wait_for(PATIENCE, || error().contains("responded 429")), "{}", error());
 
@@ -189,7 +200,8 @@ fn after_a_401_other_plugins_keep_using_the_token_until_there_is_a_new_one() {
 
 #[test]
 fn messages_wait_without_attempts_while_there_is_no_token() {
-    let ((mut endpoint, credential), target) = (token_endpoint(), Receiver::start());
+    let (mut endpoint, credential) = token_endpoint();
+    let target = Receiver::start();
     endpoint.stop();
     let stage = stage(&credential);
     // This guest cancels the message if its request fails.
@@ -209,7 +221,8 @@ fn messages_wait_without_attempts_while_there_is_no_token() {
 
 #[test]
 fn a_token_endpoint_that_outlasts_the_deadline_uses_no_attempt() {
-    let ((endpoint, credential), target) = (token_endpoint(), Receiver::start());
+    let (endpoint, credential) = token_endpoint();
+    let target = Receiver::start();
     endpoint.answer(|_| Answer::status(200).after(PATIENCE));
     let stage = stage(&credential);
     webhook(&stage, "orders", &format!("crm = [{:?}]\n[limits]\ndeadline = '300ms'", target.url("")), &target.url("/"));
@@ -248,7 +261,8 @@ fn doctor_explains_each_failed_fetch_in_one_line() {
 
 #[test]
 fn a_plugin_cannot_reach_the_token_endpoint_or_another_aws_service_with_its_credential() {
-    let ((endpoint, credential), aws) = (token_endpoint(), Receiver::start());
+    let (endpoint, credential) = token_endpoint();
+    let aws = Receiver::start();
     let stage = stage(&format!("{credential}\naws = {{ aws = 'keys', access_key_id = $, secret_access_key = $ }}"));
     verbs(
         &stage,
@@ -267,7 +281,9 @@ fn a_plugin_cannot_reach_the_token_endpoint_or_another_aws_service_with_its_cred
 
 #[test]
 fn no_credential_is_in_a_plugins_memory() {
-    let ((_endpoint, credential), target, dumps) = (token_endpoint(), Receiver::start(), Receiver::start());
+    let (_endpoint, credential) = token_endpoint();
+    let target = Receiver::start();
+    let dumps = Receiver::start();
     target.script([Answer::status(401)]);
     target.answer(|_| Answer::status(200).body("the target's response"));
     let keys = "aws = { aws = 'keys', access_key_id = $, secret_access_key = $, session_token = $ }";
@@ -292,7 +308,8 @@ fn no_credential_is_in_a_plugins_memory() {
 
 #[test]
 fn an_echoed_token_appears_in_no_output() {
-    let ((_endpoint, credential), target) = (token_endpoint(), Receiver::start());
+    let (_endpoint, credential) = token_endpoint();
+    let target = Receiver::start();
     target.answer(|request| {
         Answer::status(500).body(format!("you sent {}", &request.header("authorization").unwrap()[7..]))
     });
@@ -335,7 +352,8 @@ fn plugin_check_lists_credentials_and_test_cases_need_none() {
 
 #[test]
 fn sighup_adds_a_credential_and_keeps_the_token_of_an_unchanged_one() {
-    let ((endpoint, credential), target) = (token_endpoint(), Receiver::start());
+    let (endpoint, credential) = token_endpoint();
+    let target = Receiver::start();
     let stage = stage(&credential);
     webhook(&stage, "orders", &format!("crm = [{:?}]", target.url("")), &target.url("/"));
     webhook(&stage, "later", &format!("api = [{:?}]", target.url("")), &target.url("/"));
@@ -354,7 +372,8 @@ fn sighup_adds_a_credential_and_keeps_the_token_of_an_unchanged_one() {
 
 #[test]
 fn changed_secret_files_are_used_without_a_signal() {
-    let (target, stage) = (Receiver::start(), stage(""));
+    let target = Receiver::start();
+    let stage = stage("");
     configure(&stage, "api = { bearer = $ }\n[secrets]\nKEY = $");
     let grants = format!("api = [{0:?}]\n[grants.secrets]\nKEY = [{0:?}]", target.url(""));
     webhook(&stage, "orders", &grants, &target.url("/?key={{secret:KEY}}"));
@@ -372,9 +391,11 @@ fn changed_secret_files_are_used_without_a_signal() {
 
 #[test]
 fn a_placeholder_in_a_basic_header_or_a_form_names_the_fix_unless_the_message_contains_it() {
-    let (target, stage) = (Receiver::start(), stage(""));
+    let target = Receiver::start();
+    let stage = stage("");
     configure(&stage, "[secrets]\nKEY = $");
-    let (url, grant) = (target.url("/"), format!("[grants.secrets]\nKEY = [{:?}]", target.url("")));
+    let url = target.url("/");
+    let grant = format!("[grants.secrets]\nKEY = [{:?}]", target.url(""));
     verbs(&stage, &grant);
     let login = "import { secret, setting } from 'outboxd';
         export const handle = ({ topic }) => fetch(setting('url'), topic === 'form'
@@ -402,7 +423,8 @@ fn a_placeholder_in_a_basic_header_or_a_form_names_the_fix_unless_the_message_co
 
 #[test]
 fn the_webhook_uses_its_method_and_accepts_further_statuses() {
-    let (target, stage) = (Receiver::start(), stage(""));
+    let target = Receiver::start();
+    let stage = stage("");
     target.script([Answer::status(404), Answer::status(409)]);
     let settings = format!("[settings]\nurl = {:?}\nmethod = 'PUT'\naccept = '409 410'", target.url("/"));
     write(&stage, "plugins/orders.toml", format!("component = 'builtin:webhook'\n{LOOPBACK}{settings}"));
@@ -415,7 +437,9 @@ fn the_webhook_uses_its_method_and_accepts_further_statuses() {
 
 #[test]
 fn an_issued_assertion_is_read_from_its_file_for_each_fetch() {
-    let (stage, endpoint, target) = (stage(""), Receiver::start(), Receiver::start());
+    let stage = stage("");
+    let endpoint = Receiver::start();
+    let target = Receiver::start();
     endpoint.answer(|_| Answer::status(200).body(r#"{"access_token": "federated"}"#));
     configure(
         &stage,
@@ -433,9 +457,12 @@ fn an_issued_assertion_is_read_from_its_file_for_each_fetch() {
 
 #[test]
 fn revoked_keys_of_an_aws_role_are_replaced_before_they_expire() {
-    let (agent, target, issued) = (Receiver::start(), Receiver::start(), AtomicUsize::new(1));
+    let agent = Receiver::start();
+    let target = Receiver::start();
+    let issued = AtomicUsize::new(1);
     agent.answer(move |_| {
-        let (token, time) = (format!("session-{}", issued.fetch_add(1, Ordering::Relaxed)), "2200-01-01T00:00:00Z");
+        let token = format!("session-{}", issued.fetch_add(1, Ordering::Relaxed));
+        let time = "2200-01-01T00:00:00Z";
         let keys = json!({ "AccessKeyId": "a", "SecretAccessKey": "b", "Token": token, "Expiration": time });
         Answer::status(200).body(keys.to_string())
     });

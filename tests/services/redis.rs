@@ -163,7 +163,8 @@ fn a_rejected_entry_is_not_remembered_as_added() {
 
 #[test]
 fn a_writable_replica_and_a_length_of_zero_take_no_entry() {
-    let (redis, nobody) = (Redis::start(), TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let redis = Redis::start();
+    let nobody = TcpListener::bind("127.0.0.1:0").expect("a port");
 
     let trimmed = invoke(&stage_for(&redis, "length = \"0\""));
     redis.ask(&["CONFIG", "SET", "replica-read-only", "no"]);
@@ -209,7 +210,8 @@ impl Forwarder {
             for client in listener.incoming().map_while(Result::ok) {
                 let Ok(server) = TcpStream::connect(&*target.lock().expect("not poisoned")) else { return };
                 for (from, to) in [(&client, &server), (&server, &client)] {
-                    let (mut from, mut to) = (from.try_clone().expect("a handle"), to.try_clone().expect("a handle"));
+                    let mut from = from.try_clone().expect("a handle");
+                    let mut to = to.try_clone().expect("a handle");
                     thread::spawn(move || {
                         let _ = io::copy(&mut from, &mut to);
                         let _ = to.shutdown(Shutdown::Both);
@@ -223,7 +225,8 @@ impl Forwarder {
 
 #[test]
 fn a_connection_to_a_primary_that_has_become_a_replica_is_replaced() {
-    let (old, new) = (Redis::start(), Redis::start());
+    let old = Redis::start();
+    let new = Redis::start();
     let name = Forwarder::of(&old);
     let stage = stage_at(&name.address.to_string(), "");
     let _relay = stage.relay();

@@ -75,7 +75,8 @@ fn traceparent_of(span: &Value) -> String {
 
 #[test]
 fn each_attempt_is_a_child_of_the_producers_span_and_the_parent_of_the_targets() {
-    let (target, collector) = (Receiver::start(), Receiver::start());
+    let target = Receiver::start();
+    let collector = Receiver::start();
     target.script([Answer::status(503)]);
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, &collector.url(""), SOON);
@@ -84,7 +85,8 @@ fn each_attempt_is_a_child_of_the_producers_span_and_the_parent_of_the_targets()
     stage.wait_until(&id, "delivered");
     assert!(wait_for(PATIENCE, || spans(&collector).len() == 2), "{}", relay.log());
 
-    let (spans, requests) = (spans(&collector), target.received());
+    let spans = spans(&collector);
+    let requests = target.received();
 
     for (span, request) in spans.iter().zip(&requests) {
         assert_eq!((&span["traceId"], &span["parentSpanId"]), (&TRACE.into(), &PRODUCER.into()));
@@ -105,7 +107,8 @@ fn each_attempt_is_a_child_of_the_producers_span_and_the_parent_of_the_targets()
 #[test]
 fn exported_spans_parse_with_the_otlp_schema() {
     let otlp = tool("otlp");
-    let (target, collector) = (Receiver::start(), Receiver::start());
+    let target = Receiver::start();
+    let collector = Receiver::start();
     target.script([Answer::status(503)]);
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, &collector.url(""), SOON);
@@ -128,7 +131,8 @@ fn exported_spans_parse_with_the_otlp_schema() {
 
 #[test]
 fn a_shutdown_flushes_spans_and_a_message_without_a_trace_starts_one() {
-    let (target, collector) = (Receiver::start(), Receiver::start());
+    let target = Receiver::start();
+    let collector = Receiver::start();
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, &collector.url("/"), LATER);
     let id = stage.publish("orders", "{}");
@@ -144,7 +148,8 @@ fn a_shutdown_flushes_spans_and_a_message_without_a_trace_starts_one() {
 
 #[test]
 fn an_unsampled_trace_is_passed_to_the_target_but_not_exported() {
-    let (target, collector) = (Receiver::start(), Receiver::start());
+    let target = Receiver::start();
+    let collector = Receiver::start();
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, &collector.url("/"), LATER);
     for flags in ["00", "01"] {
@@ -202,7 +207,8 @@ fn behind_tls(collector: &Receiver) -> (String, Runtime) {
     let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap()));
-    let (runtime, collector) = (Runtime::new().unwrap(), collector.address());
+    let runtime = Runtime::new().unwrap();
+    let collector = collector.address();
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
     runtime.spawn(async move {
@@ -218,7 +224,8 @@ fn behind_tls(collector: &Receiver) -> (String, Runtime) {
 
 #[test]
 fn a_hosted_collector_gets_spans_over_tls_with_headers_that_stay_secret() {
-    let (target, collector) = (Receiver::start(), Receiver::start());
+    let target = Receiver::start();
+    let collector = Receiver::start();
     target.script([Answer::status(503).body("echo: canary-7f3a9c==")]);
     collector.script([Answer::status(401)]);
     let (url, _serving) = behind_tls(&collector);
@@ -253,7 +260,8 @@ fn a_hosted_collector_gets_spans_over_tls_with_headers_that_stay_secret() {
 
 #[test]
 fn a_collector_with_an_untrusted_certificate_gets_nothing() {
-    let (target, collector) = (Receiver::start(), Receiver::start());
+    let target = Receiver::start();
+    let collector = Receiver::start();
     let (url, _serving) = behind_tls(&collector);
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, &url, SOON);

@@ -28,7 +28,11 @@ pub fn new_project() -> RelayOptions {
 
 pub fn dispatcher(plugins: Arc<dyn Plugins>, options: &RelayOptions, random: &Random) -> Arc<Dispatcher> {
     let random = random.clone();
-    Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), Arc::new(move || Jitter::new(random.draw(|rng| rng.f64()))))
+    Dispatcher::new(
+        plugins,
+        options.settings(MEMORY_BUDGET),
+        Arc::new(move || Jitter::new(random.draw(|rng| rng.f64()))),
+    )
 }
 
 /// The part of [`Plugins`] that a simulation has to implement. [`Routed`] supplies the rest.

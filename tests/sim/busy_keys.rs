@@ -170,7 +170,8 @@ async fn a_lost_response_does_not_stall_the_key_until_the_lease_expires() {
 async fn a_shutdown_stops_a_busy_key_and_leaves_no_lease() {
     for stop_after_ms in 50..56 {
         let outbox = Outbox::with_backlog(1, 100);
-        let (relay, shutdown) = (outbox.relay(&new_project()), CancellationToken::new());
+        let relay = outbox.relay(&new_project());
+        let shutdown = CancellationToken::new();
         let stop = async {
             sleep(stop_after_ms * MS).await;
             shutdown.cancel();

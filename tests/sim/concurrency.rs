@@ -98,7 +98,8 @@ async fn run(kind: Kind, concurrency: usize, instance_bytes: u64, seconds: u32) 
     let relay = handlers.relay(store.clone(), None);
     tokio::spawn(async move { relay.run(CancellationToken::new()).await });
 
-    let (mut published, mut counts) = (0, Vec::new());
+    let mut published = 0;
+    let mut counts = Vec::new();
     for _ in 0..5 * seconds {
         counts.push(target.accepted.load(Relaxed));
         while published < BACKLOG + target.accepted.load(Relaxed) * 10 / 9 {
@@ -108,7 +109,8 @@ async fn run(kind: Kind, concurrency: usize, instance_bytes: u64, seconds: u32) 
         }
         sleep(CALL).await;
     }
-    let (from, to) = (counts.len() * 2 / 3, counts.len() - 1);
+    let from = counts.len() * 2 / 3;
+    let to = counts.len() - 1;
     let status = handlers.concurrency().remove(0);
     let busy = (counts[to] - counts[from]) as f64 / (to - from) as f64;
     Measurement { busy, limit: status.limit, restraint: status.restraint }
@@ -182,7 +184,8 @@ mod released_controller {
 
     #[test]
     fn a_second_adjustment_for_one_window_changes_nothing() {
-        let (mut now, mut concurrency) = (Instant::now(), Concurrency::new(Instant::now()));
+        let mut now = Instant::now();
+        let mut concurrency = Concurrency::new(Instant::now());
         for _ in 0..30 {
             now = round(&mut concurrency, now, Duration::from_millis(200), CallEnd::Success);
         }
@@ -195,7 +198,8 @@ mod released_controller {
 
     #[test]
     fn a_limit_of_one_is_reset_by_a_slow_failure_or_by_idle_time() {
-        let (start, mut braked) = (Instant::now(), Concurrency::new(Instant::now()));
+        let start = Instant::now();
+        let mut braked = Concurrency::new(Instant::now());
         let now = round(&mut braked, start, Duration::from_millis(5), CallEnd::Refused);
         assert_eq!((braked.limit(now), braked.clone().limit(now + Duration::from_secs(10))), (1, CONCURRENCY_START));
 

@@ -229,7 +229,8 @@ async fn relay_with_saturated_plugin() -> Arc<ObservedStore> {
 
 fn start_relay(store: &Arc<ObservedStore>) {
     let options = RelayOptions { concurrency: 4 * CONCURRENCY, poll_interval: POLL, ..RelayOptions::default() };
-    let relay = dispatcher(adapt(Arc::new(TopicPlugins(store.clone()))), &options, &Random::new(1)).relay(store.clone(), None);
+    let relay =
+        dispatcher(adapt(Arc::new(TopicPlugins(store.clone()))), &options, &Random::new(1)).relay(store.clone(), None);
     tokio::spawn(async move { relay.run(CancellationToken::new()).await });
 }
 
@@ -241,8 +242,17 @@ async fn a_saturated_plugin_does_not_make_the_relay_poll_in_a_busy_loop() {
 
     let observed = store.observed();
     assert!(observed.waits.len() >= 8, "it waits for work: {:?}", observed.waits);
-    assert!(observed.waits.iter().all(|wait| *wait >= WAKEABLE_WAIT_MIN), "no producer would wake it: {:?}", observed.waits);
-    assert!(observed.statements <= 2 * observed.waits.len(), "{} statements in {:?}", observed.statements, observed.waits);
+    assert!(
+        observed.waits.iter().all(|wait| *wait >= WAKEABLE_WAIT_MIN),
+        "no producer would wake it: {:?}",
+        observed.waits
+    );
+    assert!(
+        observed.statements <= 2 * observed.waits.len(),
+        "{} statements in {:?}",
+        observed.statements,
+        observed.waits
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -260,7 +270,8 @@ async fn a_saturated_plugin_does_not_delay_a_new_message_of_another_plugin() {
 #[tokio::test(start_paused = true)]
 async fn a_delayed_message_starts_within_one_poll_while_another_plugin_is_saturated() {
     let store = relay_with_saturated_plugin().await;
-    let (delay, published) = (POLL * 3, Instant::now());
+    let delay = POLL * 3;
+    let published = Instant::now();
 
     store.publish("quick", delay);
     sleep(delay + POLL_MAX * 2).await;
@@ -279,7 +290,12 @@ async fn a_due_message_that_cannot_be_claimed_causes_one_claim_per_poll() {
 
     let observed = store.observed();
     assert!(observed.waits.len() >= 8, "it waits for work: {:?}", observed.waits);
-    assert!(observed.statements <= 2 * observed.waits.len() + 4, "{} statements in {:?}", observed.statements, observed.waits);
+    assert!(
+        observed.statements <= 2 * observed.waits.len() + 4,
+        "{} statements in {:?}",
+        observed.statements,
+        observed.waits
+    );
 }
 
 #[tokio::test(start_paused = true)]

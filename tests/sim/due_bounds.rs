@@ -46,8 +46,12 @@ fn micros(time: Duration) -> i64 {
 
 /// Returns the share of polls that were sweeps.
 fn run(seed: u64, sweep_takes: Duration) -> f64 {
-    let (mut rng, mut bounds, mut rows) = (fastrand::Rng::with_seed(seed), DueBounds::default(), BTreeMap::new());
-    let (topic, began, mut sweeps): (Arc<str>, _, u32) = ("orders".into(), Instant::now(), 0);
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let mut bounds = DueBounds::default();
+    let mut rows = BTreeMap::new();
+    let topic: Arc<str> = "orders".into();
+    let began = Instant::now();
+    let mut sweeps: u32 = 0;
     let steps = 4000;
     for step in 0..steps {
         let now = STEP * step;
@@ -63,7 +67,8 @@ fn run(seed: u64, sweep_takes: Duration) -> f64 {
         );
         sweeps += u32::from(poll.is_sweep());
 
-        let (start, before) = (bounds.starts([&topic].into_iter()).of(&topic), rows.len());
+        let start = bounds.starts([&topic].into_iter()).of(&topic);
+        let before = rows.len();
         rows.retain(|position, row: &mut Row| *position < start || row.free_at > now);
         bounds.claimed(&topic, (before - rows.len()) as u32, true);
 
@@ -89,7 +94,9 @@ fn every_poll_is_a_sweep_while_sweeps_are_cheap() {
 
 #[test]
 fn a_new_relay_soon_starts_its_claims_after_the_dead_entries() {
-    let (mut bounds, topic, began): (_, Arc<str>, _) = (DueBounds::default(), "orders".into(), Instant::now());
+    let mut bounds = DueBounds::default();
+    let topic: Arc<str> = "orders".into();
+    let began = Instant::now();
     let oldest = Starts([(topic.clone(), Position { due_us: EPOCH_US, id: MessageId(Uuid::nil()) })].into());
 
     for _ in 0..4 {

@@ -16,7 +16,7 @@ use outboxd_core::{
 use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin};
 use tokio::time::{Instant, sleep};
 
-use crate::faults::{Random, Link};
+use crate::faults::{Link, Random};
 use crate::ledger::Ledger;
 use crate::plugins::CONCURRENCY;
 use crate::policy::POLICY;
@@ -59,7 +59,8 @@ impl Shop {
         }
         let mut all = store.list(&MessageFilter::default(), None, u32::MAX).await.unwrap();
         all.sort_by(|a, b| a.id.cmp(&b.id));
-        let (mut follow_ups, mut in_the_lake) = (BTreeMap::<String, Vec<&str>>::new(), vec![]);
+        let mut follow_ups = BTreeMap::<String, Vec<&str>>::new();
+        let mut in_the_lake = vec![];
         for message in &all {
             let headers = store.show(MessageId(message.id.parse().unwrap())).await.unwrap().unwrap().headers;
             let Some(cause) = headers["outboxd-original"].as_str().or(headers["outboxd-cause"].as_str()) else {

@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use outboxd_core::failure::Wait;
 use outboxd_core::{
-    Claim, Held, KEY_FAILURES_MAX, LeaseId, LeaseStatus, MessageId, Order, Outcome, Reason, KeyPauseCause, Settlement,
+    Claim, Held, KEY_FAILURES_MAX, KeyPauseCause, LeaseId, LeaseStatus, MessageId, Order, Outcome, Reason, Settlement,
     Transition,
 };
 use tokio::time::Instant;
 
-use crate::faults::Link;
-use crate::plugins::{RATE_LIMITED, KEY_CALL_INTERVAL};
-use crate::policy::assert_follows;
 use crate::counters::Counters;
+use crate::faults::Link;
+use crate::plugins::{KEY_CALL_INTERVAL, RATE_LIMITED};
+use crate::policy::assert_follows;
 
 /// The ledger's record of one message.
 #[derive(Default)]
@@ -117,7 +117,8 @@ impl Ledger {
 
     /// Records a new message, and its position in the order of its key.
     pub fn published(&self, id: MessageId, topic: &str, key: &str) {
-        let (mut inner, key) = (self.inner(), (topic.to_owned(), key.to_owned()));
+        let mut inner = self.inner();
+        let key = (topic.to_owned(), key.to_owned());
         inner.messages.entry(id).or_default().key = Some(key.clone());
         inner.keys.entry(key).or_default().push(id);
     }
@@ -157,7 +158,8 @@ impl Ledger {
             assert!(is_reported_correctly, "a claim says of itself whether it took over a lost lease");
             assert_eq!(claim.attempt.0, entry.attempts + 1, "attempts rise by one at each claim");
             entry.attempts = claim.attempt.0;
-            let (holder, until) = (holder.clone(), now + lease);
+            let holder = holder.clone();
+            let until = now + lease;
             entry.lease = Some(Lease { id: claim.lease_id, until, holder, is_known, may_be_held, earlier });
             entry.may_be_duplicated |= lapsed;
             inner.taken_over.extend(taken_over);
@@ -271,8 +273,8 @@ impl Ledger {
         if let Some(key) = key.filter(|_| can_pause_key && !settlement.rest.time.is_zero()) {
             let until = paused_until.entry(key).or_insert(now);
             // A recovery may wake an ordered key's head, which is its probe.
-            let is_probed =
-                matches!(settlement.order, Order::ByKey { .. }) && settlement.rest.cause == Some(KeyPauseCause::Failures);
+            let is_probed = matches!(settlement.order, Order::ByKey { .. })
+                && settlement.rest.cause == Some(KeyPauseCause::Failures);
             *until = (now + if is_probed { Duration::ZERO } else { settlement.rest.time }).max(*until);
             match settlement.rest.cause {
                 Some(KeyPauseCause::Plugin) => counters.pauses_by_plugin += 1,
@@ -295,7 +297,8 @@ impl Ledger {
         // once that an operator has ended a lease.
         let may_be_late =
             by.was_frozen_since(inner.granted[&claim.lease_id]) || inner.was_lost(claim.message.id, claim.lease_id);
-        if let Some(key) = claim.message.key.clone().filter(|_| claim.message.topic.starts_with(RATE_LIMITED) && !may_be_late)
+        if let Some(key) =
+            claim.message.key.clone().filter(|_| claim.message.topic.starts_with(RATE_LIMITED) && !may_be_late)
         {
             let now = Instant::now();
             let last = inner

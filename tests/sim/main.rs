@@ -51,7 +51,8 @@ fn for_each_seed(seeds_min: u64, mut run: impl FnMut(u64)) {
         return run(seed);
     }
     let time = Duration::from_secs(number("OUTBOXD_SIM_SECONDS").unwrap_or(0));
-    let (started, first) = (Instant::now(), if time.is_zero() { 0 } else { fastrand::u64(..u64::MAX / 2) });
+    let started = Instant::now();
+    let first = if time.is_zero() { 0 } else { fastrand::u64(..u64::MAX / 2) };
     let seeds_min = if runs_all_seeds() { seeds_min } else { seeds_min.div_ceil(4) };
     let mut count = 0;
     while count < seeds_min || started.elapsed() < time {
@@ -84,7 +85,9 @@ fn runs_all_seeds() -> bool {
 
 #[test]
 fn two_runs_of_one_seed_are_identical() {
-    for scenario in [world::Scenario::NoFaults, world::Scenario::Chaos, world::Scenario::Poison, world::Scenario::Effects] {
+    for scenario in
+        [world::Scenario::NoFaults, world::Scenario::Chaos, world::Scenario::Poison, world::Scenario::Effects]
+    {
         for seed in 0..REPEATED {
             assert_eq!(run(seed, scenario), run(seed, scenario), "seed {seed} ({scenario:?})");
         }
@@ -122,8 +125,14 @@ fn under_faults_every_message_ends_and_every_duplicate_is_explained() {
     assert!(counters.successors > 0, "no settle claimed a key's next message");
     assert!(counters.skipped > 0, "no key was blocked");
     assert!(counters.pauses_by_plugin > 0, "no key had to rest");
-    assert!(counters.pauses_by_retry_after > 0 && counters.pauses_by_circuit_breaker > 0, "no target asked for rest, or none failed often");
-    assert!(counters.pauses_by_rate_limit > 0 && counters.limit_reached > 0 && counters.probes > 0, "no limit of a key was reached");
+    assert!(
+        counters.pauses_by_retry_after > 0 && counters.pauses_by_circuit_breaker > 0,
+        "no target asked for rest, or none failed often"
+    );
+    assert!(
+        counters.pauses_by_rate_limit > 0 && counters.limit_reached > 0 && counters.probes > 0,
+        "no limit of a key was reached"
+    );
     assert!(counters.reordered > 0, "no topic ceased to be ordered");
     assert!(counters.results_waiting_max >= world::RESULTS_MAX, "results never took all their places");
     assert!(counters.stopped_in_a_claim > 0, "no stop came while a claim was under way");
@@ -139,8 +148,14 @@ fn under_faults_every_message_of_outboxes_that_share_their_relays_ends() {
     if !runs_all_seeds() {
         return;
     }
-    assert!(counters.lease_expiries > 0 && counters.fenced > 0 && counters.responses_lost > 0, "no lease or result was lost");
-    assert!(counters.interrupted > 0 && counters.stopped_in_a_claim > 0, "no outbox was removed during a call or a claim");
+    assert!(
+        counters.lease_expiries > 0 && counters.fenced > 0 && counters.responses_lost > 0,
+        "no lease or result was lost"
+    );
+    assert!(
+        counters.interrupted > 0 && counters.stopped_in_a_claim > 0,
+        "no outbox was removed during a call or a claim"
+    );
     assert!(counters.in_order > 0 && counters.limit_reached > 0, "no key was ordered or limited");
     assert!(counters.results_waiting_max >= world::RESULTS_MAX, "no outbox filled its result buffer");
     assert_eq!(run(0, world::Scenario::Fleet), run(0, world::Scenario::Fleet), "a seed does not repeat");
@@ -163,5 +178,8 @@ fn under_faults_each_follow_up_is_published_once_and_no_checkpoint_is_lost() {
     }
     assert!(counters.follow_ups > 0 && counters.loops_ended > 0, "nothing was published, or no loop was ended");
     assert!(counters.fenced > 0 && counters.responses_lost > 0, "no settle was fenced, or none was tried again");
-    assert!(counters.resumed_at_a_checkpoint > 0 && counters.saves_fenced > 0, "no checkpoint was read, or none was fenced");
+    assert!(
+        counters.resumed_at_a_checkpoint > 0 && counters.saves_fenced > 0,
+        "no checkpoint was read, or none was fenced"
+    );
 }

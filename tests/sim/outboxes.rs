@@ -136,7 +136,8 @@ impl Fleet {
     async fn latency_max(&self, outbox: usize, topic: &str, apart: Duration) -> Duration {
         let mut longest = Duration::ZERO;
         for _ in 0..10 {
-            let (before, published) = (self.calls.of(outbox).len(), Instant::now());
+            let before = self.calls.of(outbox).len();
+            let published = Instant::now();
             self.databases[outbox].publish(topic, 1);
             sleep(apart).await;
             longest = longest.max(self.calls.of(outbox).get(before).map_or(Duration::MAX, |at| *at - published));
@@ -220,7 +221,8 @@ async fn settles_that_hang_do_not_block_workers() {
 
 #[tokio::test(start_paused = true)]
 async fn stalled_fan_out_stops_claiming_and_does_not_delay_other_deliveries() {
-    let (fleet, backlog) = (Fleet::running(1), 1000);
+    let fleet = Fleet::running(1);
+    let backlog = 1000;
     let database = &fleet.databases[0];
     database.publishing_hangs.store(true, Relaxed);
     database.publish("routing", backlog);
@@ -296,7 +298,8 @@ async fn a_waiting_message_is_delivered_soon_after_its_plugin_is_loaded() {
 
 #[tokio::test(start_paused = true)]
 async fn a_removed_outbox_stops_renewing_leases_although_its_results_are_unwritten() {
-    let (fleet, remove) = (Fleet::new(1), CancellationToken::new());
+    let fleet = Fleet::new(1);
+    let remove = CancellationToken::new();
     fleet.databases[0].settles_hang.store(true, Relaxed);
     fleet.databases[0].publish("fast", 1000);
 
@@ -333,7 +336,9 @@ fn the_limits_hold_for_all_outboxes_together_however_slow_their_claims_are() {
 }
 
 async fn slow_claims(seed: u64) {
-    let (fleet, random, mut published) = (Fleet::running(6), Random::new(seed), 0);
+    let fleet = Fleet::running(6);
+    let random = Random::new(seed);
+    let mut published = 0;
     for _ in 0..60 {
         let database = &fleet.databases[random.draw(|rng| rng.usize(..6))];
         let (topic, count) = random.draw(|rng| (["fast", "slow", "other", "rated"][rng.usize(..4)], rng.usize(..20)));

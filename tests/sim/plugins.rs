@@ -11,7 +11,7 @@ use outboxd_core::failure::{CallDetails, Fault, Past};
 use outboxd_core::{Admission, Blame, Claim, Health, MessageId, OnDead, Order, Outcome, Reason, RetryPolicy, Target};
 use tokio::time::{Instant, sleep};
 
-use crate::faults::{Random, Link};
+use crate::faults::{Link, Random};
 use crate::ledger::Ledger;
 use crate::policy::POLICY;
 
@@ -146,7 +146,8 @@ impl FakePlugin {
         let ended = call.stop.run_until_cancelled(sleep(took)).await;
         self.link.wait_until_running().await;
         if ended.is_none() || call.stop.is_cancelled() {
-            let (reason, error) = (Reason::Interrupted, "stopped".into());
+            let reason = Reason::Interrupted;
+            let error = "stopped".into();
             return self.finish_call(claim, Outcome::Fault { reason, error, blame: Blame::Host });
         }
         self.finish_call(claim, self.outcome(claim, past))

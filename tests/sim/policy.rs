@@ -24,13 +24,15 @@ pub fn assert_follows<'a>(
     attempt: u32,
     max_attempts: u32,
 ) {
-    let is_allowed = earlier.map(Some).chain([outcome]).any(|outcome| follows(outcome, settlement, wait, attempt, max_attempts));
+    let is_allowed =
+        earlier.map(Some).chain([outcome]).any(|outcome| follows(outcome, settlement, wait, attempt, max_attempts));
     let transition = &settlement.transition;
     assert!(is_allowed, "attempt {attempt} of {max_attempts}: {transition:?} does not follow from {outcome:?}");
 }
 
 fn follows(outcome: Option<&Outcome>, settlement: &Settlement, wait: Wait, attempt: u32, max_attempts: u32) -> bool {
-    let (transition, key_pause) = (&settlement.transition, &settlement.rest.time);
+    let transition = &settlement.transition;
+    let key_pause = &settlement.rest.time;
     // A message that was woken early makes up for it before its final attempt.
     let lead = if attempt + 1 == max_attempts { POLICY.backoff.max } else { Duration::ZERO };
     let longest = lead + if wait.is_slowed { backoff_max(max_attempts - 1) } else { backoff_max(attempt) };

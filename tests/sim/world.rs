@@ -16,11 +16,11 @@ use outboxd_store::{Changed, KeyFilter, KeyState, MemoryMessage, MemoryStore, Ou
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::counters::Counters;
 use crate::effects::Shop;
-use crate::faults::{Random, FaultyStore, Link, LinkFault};
+use crate::faults::{FaultyStore, Link, LinkFault, Random};
 use crate::ledger::Ledger;
 use crate::plugins::{PluginBehavior, Plugins};
-use crate::counters::Counters;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
@@ -332,7 +332,11 @@ impl World {
         if self.scenario == Scenario::Poison {
             let poison_messages = self.behavior.poison_messages.lock().expect("not poisoned").clone();
             let counters = self.ledger.counters();
-            assert_eq!(counters.crashed, poison_messages.len() as u64, "all killers end crashed, and nothing beside them");
+            assert_eq!(
+                counters.crashed,
+                poison_messages.len() as u64,
+                "all killers end crashed, and nothing beside them"
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::failure::Wait;
-use outboxd_core::{Attempt, LeaseStatus, MessageId, Reason, KeyPause, KeyPauseCause, Settlement, State, Transition};
+use outboxd_core::{Attempt, KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition};
 use outboxd_store::{
     Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Note, Notes, Selection, TopicStats,
     new_endpoint_secret,
@@ -473,7 +473,9 @@ async fn a_held_message_reports_its_wait_and_its_keys_head_and_pause(store: Test
 async fn enabled_endpoints_are_counted_by_their_failures(store: TestStore) {
     let mut ids = Vec::new();
     for _ in 0..4 {
-        let (url, topics, secret) = ("https://acme.example/".into(), vec!["*".into()], new_endpoint_secret());
+        let url = "https://acme.example/".into();
+        let topics = vec!["*".into()];
+        let secret = new_endpoint_secret();
         let new = NewEndpoint { tenant: "acme".into(), url, topics, headers: Default::default(), secret };
         ids.push(store.admin.add_endpoint(&new).await.unwrap());
     }

@@ -221,7 +221,8 @@ impl TestStore {
         } else {
             self.clear().await;
             let store = self.another_relay().await;
-            (self.outbox, self.admin) = (store.outbox, store.admin);
+            self.outbox = store.outbox;
+            self.admin = store.admin;
         }
     }
 
@@ -252,7 +253,9 @@ impl TestStore {
             Some(RawConnection::Postgres(connection)) => {
                 commit(connection.begin().await.expect("begin"), &outbox, messages).await
             }
-            Some(RawConnection::MySql(connection)) => commit(connection.begin().await.expect("begin"), &outbox, messages).await,
+            Some(RawConnection::MySql(connection)) => {
+                commit(connection.begin().await.expect("begin"), &outbox, messages).await
+            }
             None => unreachable!("memory has its own way"),
         }
     }

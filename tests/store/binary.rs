@@ -79,7 +79,8 @@ mod tables {
         store.publish_one(draft(TOPIC)).await;
         let settled =
             [Settlement { follow_ups: vec![image()], ..settlement(&store.claim_one().await, Transition::Delivered) }];
-        let (url, table) = (&store.options.url, store.options.table.to_string());
+        let url = &store.options.url;
+        let table = store.options.table.to_string();
         let by_client = || standalone::publish(url, &table, 9, vec![NewMessage::binary(TOPIC, b"\0", PROTOBUF)]);
 
         assert!(in_sql(&store, &literal(&store, b"\0"), "'a/b'").await.unwrap_err().contains(binary::NOT_ENABLED));
@@ -139,7 +140,8 @@ async fn the_limit_applies_to_the_bytes_and_not_to_their_encoding(store: TestSto
 
 async fn json_that_only_resembles_a_binary_payload_stays_json(store: TestStore) {
     let store = store.reconnect(|options| options.payload_max = 3000).await;
-    let (small, large) = (binary::encode(b"abc"), binary::encode(&bytes(3000)));
+    let small = binary::encode(b"abc");
+    let large = binary::encode(&bytes(3000));
     let json =
         |text: &str| draft(TOPIC).headers(&[("content-type", PROTOBUF), ("a", CONTENT_TYPE_HEADER)]).payload(text);
     store.publish(vec![json(&small), json(&large)]).await;
@@ -168,7 +170,8 @@ async fn a_binary_payload_is_shown_in_base64_and_found_by_its_content_type(store
     let small = store.publish_one(draft(TOPIC).binary(&bytes(64 << 10), PROTOBUF)).await;
     let large = store.publish_one(draft(TOPIC).binary(&bytes((1 << 20) - 2), "image/png")).await;
 
-    let (shown, cut) = (store.show(small).await, store.show(large).await);
+    let shown = store.show(small).await;
+    let cut = store.show(large).await;
     let whole = store.admin.whole(large).await.unwrap().unwrap();
     let found = store.admin.scan(&Search { text: Some("x-protobuf".into()), ..Search::default() }, 9, 9).await.unwrap();
 

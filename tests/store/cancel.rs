@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{
-    Claim, FollowUp, Lane, LeaseStatus, MessageId, Order, KeyPause, KeyPauseCause, Settlement, State, Transition,
+    Claim, FollowUp, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, Order, Settlement, State, Transition,
 };
 use outboxd_store::{KeyFilter, MessageFilter};
 

@@ -30,7 +30,8 @@ async fn deliver(store: &TestStore, claim: &Claim, follow_ups: Vec<FollowUp>) {
 
 /// Copies an original or a subscriber's copy for two endpoints.
 async fn copy_for_endpoints(store: &TestStore, claim: &Claim) {
-    let (message, id) = (&claim.message, claim.message.id.to_string());
+    let message = &claim.message;
+    let id = claim.message.id.to_string();
     let of = Lineage::of(message).original();
     let original = of.unwrap_or(Original { id: &id, topic: &message.topic, key: message.key.as_deref() });
     let copy = |endpoint| EndpointCopy::new("crm", endpoint, "acme", original).via(of.map(|_| message.id));

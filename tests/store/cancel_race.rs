@@ -137,7 +137,8 @@ async fn no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy(store: 
     // The subscribers always fail, so only a cancel ends their copies.
     let relay = async || {
         let lanes = [TOPIC, COPIES[0], COPIES[1]].map(|topic| Lane::new(topic, 4, BLOCK));
-        let (deadline, mut seen) = (Instant::now() + LEASE * 2, HashSet::new());
+        let deadline = Instant::now() + LEASE * 2;
+        let mut seen = HashSet::new();
         while cancelled_at.lock().unwrap().len() < MESSAGES || !undelivered_ids(&store).await.is_empty() {
             assert!(Instant::now() < deadline, "cancelled messages remain");
             let started = Instant::now();
@@ -195,7 +196,8 @@ async fn the_documented_privileges_suffice(store: TestStore) {
 
 async fn a_cancel_that_waits_for_a_replace_cancels_the_new_version(store: TestStore) {
     let replace = call(&store, &format!("replace('{TOPIC}', 'cart', '1', 'customer', null, null, null, null)"));
-    let (cart, checkout) = (TestStore::another_connection(&store).await, TestStore::another_connection(&store).await);
+    let cart = TestStore::another_connection(&store).await;
+    let checkout = TestStore::another_connection(&store).await;
     for statement in ["begin", &replace, "commit", "begin", &replace] {
         cart.execute(statement).await.unwrap();
     }

@@ -59,7 +59,8 @@ async fn a_table_that_many_messages_went_through_is_at_most_three_times_as_large
     sqlx::raw_sql("vacuum analyze outbox").execute(&mut connection).await.expect("vacuumed");
     let before = bytes(&mut connection).await;
 
-    let (mut claims, started) = (Vec::new(), Instant::now());
+    let mut claims = Vec::new();
+    let started = Instant::now();
     for _ in 0..churned / BATCH {
         publish(&mut connection, "passing", BATCH, Duration::ZERO).await;
         let asked = Instant::now();
@@ -74,12 +75,14 @@ async fn a_table_that_many_messages_went_through_is_at_most_three_times_as_large
         }
     }
 
-    let (took, after) = (started.elapsed(), bytes(&mut connection).await);
+    let took = started.elapsed();
+    let after = bytes(&mut connection).await;
     // The test's own vacuum above does not count.
     let vacuums = "select vacuum_count - 1 from pg_stat_all_tables where relid = 'outbox'::regclass";
     let vacuums: i64 = sqlx::query_scalar(vacuums).fetch_one(&mut connection).await.expect("counted");
     let tenth = claims.len() / 10;
-    let (first, last) = (median(claims[..tenth].to_vec()), median(claims[claims.len() - tenth..].to_vec()));
+    let first = median(claims[..tenth].to_vec());
+    let last = median(claims[claims.len() - tenth..].to_vec());
     println!(
         "{churned} messages in {took:.0?}, {autovacuum}, {vacuums} vacuums: {before} bytes before, {after} after ({:.2} times); a claim \
          of {BATCH}: {first:.1?} in the first tenth, {last:.1?} in the last ({:.2} times)",

@@ -93,7 +93,8 @@ fn outcome(published: &Result<Published, PublishError>) -> &'static str {
 
 /// Drops a future after it has been polled this often. Returns whether it completed before that.
 async fn cancel_after(polls: u32, future: impl Future) -> bool {
-    let (mut future, mut left) = (pin!(future), polls);
+    let mut future = pin!(future);
+    let mut left = polls;
     poll_fn(|context| {
         left -= 1;
         match future.as_mut().poll(context) {
@@ -202,7 +203,8 @@ macro_rules! runner {
                 let mut rival = connect(run.store).await;
                 let writes: Vec<String> = (100..150).map(|order| run.write(order)).collect();
                 query(&mut rival, &format!("begin; {}", writes.join("; "))).await.unwrap();
-                let (first, second) = (run.write(1) + "; rollback", run.write(100));
+                let first = run.write(1) + "; rollback";
+                let second = run.write(100);
 
                 let (won, lost) = tokio::join!(query(&mut rival, &first), query(victim, &second));
 

@@ -153,15 +153,13 @@ async fn doctor_finds_a_standby_and_its_errors_are_retryable() {
     let server = tokio::task::spawn_blocking(TestPostgres::start).await.unwrap();
     let store = TestStore::postgres_on(&server).await;
     store.publish_one(draft(TOPIC)).await;
-    let (options, server) = (
-        store.options.clone(),
-        tokio::task::spawn_blocking(|| {
-            server.demote();
-            server
-        })
-        .await
-        .unwrap(),
-    );
+    let options = store.options.clone();
+    let server = tokio::task::spawn_blocking(|| {
+        server.demote();
+        server
+    })
+    .await
+    .unwrap();
 
     let database = finding(&options, "database").await;
     let relay = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.unwrap();

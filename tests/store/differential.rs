@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd_core::{
-    AttemptRecord, Held, Lane, LeaseStatus, MessageId, OnDead, Order, Reason, KeyPause, KeyPauseCause, Settlement, State,
-    Transition,
+    AttemptRecord, Held, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order, Reason, Settlement,
+    State, Transition,
 };
 use outboxd_store::{KeyFilter, MessageFilter, Selection};
 use proptest::prelude::*;
@@ -75,7 +75,8 @@ impl Run {
 
     /// Performs an operation and describes its result, with numbers in place of IDs.
     async fn perform(&mut self, operation: &Operation) -> String {
-        let (outbox, admin) = (self.store.outbox.clone(), self.store.admin.clone());
+        let outbox = self.store.outbox.clone();
+        let admin = self.store.admin.clone();
         let answer = match operation {
             Operation::Publish { topic, key, count, delay, expires, dedup } => {
                 let mut draft = draft(TOPICS[*topic]).delay(minutes(*delay)).payload("[1, 2]");
@@ -167,7 +168,10 @@ impl Run {
                             },
                         );
                         // Keys can only be paused in topics that are ordered or limited by key.
-                        Settlement { rest: if lease.order == Order::None { KeyPause::default() } else { rest }, ..settled }
+                        Settlement {
+                            rest: if lease.order == Order::None { KeyPause::default() } else { rest },
+                            ..settled
+                        }
                     })
                     .collect();
                 format!("{:?}", outbox.settle(&settlements).await.expect("settle"))
@@ -229,7 +233,8 @@ impl Run {
                 String::new()
             }
             Operation::Tick { topic, key, at_ms, registers } => {
-                let (topic, schedule) = (TOPICS[*topic].to_owned(), KEYS[*key].to_owned());
+                let topic = TOPICS[*topic].to_owned();
+                let schedule = KEYS[*key].to_owned();
                 if *registers {
                     admin.register_schedule(&schedule, &topic).await.expect("register");
                 }

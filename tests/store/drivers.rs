@@ -67,7 +67,8 @@ async fn run(mut command: Command, script: &str) {
 }
 
 fn check(driver: &str, output: &Output) {
-    let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{driver}: {stderr}");
     let tried: Vec<CaseResult> = stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     let mut protocols: BTreeMap<&str, usize> = BTreeMap::new();
@@ -144,7 +145,10 @@ async fn psql() {
         let error = (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned());
         let sql = "select count(*) from shop.outbox";
         let rows: i64 = sqlx::query_scalar(sql).fetch_one(&mut store.postgres_connection().await).await.unwrap();
-        assert_as_expected("psql", &CaseResult { protocol: "simple".into(), name: case.name, error, rows: rows as u64 });
+        assert_as_expected(
+            "psql",
+            &CaseResult { protocol: "simple".into(), name: case.name, error, rows: rows as u64 },
+        );
     }
 }
 
@@ -171,7 +175,10 @@ async fn sqlx_in_both_protocols() {
             }
             let sql = "select count(*) from shop.outbox";
             let rows: i64 = sqlx::query_scalar(sql).fetch_one(&mut connection).await.unwrap();
-            assert_as_expected("sqlx", &CaseResult { protocol: protocol.into(), name: case.name, error, rows: rows as u64 });
+            assert_as_expected(
+                "sqlx",
+                &CaseResult { protocol: protocol.into(), name: case.name, error, rows: rows as u64 },
+            );
         }
     }
 }

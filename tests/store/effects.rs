@@ -39,7 +39,10 @@ mod tables {
     async fn a_refused_follow_up_leaves_its_message_unsettled_and_the_others_unpublished(store: TestStore) {
         let claim = claimed(&store).await;
 
-        let settled = store.outbox.settle(&[settlement_with(&claim, Transition::Delivered, vec![copy(), new_message("", "{}")])]).await;
+        let settled = store
+            .outbox
+            .settle(&[settlement_with(&claim, Transition::Delivered, vec![copy(), new_message("", "{}")])])
+            .await;
 
         assert!(matches!(settled, Err(StoreError::Refused(_))), "{settled:?}");
         assert_eq!(store.state_of(claim.message.id).await, State::Processing);
@@ -96,7 +99,8 @@ async fn a_follow_up_arrives_as_its_handler_wrote_it(store: TestStore) {
     let draft = Draft { topic: NEXT.into(), key: Some("007".into()), payload: PAYLOAD.into(), headers, delay: MINUTE };
     let never = Draft { delay: Duration::MAX, key: None, ..draft.clone() };
 
-    settle(&store, settlement_with(&claim, Transition::Delivered, vec![FollowUp::New(draft), FollowUp::New(never)])).await;
+    settle(&store, settlement_with(&claim, Transition::Delivered, vec![FollowUp::New(draft), FollowUp::New(never)]))
+        .await;
 
     assert_eq!(claim_follow_ups(&store).await, []);
     store.age(MINUTE).await;
@@ -120,7 +124,8 @@ async fn a_copy_is_its_original_under_another_topic_and_id(store: TestStore) {
         Vec::from_iter(message.shown_headers().cloned()),
         [("a".into(), "b".into()), ("outboxd-original".into(), id.to_string())]
     );
-    let (copy, original) = (store.show(message.id).await.summary, store.show(id).await.summary);
+    let copy = store.show(message.id).await.summary;
+    let original = store.show(id).await.summary;
     assert_eq!((copy.created_at_ms, copy.expires_at_ms), (original.created_at_ms, original.expires_at_ms));
     assert_eq!(original.state, "delivered");
 }
@@ -139,7 +144,10 @@ async fn a_message_that_is_deleted_leaves_its_follow_ups(store: TestStore) {
 async fn fan_out(store: &TestStore, payload: &str) {
     store.publish_one(draft(TOPIC).payload(payload).dedup_key("order-7").expires(MINUTE * 9)).await;
     let copies = vec![copy(), FollowUp::Copy { topic: "lake/order.created".into() }];
-    assert_eq!(settle(store, settlement_with(&store.claim_one().await, Transition::Delivered, copies)).await, LeaseStatus::Held);
+    assert_eq!(
+        settle(store, settlement_with(&store.claim_one().await, Transition::Delivered, copies)).await,
+        LeaseStatus::Held
+    );
     store.admin.purge(Finished::Delivered, Duration::ZERO, 9).await.unwrap();
 }
 
@@ -212,7 +220,10 @@ async fn a_retry_and_a_dead_letter_publish_nothing(store: TestStore) {
     for transition in [retry(MINUTE), dead()] {
         let claim = claimed(&store).await;
 
-        assert_eq!(settle(&store, settlement_with(&claim, transition, vec![copy(), new_message(NEXT, "1")])).await, LeaseStatus::Held);
+        assert_eq!(
+            settle(&store, settlement_with(&claim, transition, vec![copy(), new_message(NEXT, "1")])).await,
+            LeaseStatus::Held
+        );
     }
 
     assert_eq!(claim_follow_ups(&store).await, []);
@@ -226,7 +237,10 @@ async fn a_lost_lease_publishes_nothing_and_a_lease_publishes_once(store: TestSt
     for (claim, status, published) in
         [(&stale, LeaseStatus::Lost, 0), (&fresh, LeaseStatus::Held, 2), (&fresh, LeaseStatus::Lost, 0)]
     {
-        assert_eq!(settle(&store, settlement_with(claim, Transition::Delivered, vec![copy(), new_message(NEXT, "1")])).await, status);
+        assert_eq!(
+            settle(&store, settlement_with(claim, Transition::Delivered, vec![copy(), new_message(NEXT, "1")])).await,
+            status
+        );
         assert_eq!(claim_follow_ups(&store).await.len(), published);
     }
 }
@@ -251,7 +265,8 @@ async fn a_batch_publishes_thousands_of_follow_ups_and_large_ones(store: TestSto
     store.publish(vec![draft(TOPIC); 500]).await;
     let follow_ups = vec![copy(), copy(), new_message(NEXT, "1"), new_message(NEXT, "2")];
     let claims = store.claim(500).await;
-    let mut batch: Vec<_> = claims.iter().map(|claim| settlement_with(claim, Transition::Delivered, follow_ups.clone())).collect();
+    let mut batch: Vec<_> =
+        claims.iter().map(|claim| settlement_with(claim, Transition::Delivered, follow_ups.clone())).collect();
     batch[0].follow_ups.extend(vec![new_message(NEXT, &format!("{:?}", "\"".repeat(500_000))); 4]);
 
     let statuses = crate::backend::write(&*store.outbox, &batch).await;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Claim, LeaseStatus, MessageId, OnDead, Order, KeyPause, KeyPauseCause, Settlement, State, Transition};
+use outboxd_core::{
+    Claim, KeyPause, KeyPauseCause, LeaseStatus, MessageId, OnDead, Order, Settlement, State, Transition,
+};
 use outboxd_store::{Changed, KeyFilter, KeyState};
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
@@ -33,7 +35,10 @@ on_every_store! {
 }
 
 mod databases {
-    use super::{a_message_that_is_deleted_on_delivery_lets_its_key_continue, messages_with_the_same_timestamp_come_in_insert_order};
+    use super::{
+        a_message_that_is_deleted_on_delivery_lets_its_key_continue,
+        messages_with_the_same_timestamp_come_in_insert_order,
+    };
 
     crate::backend::on_every_database! {
         messages_with_the_same_timestamp_come_in_insert_order

@@ -178,15 +178,18 @@ async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_o
     });
     let mut producers = tokio::task::JoinSet::new();
     for _ in 0..PRODUCERS {
-        let (race, store) = (race.clone(), TestStore::another_connection(&store).await);
+        let race = race.clone();
+        let store = TestStore::another_connection(&store).await;
         producers.spawn(async move { race.produce(&store, until).await });
     }
     let mut others = tokio::task::JoinSet::new();
     for _ in 0..RELAYS {
-        let (race, store) = (race.clone(), store.another_relay().await);
+        let race = race.clone();
+        let store = store.another_relay().await;
         others.spawn(async move { race.relay(store).await });
     }
-    let (operator_race, operator_store) = (race.clone(), store.another_relay().await);
+    let operator_race = race.clone();
+    let operator_store = store.another_relay().await;
     others.spawn(async move { operator_race.act_as_operator(operator_store).await });
 
     while let Some(producer) = producers.join_next().await {
@@ -201,7 +204,8 @@ async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_o
     let in_time = tokio::time::timeout(DRAINED_WITHIN, ended).await;
 
     assert!(in_time.is_ok(), "messages were forgotten: {:?}", store.admin.keys(&KeyFilter::default(), 10).await);
-    let (delivered, blocked) = (race.delivered.load(Relaxed), race.blocked.load(Relaxed));
+    let delivered = race.delivered.load(Relaxed);
+    let blocked = race.blocked.load(Relaxed);
     println!("{delivered} messages of {} keys were delivered by {RELAYS} relays, {blocked} blocks undone", KEYS.len());
     assert!(delivered > 100 && blocked > 0, "the race was one");
     let stats = store.admin.stats().await.expect("stats");
@@ -221,13 +225,12 @@ async fn discard_while_becoming_head(
 ) -> (Vec<MessageId>, JoinHandle<Result<u64, StoreError>>, PgConnection) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let mut arranging = store.postgres_connection().await;
-    let (locks, adds) = (
-        "select id from shop.outbox where id = $1 for update",
-        "insert into shop.outbox_keys (topic, key, head) values ($2, 'a', $1)",
-    );
+    let locks = "select id from shop.outbox where id = $1 for update";
+    let adds = "insert into shop.outbox_keys (topic, key, head) values ($2, 'a', $1)";
     sqlx::raw_sql("begin").execute(&mut arranging).await.unwrap();
     sqlx::query(locks).bind(published[0].0).execute(&mut arranging).await.unwrap();
-    let (admin, first) = (store.admin.clone(), Selection::Ids(vec![published[0]]));
+    let admin = store.admin.clone();
+    let first = Selection::Ids(vec![published[0]]);
     let discard = tokio::spawn(async move { admin.discard(&first, 1).await });
     wait_until_one_waits_for_a_lock(&mut store.postgres_connection().await).await;
     sqlx::query(adds).bind(published[0].0).bind(TOPIC).execute(&mut arranging).await.unwrap();

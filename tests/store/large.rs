@@ -121,7 +121,8 @@ async fn a_large_backlog_is_estimated_beside_exact_small_ones(store: TestStore) 
         .unwrap();
     store.publish(vec![draft("small"); 3]).await;
 
-    let (bounded, exact) = (store.admin.bounded_stats().await.unwrap(), store.admin.stats().await.unwrap());
+    let bounded = store.admin.bounded_stats().await.unwrap();
+    let exact = store.admin.stats().await.unwrap();
 
     assert_eq!(exact[0].pending, WAITING + 1);
     assert!(bounded[0].is_estimate() && bounded[0].pending.abs_diff(WAITING) < WAITING / 5, "{bounded:?}");

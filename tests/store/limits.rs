@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Claim, LeaseStatus, MessageId, Order, Reason, KeyPause, Settlement, State, Transition};
+use outboxd_core::{Claim, KeyPause, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition};
 use outboxd_store::{Changed, KeyState, Selection};
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
@@ -248,9 +248,7 @@ async fn a_discard_after_a_switch_to_ordered_starts_no_second_call_of_the_key(st
     assert_eq!(store.state_of(published[2]).await, State::Held);
 }
 
-async fn discarding_a_delayed_slot_holder_after_a_switch_to_ordered_starts_no_second_call(
-    store: TestStore,
-) {
+async fn discarding_a_delayed_slot_holder_after_a_switch_to_ordered_starts_no_second_call(store: TestStore) {
     let published = store.publish_keyed(&["a"; 3]).await;
     let claims = store.claim_by_key(9, TWO_PER_KEY).await;
     assert_eq!(ids(&claims), published[..2]);

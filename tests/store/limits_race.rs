@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use outboxd_core::{Claim, KEY_FAILURES_MAX, Lane, MessageId, Order, Reason, KeyPause, KeyPauseCause, Settlement, Transition};
+use outboxd_core::{
+    Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, MessageId, Order, Reason, Settlement, Transition,
+};
 use outboxd_store::{KeyFilter, OnDelivered, Selection, Store};
 use sqlx::{Connection as _, PgConnection};
 
@@ -71,7 +73,8 @@ impl Race {
             (Transition::Delivered, _) => KeyPause { failures: Some(0), ..KeyPause::default() },
             (Transition::Pending { .. }, 0) => {
                 self.pauses.fetch_add(1, Relaxed);
-                let (time, cause) = (Duration::from_millis(3), Some(KeyPauseCause::Failures));
+                let time = Duration::from_millis(3);
+                let cause = Some(KeyPauseCause::Failures);
                 KeyPause { time, cause, failures: Some(KEY_FAILURES_MAX) }
             }
             _ => KeyPause::default(),
@@ -110,10 +113,13 @@ async fn relays_never_exceed_the_limit_of_a_key_nor_forget_one(store: TestStore)
     let begun = Instant::now();
     let mut all = tokio::task::JoinSet::new();
     for _ in 0..RELAYS {
-        let (race, store, total) = (race.clone(), store.another_relay().await, published.len());
+        let race = race.clone();
+        let store = store.another_relay().await;
+        let total = published.len();
         all.spawn(async move { race.relay(store, total).await });
     }
-    let (operator_race, operator_store) = (race.clone(), store.another_relay().await);
+    let operator_race = race.clone();
+    let operator_store = store.another_relay().await;
     all.spawn(async move { operator_race.act_as_operator(operator_store, published).await });
 
     let ended = async {
@@ -147,7 +153,8 @@ async fn a_statement_that_frees_slots_locks_their_keys_in_sorted_order() {
         let store = store
             .reconnect(|options| {
                 options.on_delivered = OnDelivered::Delete;
-                (options.lock_timeout, options.statement_timeout) = (LEASE, LEASE);
+                options.lock_timeout = LEASE;
+                options.statement_timeout = LEASE;
             })
             .await;
         let published = store.publish_keyed(&["h", "c", "f", "a", "e", "b", "g", "d"]).await;
@@ -158,7 +165,8 @@ async fn a_statement_that_frees_slots_locks_their_keys_in_sorted_order() {
         let mut other = other.begin().await.unwrap();
         let first = "select key from shop.outbox_keys where key = 'a' for update";
         sqlx::query(first).execute(&mut *other).await.unwrap();
-        let (outbox, admin) = (store.outbox.clone(), store.admin.clone());
+        let outbox = store.outbox.clone();
+        let admin = store.admin.clone();
 
         let ending = tokio::spawn(async move {
             let rest = match what {

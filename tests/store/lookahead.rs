@@ -38,7 +38,8 @@ impl TestStore {
 
     /// Delivers as a relay does until it has claimed the key `lone`. Returns how many messages came first.
     async fn deliver_until_lone(&self, order: Order) -> usize {
-        let (began, mut delivered) = (Instant::now(), 0);
+        let began = Instant::now();
+        let mut delivered = 0;
         loop {
             let claims = self.outbox.claim(&[Lane::new(TOPIC, 8, order)], LEASE, LAPSES_MAX).await.unwrap().claims;
             write(&*self.outbox, &Vec::from_iter(claims.iter().map(|claim| settlement(claim, Transition::Delivered))))

@@ -73,10 +73,12 @@ async fn odd_names_work_on_sqlite_beside_each_other() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn odd_names_work_on_mysql_beside_each_other() {
-    let (store, long) = (TestStore::mysql().await, "x".repeat(63));
+    let store = TestStore::mysql().await;
+    let long = "x".repeat(63);
     // The names of procedures and checks ignore case.
     for name in ODD.into_iter().filter(|name| !name.eq_ignore_ascii_case("outbox")).chain(["\"a`?1\"", &long]) {
-        assert_round_trip(&StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() }, "[1.0]").await;
+        assert_round_trip(&StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() }, "[1.0]")
+            .await;
     }
 }
 

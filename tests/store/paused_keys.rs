@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Claim, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, KeyPause, KeyPauseCause, Settlement, State, Transition};
+use outboxd_core::{
+    Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, LeaseStatus, Order, Settlement, State, Transition,
+};
 use outboxd_store::{Changed, KeyFilter, KeyState};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, ids, on_every_store, retry, settlement};
@@ -222,7 +224,10 @@ async fn topics_that_wait_only_for_a_per_key_rate_limit_are_listed(store: TestSt
     let rate_limited = store.admin.spaced().await.unwrap();
 
     assert!(rate_limited.len() == 1 && rate_limited[0].topic == TOPIC, "{rate_limited:?}");
-    assert!(rate_limited[0].wait > MINUTE / 2 && rate_limited[0].wait <= MINUTE + Duration::from_millis(1), "{rate_limited:?}");
+    assert!(
+        rate_limited[0].wait > MINUTE / 2 && rate_limited[0].wait <= MINUTE + Duration::from_millis(1),
+        "{rate_limited:?}"
+    );
     store.admin.pause(TOPIC).await.unwrap();
     assert_eq!(store.admin.spaced().await.unwrap(), [], "a person paused it");
     store.admin.resume(TOPIC).await.unwrap();

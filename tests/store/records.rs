@@ -203,13 +203,15 @@ fn tally(cause: &str, waited_ms: i64) -> Tally {
 }
 
 async fn rollups_of_relays_that_write_at_once_add_up(store: TestStore) {
-    let (one, other) = ([tally("é", 9), tally("", 1)], [tally("", 1), tally("é", 4)]);
+    let one = [tally("é", 9), tally("", 1)];
+    let other = [tally("", 1), tally("é", 4)];
     for _ in 0..5 {
         tokio::try_join!(store.admin.add_tallies(&one), store.admin.add_tallies(&other)).unwrap();
     }
 
     for period in Period::ALL {
-        let (tallies, mut sum) = (store.admin.tallies(period).await.unwrap(), Tally::default());
+        let tallies = store.admin.tallies(period).await.unwrap();
+        let mut sum = Tally::default();
         tallies.rows.iter().filter(|(_, tally)| tally.cause == "é").for_each(|(_, tally)| sum.add(tally));
         assert_eq!((sum.delivered, sum.failed, sum.waited_ms), (20, 30, 9));
         assert!((0..5).contains(&(tallies.slot_now - tallies.rows[0].0)), "{tallies:?}");

@@ -31,7 +31,11 @@ async fn doctor_problems(options: &StoreOptions) -> String {
 async fn repaired(options: &StoreOptions) -> String {
     let damage = repair(options).await.unwrap().unwrap_or_default();
     migrate_explicitly(options).await.unwrap();
-    assert_eq!((doctor_problems(options).await, repair(options).await.unwrap()), (String::new(), None), "after {damage}");
+    assert_eq!(
+        (doctor_problems(options).await, repair(options).await.unwrap()),
+        (String::new(), None),
+        "after {damage}"
+    );
     damage
 }
 
@@ -100,7 +104,11 @@ async fn each_missing_object_is_named_and_recreated_without_losing_a_message(sto
         ids.push(store.publish_one(draft(TOPIC).key("a")).await);
         store.execute(damage).await.unwrap();
 
-        assert!(doctor_problems(&store.options).await.contains(named), "{damage}: {}", doctor_problems(&store.options).await);
+        assert!(
+            doctor_problems(&store.options).await.contains(named),
+            "{damage}: {}",
+            doctor_problems(&store.options).await
+        );
         assert!(repaired(&store.options).await.contains(named), "{damage}");
     }
 
@@ -162,7 +170,9 @@ async fn a_newer_versions_damage_is_left_to_the_newer_binary(store: TestStore) {
 }
 
 fn endpoint() -> NewEndpoint {
-    let (tenant, url, topics) = ("1".into(), "https://example.com".into(), vec!["*".into()]);
+    let tenant = "1".into();
+    let url = "https://example.com".into();
+    let topics = vec!["*".into()];
     NewEndpoint { tenant, url, topics, headers: Default::default(), secret: new_endpoint_secret() }
 }
 
@@ -189,7 +199,8 @@ const CALLS: [&str; 13] = [
 
 /// Makes each call on a new connection, and returns the errors.
 async fn errors(store: &TestStore, search_path: &str, prefix: &str) -> Vec<String> {
-    let (mut connection, mut errors) = (store.postgres_connection().await, Vec::new());
+    let mut connection = store.postgres_connection().await;
+    let mut errors = Vec::new();
     for call in CALLS {
         let statements =
             format!("set search_path = {search_path}; select pg_current_xact_id(); select * from {prefix}{call}");
@@ -207,7 +218,8 @@ async fn the_routines_of_a_renamed_schema_fail_until_they_are_repaired_even_if_i
         migrate(&tenant(&store, old).await).await.unwrap();
         store.execute(&format!("alter schema {old} rename to {new}")).await.unwrap();
         migrate(&tenant(&store, old).await).await.unwrap();
-        let (renamed, qualified) = (tenant(&store, new).await, format!("{new}."));
+        let renamed = tenant(&store, new).await;
+        let qualified = format!("{new}.");
 
         for (search_path, prefix) in [("public", &*qualified), (old, &qualified), (new, &qualified), (new, "")] {
             let errors = errors(&store, search_path, prefix).await;
@@ -326,14 +338,16 @@ async fn endpoints_that_row_security_or_a_restore_may_hide_are_an_error_instead_
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn procedures_that_are_copied_to_another_database_use_its_outbox() {
-    let (source, copy) = (TestStore::mysql().await, TestStore::mysql().await);
+    let source = TestStore::mysql().await;
+    let copy = TestStore::mysql().await;
     let table = TableName::parse(&format!("{}.outbox", crate::mysql::database(&source))).unwrap();
     let options = StoreOptions { table: table.clone(), ..source.options.clone() };
     let printed = outboxd_store::print_migrations(&options, outboxd_store::Printed::Statements).unwrap();
     let qualifier = table.in_mysql("").replace("``", "");
 
     // A dump leaves the database out of each name that it creates, but not out of a body.
-    let (start, end) = (printed.find("create /*M! or replace */").unwrap(), printed.rfind("\nend;").unwrap());
+    let start = printed.find("create /*M! or replace */").unwrap();
+    let end = printed.rfind("\nend;").unwrap();
     copy.execute("drop procedure outbox_publish; drop procedure outbox_publish_with").await.unwrap();
     copy.execute(&format!("{}\nend", printed[start..end].replace(&format!("*/ {qualifier}"), "*/ "))).await.unwrap();
     copy.execute(&format!("begin; call outbox_publish('{TOPIC}', '1'); commit")).await.unwrap();

@@ -122,7 +122,8 @@ async fn a_copy_is_inserted_once_and_only_while_its_original_exists(store: TestS
     facts.sort_by_key(|facts| facts.seq);
     assert_eq!(Vec::from_iter(facts.iter().map(|facts| facts.id)), [copies[0].id, copies[1].id]);
     assert!(facts[0].headers.contains(&header) && facts[0].headers.contains(&("a".into(), "b".into())));
-    let (first, second) = (store.show(copies[0].id).await.summary, store.show(copies[1].id).await.summary);
+    let first = store.show(copies[0].id).await.summary;
+    let second = store.show(copies[1].id).await.summary;
     assert_eq!((first.key.as_deref(), second.key.as_deref(), first.expires_at_ms), (Some("k"), Some("007"), None));
     assert_eq!(first.created_at_ms, store.show(id).await.summary.created_at_ms);
     let claims = store.outbox.claim(&[lane(COPIES, 9)], LEASE, LAPSES_MAX).await.unwrap().claims;

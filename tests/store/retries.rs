@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use outboxd_core::failure::{Carryover, Dependency, Past, Pick, DelayedMessage, Wait};
+use outboxd_core::failure::{Carryover, DelayedMessage, Dependency, Past, Pick, Wait};
 use outboxd_core::{
-    Claim, Draft, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Reason, KeyPause, Settlement, State, Transition,
+    Claim, Draft, KEY_FAILURES_MAX, KeyPause, Lane, LeaseStatus, MessageId, Order, Reason, Settlement, State,
+    Transition,
 };
 use outboxd_store::delivery::{self, Waiting};
 use outboxd_store::{ClaimTerms, Note, Notes, OutboxRetries, Selection, SleeperPage};
@@ -48,10 +49,8 @@ impl TestStore {
             releases: 2,
             ..Wait::default()
         };
-        let (notes, result) = (
-            Notes::from([(claim.message.id, Note { wait: Some(wait), ..Note::default() })]),
-            [settlement(claim, transition.clone())],
-        );
+        let notes = Notes::from([(claim.message.id, Note { wait: Some(wait), ..Note::default() })]);
+        let result = [settlement(claim, transition.clone())];
         let statuses = match transition {
             Transition::Released { .. } => self.retries().release_with(&result, &notes).await,
             _ => self.retries().settle_with(&result, &notes).await,
@@ -177,8 +176,11 @@ async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_mes
 async fn a_throttled_repeat_pauses_its_ordered_key(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claim = store.claim_picking(Pick::OLDEST, 4, BLOCK).await.0.remove(0);
-    let rest =
-        KeyPause { time: 10 * MINUTE, cause: Some(outboxd_core::KeyPauseCause::RetryAfter), failures: Some(KEY_FAILURES_MAX) };
+    let rest = KeyPause {
+        time: 10 * MINUTE,
+        cause: Some(outboxd_core::KeyPauseCause::RetryAfter),
+        failures: Some(KEY_FAILURES_MAX),
+    };
 
     let repeat = Settlement { rest, ..settlement(&claim, released(10 * MINUTE)) };
     release_carrying(&store, repeat, Carryover { throttled: 1, ..Carryover::default() }).await;
@@ -197,7 +199,9 @@ async fn a_delay_that_an_operator_set_is_not_a_wait(store: TestStore) {
     store.admin.discard(&selection, 1).await.unwrap();
     store.admin.redrive(&selection, 1, 30 * MINUTE, Duration::ZERO).await.unwrap();
 
-    let [DelayedMessage { last: None, .. }] = &store.delayed_page(None, 9).await[..] else { panic!("it could be woken") };
+    let [DelayedMessage { last: None, .. }] = &store.delayed_page(None, 9).await[..] else {
+        panic!("it could be woken")
+    };
 }
 
 async fn a_failed_message_that_is_released_frees_its_limited_key(store: TestStore) {

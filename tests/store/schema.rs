@@ -162,8 +162,8 @@ async fn a_migration_does_not_deadlock_with_relays_that_hold_locks() {
     store.publish_keyed(&["a"]).await;
     store.claim_by_key(9, crate::keys::BLOCK).await;
     back_to_version_2(&store).await;
-    let (one, another) =
-        ("update shop.outbox set lapses = lapses", "update shop.outbox_keys set free_at = free_at where key = 'a'");
+    let one = "update shop.outbox set lapses = lapses";
+    let another = "update shop.outbox_keys set free_at = free_at where key = 'a'";
     for (first, then) in [(one, another), (another, one)] {
         let mut relay = store.postgres_connection().await;
         let mut relay = relay.begin().await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Attempt, Claim, LeaseStatus, MessageId, KeyPause, Settlement, State, Transition};
+use outboxd_core::{Attempt, Claim, KeyPause, LeaseStatus, MessageId, Settlement, State, Transition};
 use outboxd_store::delivery::{Notes, Successors};
 use outboxd_store::{OnDelivered, StoreError, adapt};
 use sqlx::Connection as _;

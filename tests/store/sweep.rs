@@ -86,7 +86,8 @@ impl<'s> Case<'s> {
 
     async fn perform(&self, by: &Store) -> Result<(), StoreError> {
         use Operation::*;
-        let (outbox, admin) = (&by.outbox, &by.admin);
+        let outbox = &by.outbox;
+        let admin = &by.admin;
         let to = |transition: Transition| -> Vec<_> {
             self.claim.iter().map(|claim| settlement(claim, transition.clone())).collect()
         };
@@ -125,7 +126,8 @@ impl<'s> Case<'s> {
         // The time from publishing until the message is due, or its lease ends, in steps of 15 seconds. The rounding
         // allows up to ten seconds more on a busy machine.
         let due = (row.available_at_ms - row.created_at_ms + 5_000) / 15_000 * 15;
-        let (reason, entries) = (row.reason.unwrap_or_default(), shown.history.len());
+        let reason = row.reason.unwrap_or_default();
+        let entries = shown.history.len();
         format!("{} {} {} {reason:?} {due} {entries} {is_paused}", row.state, row.attempts, row.lapses)
     }
 }

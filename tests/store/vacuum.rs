@@ -75,7 +75,8 @@ async fn dead_rows_are_vacuumed_at_the_threshold_and_again_after_a_failed_vacuum
     sqlx::raw_sql(end).execute(&mut connection).await.expect("ended");
 
     // The first vacuum fails, and the rows that died before it no longer count.
-    let (mut purges, begun) = (0, Instant::now());
+    let mut purges = 0;
+    let begun = Instant::now();
     while vacuums(&mut connection).await == 1 {
         assert!(begun.elapsed() < Duration::from_secs(60), "{purges} purges, and no vacuum");
         purge(&store, &*store.admin, THRESHOLD).await;

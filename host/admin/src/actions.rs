@@ -187,7 +187,8 @@ impl ActionRequest {
 
     /// Validates the request. Relative filters such as `since=2h` count back from `at_ms`.
     async fn plan(&self, admin: &Admin, action: Action, at_ms: i64) -> Result<Plan, RequestError> {
-        let (terms, invalid) = (self.terms()?, |why: &str| Err(RequestError::BadRequest(why.into())));
+        let terms = self.terms()?;
+        let invalid = |why: &str| Err(RequestError::BadRequest(why.into()));
         if self.with_selection && !self.dry_run {
             return invalid("with_selection requires dry_run");
         }
@@ -277,7 +278,12 @@ pub async fn act_on_key(
 
 /// Pauses or resumes a topic. It also updates the cached statistics of the topics (the *snapshot*),
 /// so that the next page shows the change at once.
-pub async fn act_on_topic(admin: &Admin, operator: &Person, action: TopicAction, topic: &str) -> Result<Done, RequestError> {
+pub async fn act_on_topic(
+    admin: &Admin,
+    operator: &Person,
+    action: TopicAction,
+    topic: &str,
+) -> Result<Done, RequestError> {
     let paused = action == TopicAction::Pause;
     check_topic_and_key(topic, "")?;
     let routing = admin.handlers.routing();
@@ -299,7 +305,12 @@ pub async fn act_on_topic(admin: &Admin, operator: &Person, action: TopicAction,
 
 /// Pauses or resumes a plugin. It also reads which topics are now paused into the cached snapshot,
 /// so that the next page shows the change at once.
-pub async fn act_on_plugin(admin: &Admin, operator: &Person, action: TopicAction, name: &str) -> Result<Done, RequestError> {
+pub async fn act_on_plugin(
+    admin: &Admin,
+    operator: &Person,
+    action: TopicAction,
+    name: &str,
+) -> Result<Done, RequestError> {
     let routing = admin.handlers.routing();
     let changed = match action {
         TopicAction::Pause => {

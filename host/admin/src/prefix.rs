@@ -25,8 +25,7 @@ impl FromStr for Prefix {
         let path = text.strip_suffix('/').unwrap_or(text);
         let is_valid_segment = |segment: &str| {
             let is_empty_or_dots = segment.trim_matches('.').is_empty();
-            !is_empty_or_dots
-                && segment.chars().all(|char| char.is_ascii_alphanumeric() || "-._~".contains(char))
+            !is_empty_or_dots && segment.chars().all(|char| char.is_ascii_alphanumeric() || "-._~".contains(char))
         };
         match path.strip_prefix('/') {
             _ if path.is_empty() => Ok(Prefix::default()),

@@ -130,8 +130,9 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
 /// process's own tasks.
 pub(crate) fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], brokers: &Brokers) -> Vec<RelayProblem> {
     let down = brokers.list().into_iter().filter(|broker| broker.error.is_some());
-    let down = down
-        .map(|broker| RelayProblem::new("broker", format!("Broker {} is unavailable.", broker.name)).with_page("/#brokers"));
+    let down = down.map(|broker| {
+        RelayProblem::new("broker", format!("Broker {} is unavailable.", broker.name)).with_page("/#brokers")
+    });
     let mut problems = Vec::from_iter(down);
     let mut add = |kind, message: String| problems.push(RelayProblem::new(kind, message).with_page("/#plugins"));
     if plugins.is_empty() {
@@ -210,7 +211,11 @@ fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
     // known to have failed, or if the topic has no dead messages.
     let has_unfinished_failure = stats.last_error.is_some() && (facts.has_failed || stats.dead == 0);
     if stats.dead_letters() > 0 {
-        add("dead-letters", &format!("has {}", counted(stats.dead_letters(), "dead letter")), page_link("/failures", None));
+        add(
+            "dead-letters",
+            &format!("has {}", counted(stats.dead_letters(), "dead letter")),
+            page_link("/failures", None),
+        );
     } else if unfinished > 0 && has_unfinished_failure {
         add("failing", "has failed messages that are waiting for a retry", page_link("/failures", None));
     }

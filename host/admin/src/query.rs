@@ -94,5 +94,7 @@ fn empty_as_none<'de, D: Deserializer<'de>>(field: D) -> Result<Option<String>, 
 }
 
 pub fn parse_id(text: &str) -> Result<MessageId, RequestError> {
-    text.parse::<Uuid>().map(MessageId).map_err(|_| RequestError::BadRequest(format!("{text:?} is not the id of a message")))
+    text.parse::<Uuid>()
+        .map(MessageId)
+        .map_err(|_| RequestError::BadRequest(format!("{text:?} is not the id of a message")))
 }

@@ -85,7 +85,8 @@ impl ReplayRequest {
         let previewed: Option<Selected> =
             self.selection.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
         // A filter such as `since=2h` must mean the same as in the preview, so it uses that time.
-        let (at_ms, missed) = (previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms), self.missed);
+        let at_ms = previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms);
+        let missed = self.missed;
         let includes_recipients = self.include_recipients;
         let mut request = self.into_request()?;
         // A subscriber's target sees a different ID than the copy's row has. Accept either.

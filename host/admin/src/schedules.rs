@@ -33,7 +33,8 @@ pub async fn list(admin: &Admin) -> Result<Vec<ScheduleStatus>, StoreError> {
         let last_run_ms = stored.get(&name).and_then(|row| row.last_tick_ms);
         // A tick is published only once, so the next one is after both now and the last one.
         let next_run_ms = timetable.next_after(stored.now_ms.max(last_run_ms.unwrap_or(0)));
-        let (cron, timezone) = (timetable.expression().into(), timetable.zone().into());
+        let cron = timetable.expression().into();
+        let timezone = timetable.zone().into();
         ScheduleStatus { name, topic, cron, timezone, last_run_ms, next_run_ms }
     };
     Ok(schedules.into_iter().map(status).collect())

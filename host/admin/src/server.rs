@@ -66,7 +66,8 @@ pub async fn serve(listener: TcpListener, router: Arc<ArcSwap<Router>>, end: Can
         };
         let peer = address.ip().to_canonical();
         let Some(permit) = ConnectionPermit::acquire(&counts, peer) else { continue };
-        let (router, end) = (router.clone(), end.clone());
+        let router = router.clone();
+        let end = end.clone();
         tokio::spawn(async move {
             end.run_until_cancelled(serve_connection(stream, Peer(peer), router)).await;
             drop(permit);

@@ -53,7 +53,8 @@ impl ExactJson {
         if depth > DEPTH_MAX {
             return Err(serde_json::Error::custom("it is nested too deeply"));
         }
-        let (text, parse_child) = (raw.get(), |raw| ExactJson::parse(raw, depth + 1));
+        let text = raw.get();
+        let parse_child = |raw| ExactJson::parse(raw, depth + 1);
         // A `RawValue` is valid JSON, so its first byte tells its type.
         Ok(match text.as_bytes().first() {
             Some(b'{') => {

@@ -39,7 +39,9 @@ pub fn embedded_ipv4(ip: IpAddr) -> Vec<IpAddr> {
         // 6to4.
         [0x2002, high, next, ..] => vec![ip, ipv4_from_segments(high, next)],
         // Teredo has the server's address, and the client's with its bits inverted.
-        [0x2001, 0, server, next, ..] => vec![ip, ipv4_from_segments(server, next), ipv4_from_segments(!segments[6], !segments[7])],
+        [0x2001, 0, server, next, ..] => {
+            vec![ip, ipv4_from_segments(server, next), ipv4_from_segments(!segments[6], !segments[7])]
+        }
         // ISATAP.
         [_, _, _, _, 0 | 0x0200, 0x5efe, ..] => vec![ip, low],
         _ => vec![ip],
@@ -47,7 +49,8 @@ pub fn embedded_ipv4(ip: IpAddr) -> Vec<IpAddr> {
 }
 
 fn ipv4_from_segments(high: u16, low: u16) -> IpAddr {
-    let ([a, b], [c, d]) = (high.to_be_bytes(), low.to_be_bytes());
+    let [a, b] = high.to_be_bytes();
+    let [c, d] = low.to_be_bytes();
     IpAddr::V4(Ipv4Addr::new(a, b, c, d))
 }
 

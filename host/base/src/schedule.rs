@@ -125,7 +125,9 @@ impl Timetable {
         for (field, (unit, count, period)) in expression.split(' ').rev().zip(units) {
             let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
             if let Some(step) = steps.find(|step| *step > count) {
-                return Some(format!("{expression:?} does not run every {step} {unit}s, because a step starts again each {period}; list the times instead"));
+                return Some(format!(
+                    "{expression:?} does not run every {step} {unit}s, because a step starts again each {period}; list the times instead"
+                ));
             }
         }
         None
@@ -153,12 +155,16 @@ impl Timetable {
         // This is a binary search between `latest`, which is a due tick, and `upper_bound`, after
         // which none is due. It only searches forward, so it agrees with `next_after` even when the
         // clocks change.
-        let (mut latest, mut upper_bound) = (first_due_after(after_ms)?, now_ms);
+        let mut latest = first_due_after(after_ms)?;
+        let mut upper_bound = now_ms;
         while let Some(next_tick) = first_due_after(latest) {
             let middle = next_tick + (upper_bound - next_tick) / 2;
             match first_due_after(middle) {
                 Some(tick) => latest = tick,
-                None => (latest, upper_bound) = (next_tick, middle),
+                None => {
+                    latest = next_tick;
+                    upper_bound = middle;
+                }
             }
         }
         Some(latest)
@@ -326,7 +332,8 @@ mod tests {
             before in 0..30_000_000_i64,
             downtime in 0..60_000_000_i64,
         ) {
-            let (timetable, after) = (timetable(cron, "Europe/Berlin"), ms(change) - before);
+            let timetable = timetable(cron, "Europe/Berlin");
+            let after = ms(change) - before;
             let all = std::iter::successors(timetable.next_after(after), |tick| timetable.next_after(*tick));
 
             let expected = all.take_while(|tick| *tick <= after + downtime).last();

@@ -138,7 +138,9 @@ impl Broker {
     /// size limit.
     fn check_message(&self, message: &Outgoing) -> Result<(), SendError> {
         let BrokerOptions { protocol, destinations, message_bytes_max, .. } = self.options();
-        let (name, destination, bytes) = (&self.name, &message.destination, message.body().len());
+        let name = &self.name;
+        let destination = &message.destination;
+        let bytes = message.body().len();
         message.check(*protocol)?;
         if !destinations.iter().any(|pattern| pattern.matches(destination)) {
             return Err(SendError::Denied(format!(

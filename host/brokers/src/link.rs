@@ -46,7 +46,12 @@ pub(crate) enum State {
 
 impl Link {
     pub(crate) fn new(route: Route) -> Link {
-        Link { route, state: watch::Sender::new(State::Connecting), wake_supervisor: Notify::new(), in_flight: RwLock::new(()) }
+        Link {
+            route,
+            state: watch::Sender::new(State::Connecting),
+            wake_supervisor: Notify::new(),
+            in_flight: RwLock::new(()),
+        }
     }
 
     pub(crate) fn state(&self) -> State {
@@ -192,9 +197,13 @@ mod tests {
 
     #[test]
     fn a_message_that_may_be_stored_is_not_reported_as_unsent() {
-        let (unknown, unavailable) = (SendError::Unknown("cut".into()), SendError::Unavailable("refused".into()));
+        let unknown = SendError::Unknown("cut".into());
+        let unavailable = SendError::Unavailable("refused".into());
 
-        assert_eq!(combine_errors(unknown.clone(), unavailable.clone()), SendError::Unknown("cut; then refused".into()));
+        assert_eq!(
+            combine_errors(unknown.clone(), unavailable.clone()),
+            SendError::Unknown("cut; then refused".into())
+        );
         assert_eq!(combine_errors(unavailable, unknown.clone()), unknown);
     }
 }

@@ -62,7 +62,8 @@ impl BrokerOptions {
     }
 
     pub(crate) fn fingerprint(&self) -> Fingerprint {
-        let (login, mut hasher) = (self.current_login(), DefaultHasher::new());
+        let login = self.current_login();
+        let mut hasher = DefaultHasher::new();
         (&login.user, &login.sentinel_user).hash(&mut hasher);
         login.secrets().for_each(|secret| secret.expose_secret().hash(&mut hasher));
         let tls = self.tls.clone().unwrap_or_default();
@@ -106,7 +107,8 @@ mod tests {
     fn a_named_pipe_is_not_opened_again() {
         let pipe = std::env::temp_dir().join(format!("outboxd-pipe-{}", uuid::Uuid::now_v7()));
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        let (path, (sender, receiver)) = (pipe.clone(), std::sync::mpsc::channel());
+        let path = pipe.clone();
+        let (sender, receiver) = std::sync::mpsc::channel();
 
         std::thread::spawn(move || sender.send(read_regular_file(&path)));
 
@@ -127,7 +129,8 @@ mod tests {
 
             let login = options.current_login();
 
-            let (user, password) = (login.user.as_ref().unwrap(), login.password.as_ref().unwrap());
+            let user = login.user.as_ref().unwrap();
+            let password = login.password.as_ref().unwrap();
             assert_eq!(format!("{user} {}", password.expose_secret()), expected, "{text}");
         }
         std::fs::remove_file(file).unwrap();

@@ -44,7 +44,8 @@ mod tests {
 
     #[test]
     fn the_delay_grows_to_a_quarter_of_an_hour_and_concurrent_rejections_count_once() {
-        let (mut backoff, mut now) = (LoginBackoff::default(), Instant::now());
+        let mut backoff = LoginBackoff::default();
+        let mut now = Instant::now();
 
         for seconds in [1, 5, 25, 125, 625].into_iter().chain([900; 40]) {
             let until = now + Duration::from_secs(seconds);

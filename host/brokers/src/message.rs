@@ -216,8 +216,10 @@ fn broken_destination_rule(protocol: Protocol, destination: &str) -> Option<&'st
     match protocol {
         Protocol::Kafka => {
             let is_plain = destination.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-            let is_invalid = !is_plain || destination.len() > KAFKA_TOPIC_BYTES_MAX || matches!(destination, "." | "..");
-            is_invalid.then_some("is not a valid Kafka topic; use at most 249 letters, digits, dots, hyphens and underscores")
+            let is_invalid =
+                !is_plain || destination.len() > KAFKA_TOPIC_BYTES_MAX || matches!(destination, "." | "..");
+            is_invalid
+                .then_some("is not a valid Kafka topic; use at most 249 letters, digits, dots, hyphens and underscores")
         }
         // NATS would execute a message to a subject such as `$JS.API.STREAM.DELETE.NAME` as a
         // command.

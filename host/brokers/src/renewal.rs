@@ -68,7 +68,8 @@ pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session
     // Logs when renewals start to fail, and when they work again.
     let mut outage = Outage::new(format!("renewing the connection to broker {name:?}"));
     let mut dns_histories: Vec<DnsHistory> = look_up(&link.route).await.into_iter().map(DnsHistory::new).collect();
-    let (mut rejections, mut last_rejected) = (LoginRejections::default(), None::<RejectedLogin>);
+    let mut rejections = LoginRejections::default();
+    let mut last_rejected = None::<RejectedLogin>;
     loop {
         sleep(INTERVAL).await;
         // The fingerprint is a hash of the user, the passwords and the TLS files as they are now.
@@ -81,7 +82,8 @@ pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session
         } else {
             continue;
         };
-        let (secrets, send_count) = (SecretsVersion::of(&link.route), old.send_count());
+        let secrets = SecretsVersion::of(&link.route);
+        let send_count = old.send_count();
         if !may_replace(old, reason) || last_rejected.as_ref().is_some_and(|login| login.blocks_login(secrets, old)) {
             continue;
         }
@@ -225,7 +227,8 @@ mod tests {
     async fn a_producer_is_kept_while_a_write_may_still_arrive_unless_its_credentials_changed() {
         let options = BrokerOptions::from_url("kafka://127.0.0.1").unwrap();
         let [old, new] = [(); 2].map(|()| Session::new(Arc::new(Fake { is_blocked: false }), options.fingerprint()));
-        let (link, message) = (Link::new(Route { options, guard: Arc::new(|_| Ok(())) }), Outgoing::default());
+        let link = Link::new(Route { options, guard: Arc::new(|_| Ok(())) });
+        let message = Outgoing::default();
         link.state.send_replace(State::Up(old.clone()));
 
         let (_, in_flight) = tokio::join!(biased; link.send(&message), hand_over(&link, &old, &new, Reason::Age));
@@ -240,11 +243,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn rejected_secrets_are_tried_again_only_after_their_delay_and_for_a_connection_in_use() {
         let route = |url| Route { options: BrokerOptions::from_url(url).unwrap(), guard: Arc::new(|_| Ok(())) };
-        let (wrong, changed) = (route("amqp://u:wrong@a"), route("amqp://u:changed@a"));
+        let wrong = route("amqp://u:wrong@a");
+        let changed = route("amqp://u:changed@a");
         let old = Session::new(Arc::new(Fake { is_blocked: false }), wrong.options.fingerprint());
-        let (secrets, delay) = (SecretsVersion::of(&wrong), Duration::from_secs(60));
-        let [soon, late] =
-            [Duration::ZERO, delay].map(|delay| RejectedLogin { secrets, until: Instant::now() + delay, send_count: 0 });
+        let secrets = SecretsVersion::of(&wrong);
+        let delay = Duration::from_secs(60);
+        let [soon, late] = [Duration::ZERO, delay].map(|delay| RejectedLogin {
+            secrets,
+            until: Instant::now() + delay,
+            send_count: 0,
+        });
         assert!(soon.blocks_login(secrets, &old) && !late.blocks_login(SecretsVersion::of(&changed), &old));
 
         old.send(&Outgoing::default(), delay).await.ok();

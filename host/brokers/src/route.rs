@@ -73,7 +73,8 @@ impl Route {
         let try_server = |server: Server| async move {
             let addresses = self.limited(self.addresses(&server)).await.map_err(|error| vec![error.at(&server)])?;
             let try_address = |address| {
-                let (opened, server) = (open(server.clone(), address), server.clone());
+                let opened = open(server.clone(), address);
+                let server = server.clone();
                 async move { self.limited(opened).await.map_err(|error| vec![error.at(server)]) }
             };
             let attempts: Vec<_> = addresses.into_iter().map(try_address).collect();
@@ -115,7 +116,10 @@ impl Route {
     }
 }
 
-async fn with_timeout<T>(limit: Duration, response: impl Future<Output = Result<T, SendError>>) -> Result<T, SendError> {
+async fn with_timeout<T>(
+    limit: Duration,
+    response: impl Future<Output = Result<T, SendError>>,
+) -> Result<T, SendError> {
     let no_response = |_| SendError::Unavailable(format!("no response in {}", humantime::format_duration(limit)));
     timeout(limit, response).await.map_err(no_response)?
 }
@@ -123,8 +127,12 @@ async fn with_timeout<T>(limit: Duration, response: impl Future<Output = Result<
 /// Runs the attempts with staggered starts, and returns the first success. An attempt starts when
 /// the one before it fails or has had its head start, so an unresponsive server does not use up the
 /// time of the others.
-async fn race_staggered<T>(attempts: Vec<impl Future<Output = Result<T, Vec<SendError>>>>) -> Result<T, Vec<SendError>> {
-    let (mut waiting, mut running, mut errors) = (attempts.into_iter(), FuturesUnordered::new(), vec![]);
+async fn race_staggered<T>(
+    attempts: Vec<impl Future<Output = Result<T, Vec<SendError>>>>,
+) -> Result<T, Vec<SendError>> {
+    let mut waiting = attempts.into_iter();
+    let mut running = FuturesUnordered::new();
+    let mut errors = vec![];
     loop {
         if let Some(attempt) = waiting.next() {
             running.push(attempt);

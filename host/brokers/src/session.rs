@@ -70,7 +70,9 @@ impl Session {
     }
 
     pub(crate) async fn send(&self, message: &Outgoing, limit: Duration) -> Result<(), SendFailure> {
-        let (started, confirmed_before, guard) = (Instant::now(), self.confirmed.load(Ordering::Relaxed), UnconfirmedGuard(self));
+        let started = Instant::now();
+        let confirmed_before = self.confirmed.load(Ordering::Relaxed);
+        let guard = UnconfirmedGuard(self);
         let sent = match timeout(limit, self.connection.send(message)).await {
             Ok(sent) => sent,
             Err(_) => {
@@ -87,7 +89,9 @@ impl Session {
 
     /// Sends many messages within one time limit.
     pub(crate) async fn send_all(&self, messages: &[&Outgoing], limit: Duration) -> Vec<Result<(), SendFailure>> {
-        let (started, confirmed_before, guard) = (Instant::now(), self.confirmed.load(Ordering::Relaxed), UnconfirmedGuard(self));
+        let started = Instant::now();
+        let confirmed_before = self.confirmed.load(Ordering::Relaxed);
+        let guard = UnconfirmedGuard(self);
         let mut batch: Vec<_> = messages.iter().map(|message| Pending { message, result: None }).collect();
         timeout(limit, self.connection.send_all(&mut batch)).await.ok();
         let is_silent = self.confirmed.load(Ordering::Relaxed) == confirmed_before
@@ -109,7 +113,8 @@ impl Session {
         if matches!(error, SendError::Denied(_) | SendError::Unknown(_)) {
             self.failures.fetch_add(1, Ordering::Relaxed);
         }
-        let connection_was_dead = error.is_transient() && (self.is_lost() || self.connection.fell_silent_after(started));
+        let connection_was_dead =
+            error.is_transient() && (self.is_lost() || self.connection.fell_silent_after(started));
         Err(SendFailure { error, connection_was_dead })
     }
 

@@ -47,11 +47,13 @@ impl TlsFiles {
         }
         let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-        let (builder, authorities_pem) = (builder.with_root_certificates(roots), to_pem(&authorities));
+        let builder = builder.with_root_certificates(roots);
+        let authorities_pem = to_pem(&authorities);
         let Some((chain_path, key_path)) = &self.identity else {
             return Ok(Tls { config: builder.with_no_client_auth(), authorities_pem, identity_pem: None });
         };
-        let (chain, key_pem) = (read_certificates(chain_path)?, read_pem_file(key_path)?);
+        let chain = read_certificates(chain_path)?;
+        let key_pem = read_pem_file(key_path)?;
         let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes())
             .map_err(|_| format!("{key_path:?} holds no private key; write it as PEM, without a passphrase"))?;
         let identity_pem = Some((to_pem(&chain), key_pem));

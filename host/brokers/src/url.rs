@@ -69,7 +69,8 @@ impl BrokerOptions {
             SCHEMES.into_iter().find(|&(_, protocol, tls, _)| protocol == self.protocol && tls == wants_tls)
         };
         // Kafka has no TLS scheme, so it falls back to its plain one.
-        let (scheme, ..) = find_scheme(is_tls).or_else(|| find_scheme(false)).expect("each protocol has a scheme without TLS");
+        let (scheme, ..) =
+            find_scheme(is_tls).or_else(|| find_scheme(false)).expect("each protocol has a scheme without TLS");
         let path = match self.protocol {
             Protocol::Amqp if self.vhost != "/" => format!("/{}", utf8_percent_encode(&self.vhost, ESCAPED_IN_VHOST)),
             Protocol::Redis if self.redis.database != 0 => format!("/{}", self.redis.database),
@@ -83,8 +84,8 @@ impl BrokerOptions {
 /// example, `nats://a,nats://b` becomes `nats://a,b`. `rest` and the result lack the leading
 /// scheme.
 fn merge_url_list(scheme: &str, rest: &str) -> Result<String, String> {
-    let (separator, rest) =
-        (format!(",{scheme}://"), rest.replace(&format!(", {scheme}://"), &format!(",{scheme}://")));
+    let separator = format!(",{scheme}://");
+    let rest = rest.replace(&format!(", {scheme}://"), &format!(",{scheme}://"));
     let mut urls = rest.split(&separator);
     let first = urls.next().unwrap_or_default();
     let first_login = first.rsplit_once('@').map(|(login, _)| login);

@@ -167,11 +167,7 @@ async fn find_holder(
 
 /// Inserts the rows with one statement. Strings are bound as bytes, so that the connection's
 /// character set does not change them.
-async fn insert_batch(
-    connection: &mut MySqlConnection,
-    outbox: &Outbox,
-    rows: &[Row<'_>],
-) -> Result<(), sqlx::Error> {
+async fn insert_batch(connection: &mut MySqlConnection, outbox: &Outbox, rows: &[Row<'_>]) -> Result<(), sqlx::Error> {
     let insert_one = &outbox.mysql.publish;
     // The statement's last line has the placeholders of one row.
     let placeholders = insert_one.lines().next_back().unwrap_or_default();

@@ -72,7 +72,8 @@ pub async fn publish_all<DB: OutboxDatabase>(
         // The client generates the IDs, not the database. That lets it tell which rows were
         // inserted and which were duplicates, and makes the IDs of one process ascend.
         let rows: Vec<Row<'_>> = batch.iter().map(|message| Row { id: Uuid::now_v7(), message }).collect();
-        let results = DB::insert(transaction, outbox, &rows).await.map_err(|error| with_advice(error, &outbox.table))?;
+        let results =
+            DB::insert(transaction, outbox, &rows).await.map_err(|error| with_advice(error, &outbox.table))?;
         for row in &rows {
             published.push(match results.get(&row.id) {
                 Some(result) => *result,

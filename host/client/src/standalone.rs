@@ -25,7 +25,8 @@ pub async fn publish(
     payload_max: u64,
     messages: Vec<NewMessage>,
 ) -> Result<Vec<Published>, PublishError> {
-    let (mut messages, mut published) = (Some(messages), Vec::new());
+    let mut messages = Some(messages);
+    let mut published = Vec::new();
     let on_published = |more: Vec<Published>| {
         published = more;
         Ok(())

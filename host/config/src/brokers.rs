@@ -195,15 +195,16 @@ fn read_login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -
     match options.protocol {
         Protocol::Nats => {
             login.token = secret("token").or(login.token);
-            (login.nkey, login.credentials) = (secret("nkey"), secret("credentials"));
+            login.nkey = secret("nkey");
+            login.credentials = secret("credentials");
             let alternatives = [&login.password, &login.token, &login.nkey, &login.credentials];
             if alternatives.iter().filter(|secret| secret.is_some()).count() > 1 {
                 reader.error("url", "has several credentials; keep one of password, token, nkey and credentials");
             }
         }
         Protocol::Redis => {
-            (login.sentinel_user, login.sentinel_password) =
-                (reader.string("sentinel_user"), secret("sentinel_password"));
+            login.sentinel_user = reader.string("sentinel_user");
+            login.sentinel_password = secret("sentinel_password");
             if login.sentinel_user.is_some() && !reader.has("sentinel_password") {
                 reader.error("sentinel_password", r#"is required beside sentinel_user; write { env = "NAME" }"#);
             }
@@ -269,5 +270,6 @@ fn read_limits(reader: &Reader, options: &mut BrokerOptions, context: &Context<'
         options.destinations = destinations(reader, "destinations", &patterns);
     }
     let configured = networks(reader, "private_networks");
-    options.private_networks = if reader.has("private_networks") { configured } else { context.private_networks.to_vec() };
+    options.private_networks =
+        if reader.has("private_networks") { configured } else { context.private_networks.to_vec() };
 }

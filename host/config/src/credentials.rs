@@ -84,7 +84,8 @@ impl Entry<'_> {
         if self.reader.has("certificate") != self.reader.has("key") {
             self.reader.error("certificate", "and key go together; write both");
         }
-        let (certificate, key) = (self.optional_secret("certificate"), self.optional_secret("key"));
+        let certificate = self.optional_secret("certificate");
+        let key = self.optional_secret("key");
         match (certificate?, key?) {
             (Some(certificate), Some(key)) => Some(Some(Identity { certificate, key })),
             _ => Some(None),
@@ -111,7 +112,8 @@ impl Entry<'_> {
     }
 
     fn oauth2(&self) -> Option<OAuth2> {
-        let (endpoint, client_id) = (self.optional_endpoint("oauth2"), self.reader.string("client_id"));
+        let endpoint = self.optional_endpoint("oauth2");
+        let client_id = self.reader.string("client_id");
         self.require("client_id");
         let mut params = self.reader.map("params").unwrap_or_default();
         if let Some(scope) = self.reader.string("scope") {
@@ -150,8 +152,10 @@ impl Entry<'_> {
     }
 
     fn google(&self) -> Option<Google> {
-        let (scope, audience) = (self.reader.string("scope"), self.reader.string("audience"));
-        let (endpoint, has_key_file) = (self.optional_endpoint("endpoint"), self.reader.is_table("google"));
+        let scope = self.reader.string("scope");
+        let audience = self.reader.string("audience");
+        let endpoint = self.optional_endpoint("endpoint");
+        let has_key_file = self.reader.is_table("google");
         // A key file needs exactly one of the two. The instance's account may also have neither.
         let has_both = scope.is_some() && audience.is_some();
         let has_neither = scope.is_none() && audience.is_none();
@@ -191,7 +195,8 @@ impl Entry<'_> {
     }
 
     fn aws_keys(&self) -> Option<Method> {
-        let (key_id, secret_key) = (self.secret("access_key_id"), self.secret("secret_access_key"));
+        let key_id = self.secret("access_key_id");
+        let secret_key = self.secret("secret_access_key");
         let session_token = self.optional_secret("session_token")?;
         Some(Method::AwsKeys { key_id: key_id?, secret_key: secret_key?, session_token })
     }

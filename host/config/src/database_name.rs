@@ -7,7 +7,8 @@ use std::ops::Range;
 pub fn canonical_name(url: &str) -> String {
     let Some(path) = url.strip_prefix("sqlite:") else { return without_password(url) };
     let path = path.strip_prefix("//").unwrap_or(path);
-    let absolute = std::path::absolute(path).map_or_else(|_| path.to_owned(), |absolute| absolute.display().to_string());
+    let absolute =
+        std::path::absolute(path).map_or_else(|_| path.to_owned(), |absolute| absolute.display().to_string());
     format!("sqlite:{absolute}")
 }
 
@@ -16,7 +17,8 @@ pub use self::canonical_name as whole_name;
 
 /// Replaces the passwords in a database URL with `…`, so that it can be shown.
 pub fn without_password(url: &str) -> String {
-    let (mut shown, mut copied_to) = (String::new(), 0);
+    let mut shown = String::new();
+    let mut copied_to = 0;
     for password in passwords(url) {
         // Two ranges can overlap, and are then replaced by a single `…`.
         if password.start >= copied_to {

@@ -35,7 +35,11 @@ pub(crate) fn read(
     let section = root.section("limits");
     let entries = root.section("outboxes");
     let storage = Storage { entries: &entries, context, served, is_relay };
-    section.keys().into_iter().filter_map(|name| read_limit(&section, &name, &storage).map(|limit| (name, limit))).collect()
+    section
+        .keys()
+        .into_iter()
+        .filter_map(|name| read_limit(&section, &name, &storage).map(|limit| (name, limit)))
+        .collect()
 }
 
 fn read_limit(section: &Reader, name: &str, storage: &Storage<'_>) -> Option<LimitConfig> {

@@ -145,8 +145,10 @@ fn connection_lines(outbox: &OutboxConfig) -> Vec<String> {
 }
 
 fn outbox_entry_lines(source: &OutboxSource) -> Vec<String> {
-    let (name, outbox) = (source.name(), source.settings());
-    let mut lines = [vec![String::new(), format!("[outboxes.{name}]")], location_lines(outbox), connection_lines(outbox)].concat();
+    let name = source.name();
+    let outbox = source.settings();
+    let mut lines =
+        [vec![String::new(), format!("[outboxes.{name}]")], location_lines(outbox), connection_lines(outbox)].concat();
     if let OutboxSource::Discovered(discovery) = source {
         lines.extend([
             String::new(),
@@ -238,7 +240,10 @@ fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
         }
         Protocol::Redis => {
             let redis = &options.redis;
-            lines.extend([format!("length = {}", redis.length), format!("remember = {}", quoted_duration(redis.remember))]);
+            lines.extend([
+                format!("length = {}", redis.length),
+                format!("remember = {}", quoted_duration(redis.remember)),
+            ]);
             lines.extend(redis.sentinel.iter().map(|primary| format!("sentinel = {}", quoted(primary))));
             lines.extend(options.login.load().sentinel_user.iter().map(|user| format!("# sentinel_user: {user:?}")));
         }

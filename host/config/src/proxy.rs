@@ -28,7 +28,8 @@ pub(super) fn proxies(reader: &Reader, environment: &Environment, read_secret: R
     let parse_exception = |text: &String| ProxyException::parse(text).map_err(|why| reader.error("except", why)).ok();
     proxies.except.extend(except.iter().filter_map(parse_exception));
     proxies.resolves_names = reader.word("resolve", &["relay", "proxy"]) == Some("proxy");
-    let (user, password) = (reader.string("user"), read_secret(reader, "password", environment));
+    let user = reader.string("user");
+    let password = read_secret(reader, "password", environment);
     let password_file = file_path(reader, "password");
     for proxy in [&mut proxies.http, &mut proxies.https].into_iter().flatten() {
         if let Some(user) = &user {

@@ -18,7 +18,7 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
 use super::environment::Environment;
 use super::positive::{positive_duration, positive_size};
-use super::secret::{ReadSecret, SecretFiles, secret, secret_if_available, secret_file, secrets, read_url_with};
+use super::secret::{ReadSecret, SecretFiles, read_url_with, secret, secret_file, secret_if_available, secrets};
 use super::server_credentials::DefinedCredentials;
 use super::{
     Config, DATABASE_DEFAULT, MigrateMode, Settings, Source, admin, brokers, credentials, limits, outboxes,
@@ -62,7 +62,8 @@ pub fn resolve_settings(
 
     // Read the keys that flags can override. They are read even if a flag is given, or they would be
     // reported as unknown.
-    let (file_table, file_admin) = (reader.string("table"), reader.string("admin"));
+    let file_table = reader.string("table");
+    let file_admin = reader.string("admin");
     let file_plugins = reader.string("plugins").map(PathBuf::from);
     let source_of = |key: &str, given: Option<&str>| Source::of(key, given, &reader, environment);
     let table_from = source_of("table", overrides.table.as_deref());
@@ -181,8 +182,15 @@ pub fn resolve_settings(
     };
 
     // Read the sections that take defaults or limits from `config`.
-    let (top_level, selected) = (&config.single_outbox(), overrides.outbox.as_deref());
-    let outboxes_context = outboxes::Context { environment, credentials: &defined_credentials, top_level, has_database_override, selected };
+    let top_level = &config.single_outbox();
+    let selected = overrides.outbox.as_deref();
+    let outboxes_context = outboxes::Context {
+        environment,
+        credentials: &defined_credentials,
+        top_level,
+        has_database_override,
+        selected,
+    };
     config.outboxes = outboxes::outboxes(&reader, &outboxes_context);
     let topic_retention = topic_retention::read(&reader.section("retention").section("topics"), config.retention);
     let limits = limits::read(&reader, &outboxes_context, &config.outboxes, runs_plugins);

@@ -64,7 +64,8 @@ impl DefinedCredentials<'_> {
         let (name, kind) = credential?;
         let region_in_host_name = || aws_region_of(&options.servers.first()?.host).map(str::to_owned);
         let region = if is_msk { configured_region.or_else(region_in_host_name) } else { None };
-        let (login, is_google) = (options.login.load(), self.section.section(&name).has("google"));
+        let login = options.login.load();
+        let is_google = self.section.section(&name).has("google");
         if kind != Kind::Bearer && !is_msk {
             let kinds = if is_kafka { "an OAuth2, Google, bearer or AWS" } else { "an OAuth2, Google or bearer" };
             reader.error("credential", format!("{name:?} must be {kinds} credential"));
@@ -87,7 +88,8 @@ impl DefinedCredentials<'_> {
     /// needs no credentials.
     pub(super) fn of_database(&self, reader: &Reader, url: &str) -> Option<DatabaseCredential> {
         const KEY: &str = "database_credential";
-        let (credential, region) = (self.read(reader, KEY), region(reader, "database_region"));
+        let credential = self.read(reader, KEY);
+        let region = region(reader, "database_region");
         if region.is_some() && !reader.has(KEY) {
             reader.error("database_region", "requires database_credential; remove it");
         }

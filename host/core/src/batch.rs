@@ -125,7 +125,8 @@ mod tests {
     }
 
     fn search(count: usize, is_bad: impl Fn(usize) -> bool) -> SearchResult {
-        let (mut bisection, mut result) = (Bisection::new((0..count).collect()), SearchResult::default());
+        let mut bisection = Bisection::new((0..count).collect());
+        let mut result = SearchResult::default();
         while let Some(part) = bisection.next_part() {
             result.calls += 1;
             if !part.iter().copied().any(&is_bad) {

@@ -91,7 +91,8 @@ pub fn hex_dump(bytes: &[u8], bytes_max: usize) -> String {
     let shown = &bytes[..bytes.len().min(bytes_max)];
     let mut lines = Vec::new();
     for (index, row) in shown.chunks(16).enumerate() {
-        let (mut hex, mut text) = (String::new(), String::new());
+        let mut hex = String::new();
+        let mut text = String::new();
         for byte in row {
             let _ = write!(hex, "{byte:02x} ");
             text.push(if matches!(byte, b' '..=b'~') { char::from(*byte) } else { '.' });

@@ -137,7 +137,8 @@ impl EndpointAttempt<'_> {
         let has_kept_failing = observed_by_this_relay >= disable_after.min(PERSISTENT_AFTER);
         // Backoff delays double, so the attempts that span `disable_after` grow with its logarithm.
         let attempts_in_span = disable_after.as_secs().max(1).ilog2();
-        let attempts_needed = attempts_in_span.clamp(PERSISTENT_ATTEMPTS_MIN, PERSISTENT_ATTEMPTS_MAX).min(max_attempts);
+        let attempts_needed =
+            attempts_in_span.clamp(PERSISTENT_ATTEMPTS_MIN, PERSISTENT_ATTEMPTS_MAX).min(max_attempts);
         let is_persistent = has_kept_failing || self.claim.attempt.0 >= attempts_needed;
         (is_persistent && failing_for >= disable_after).then_some(HealthChange::Disable(DisableCause::Failing))
     }
@@ -235,7 +236,8 @@ impl EndpointCalls {
     /// plugin is busy, probes get only an eighth, since the probes of a hundred dead endpoints
     /// would otherwise fill that half permanently.
     pub fn start(&mut self, standing: EndpointStanding, slots: usize, now: Instant) -> bool {
-        let (half, eighth) = ((slots / 2).max(1), (slots / 8).max(1));
+        let half = (slots / 2).max(1);
+        let eighth = (slots / 8).max(1);
         let unhealthy = self.failing + self.probing;
         if standing == EndpointStanding::Healthy && self.healthy + unhealthy >= half {
             self.busy_until = Some(now + BUSY_FOR);
@@ -311,7 +313,8 @@ mod tests {
 
     #[test]
     fn an_endpoint_counts_as_seen_failing_only_while_it_is_called_without_a_long_gap() {
-        let (mut failing, now) = (FailingEndpoints::default(), crate::failure::test_start());
+        let mut failing = FailingEndpoints::default();
+        let now = crate::failure::test_start();
         let mut called = |after, failing_for| failing.called("ep_1", failing_for, now + after);
 
         assert_eq!(

@@ -151,7 +151,8 @@ mod tests {
     }
 
     fn cause(headers: &[(&str, &str)]) -> Message {
-        let (id, payload) = (MessageId(uuid::Uuid::nil()), Payload::Bytes(vec![]));
+        let id = MessageId(uuid::Uuid::nil());
+        let payload = Payload::Bytes(vec![]);
         Message { id, topic: "order".into(), key: None, payload, headers: pairs(headers), created_at_ms: 0 }
     }
 

@@ -196,14 +196,16 @@ mod tests {
 
         let pause = pause_after(LIMITED, &called(&outcome, Target::AsksForRest(7 * SECOND), 0));
 
-        let (cause, failures) = (Some(KeyPauseCause::RetryAfter), Some(KEY_FAILURES_MAX));
+        let cause = Some(KeyPauseCause::RetryAfter);
+        let failures = Some(KEY_FAILURES_MAX);
         assert_eq!(pause, KeyPause { time: 7 * SECOND, cause, failures });
     }
 
     #[test]
     fn a_requested_pause_replaces_the_circuit_breakers() {
         let backoff = Backoff { base: 60 * SECOND, ..Backoff::default() };
-        let (policy, outcome) = (RetryPolicy { backoff, ..RetryPolicy::default() }, retry());
+        let policy = RetryPolicy { backoff, ..RetryPolicy::default() };
+        let outcome = retry();
         let after = |called: Called| {
             let pause = decide_key_pause(LIMITED, &called, &policy, Duration::ZERO, Jitter::new(1.0));
             (pause.time, pause.cause)

@@ -136,7 +136,8 @@ impl<Id: Clone + PartialEq> Key<Id> {
             is_waiting && !retries.contains(&message.id) && !occupants.contains(&message.id)
         };
         let mut retries_with_slot = occupants.iter().filter(|id| retries.contains(id));
-        let is_crowded = occupants.len() >= self.slots_max() && retries_with_slot.clone().count() > self.slots_max() / 2;
+        let is_crowded =
+            occupants.len() >= self.slots_max() && retries_with_slot.clone().count() > self.slots_max() / 2;
         if !is_crowded || !self.messages.iter().any(is_waiting_first_attempt) {
             return None;
         }
@@ -244,7 +245,8 @@ mod tests {
 
     fn running(mut key: Key<u32>, ids: &[u32]) -> Key<u32> {
         for message in key.messages.iter_mut().filter(|message| ids.contains(&message.id)) {
-            (message.state, message.is_due) = (State::Processing, false);
+            message.state = State::Processing;
+            message.is_due = false;
         }
         key
     }

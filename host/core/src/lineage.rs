@@ -324,7 +324,8 @@ mod tests {
 
     #[test]
     fn a_series_keeps_its_first_id_and_ends_with_another_topic_or_key() {
-        let (first, later) = (message("remind", "7", &[]), message("remind", "7", &[(SERIES_HEADER, "1")]));
+        let first = message("remind", "7", &[]);
+        let later = message("remind", "7", &[(SERIES_HEADER, "1")]);
         let copy = message("mail/remind", "7", &[(ORIGINAL_HEADER, "2")]);
 
         assert_eq!(series(&first, "remind", Some("7")), Some(first.id.to_string()));

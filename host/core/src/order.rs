@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_delivered_message_frees_its_key_and_a_retried_or_released_one_keeps_it() {
-        let (after, reason) = (Duration::ZERO, Reason::Retry);
+        let after = Duration::ZERO;
+        let reason = Reason::Retry;
         let retry = Transition::Pending { after, reason, error: "later".into() };
         let released = Transition::Released { after, reason, error: "stop".into() };
         for order in [BLOCK, SKIP] {
@@ -104,7 +105,8 @@ mod tests {
     #[test]
     fn in_a_limited_topic_a_retry_frees_its_slot_and_a_released_message_keeps_it() {
         let limited = Order::Limited { per_key: 2 };
-        let (after, reason) = (Duration::ZERO, Reason::Retry);
+        let after = Duration::ZERO;
+        let reason = Reason::Retry;
         let retry = Transition::Pending { after, reason, error: "later".into() };
         let released = Transition::Released { after, reason, error: "stop".into() };
 
@@ -114,7 +116,8 @@ mod tests {
 
     #[test]
     fn a_keys_pause_only_delays_a_message_that_keeps_its_slot() {
-        let (short, long) = (Duration::from_secs(1), Duration::from_secs(60));
+        let short = Duration::from_secs(1);
+        let long = Duration::from_secs(60);
         let retry = |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
 
         assert_eq!(BLOCK.after_rest(retry(short), long), retry(long));

@@ -75,7 +75,8 @@ mod tests {
         ) {
             let rate = Rate::per_second(calls).unwrap();
             let mut bucket = Bucket::full(rate);
-            let (mut seconds, mut started) = (0.0, 0usize);
+            let mut seconds = 0.0;
+            let mut started = 0usize;
             for (ms, wanted) in steps {
                 seconds += ms as f64 / 1000.0;
                 bucket.fill(Duration::from_millis(ms));

@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn a_keys_pause_extends_a_retrys_delay_and_leaves_a_delivery_unchanged() {
-        let (short, long) = (Duration::from_secs(1), Duration::from_secs(60));
+        let short = Duration::from_secs(1);
+        let long = Duration::from_secs(60);
         let retry = |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
 
         assert_eq!(retry(short).after_rest(long), retry(long));

@@ -74,7 +74,8 @@ impl SiblingStamps {
     /// Waits until all siblings' stamps have been read, or one of them is this relay's.
     async fn wait_for_siblings(&self, name: &str) {
         let mut changes = self.0.subscribe();
-        let is_undecided = |siblings: Vec<Option<Owner>>| siblings.contains(&None) && !siblings.contains(&Some(Owner::Us));
+        let is_undecided =
+            |siblings: Vec<Option<Owner>>| siblings.contains(&None) && !siblings.contains(&Some(Owner::Us));
         while is_undecided(self.siblings_of(name)) && timeout(SIBLING_WAIT_MAX, changes.changed()).await.is_ok() {
             // Thousands of outboxes may be waiting. Without this delay, each would scan all the
             // others every time a stamp is read.

@@ -195,7 +195,9 @@ fn start_single_outbox(
 ) -> Relay {
     outbox.start_maintenance(tasks, retention.clone(), Gauges::Own);
     let handlers = delivery.handlers.clone();
-    outbox.start_writing_task(tasks, move |store, cadence| Scheduler::default().run(store, handlers.clone(), cadence.end));
+    outbox.start_writing_task(tasks, move |store, cadence| {
+        Scheduler::default().run(store, handlers.clone(), cadence.end)
+    });
     let settings = Arc::new((config.clone(), options.clone()));
     // `identity` adds no labels to the metrics, since there is only one outbox. The loop wakes when
     // a plugin version becomes live, because messages may be waiting for it.

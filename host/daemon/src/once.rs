@@ -42,9 +42,11 @@ pub async fn deliver_once(
     // The guard keeps the relay from delivering another environment's outbox.
     let guard = EnvironmentGuard::new(store.admin.clone(), config);
     let outbox_name = None;
-    let outbox = OpenOutbox::new(outbox_name, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
+    let outbox =
+        OpenOutbox::new(outbox_name, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
     // The only outbox needs no labels on its metrics (`identity`), and publishes every schedule.
-    let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
+    let handlers = delivery.handlers.clone();
+    let relay = outbox.relay(identity);
     let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
     tasks.stop().await;
     delivery.finish_traces().await;

@@ -32,7 +32,8 @@ pub async fn prepare_schema(config: &Config, options: &StoreOptions) -> Result<(
     };
     let was_created = migrated.from == 0;
     if was_created {
-        let (table, database) = (&config.table, described(config));
+        let table = &config.table;
+        let database = described(config);
         warn!(
             "table {table} did not exist and was created in {database}; if your application publishes to another database, name that one with --database"
         );
@@ -60,7 +61,8 @@ async fn migrate_if_possible(options: &StoreOptions) -> Result<Migrated, StoreEr
 }
 
 pub fn warn_about_old_schema(options: &StoreOptions, found: &Migrated, error: &StoreError) {
-    let (table, version) = (&options.table, found.from);
+    let table = &options.table;
+    let version = found.from;
     warn!(
         "table {table} stays at version {version}, without the features of later versions: {error}; let its owner run \"outboxd migrate\""
     );

@@ -64,7 +64,9 @@ pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<
 /// Returns a function that reads a database URL from its file. While the file is missing or empty,
 /// as during a rotation, it returns the last URL.
 fn url_reader(file: &Path, url: &str, outbox: &OutboxConfig) -> UrlReader {
-    let (file, last, outbox) = (file.to_owned(), Mutex::new(url.to_owned()), outbox.clone());
+    let file = file.to_owned();
+    let last = Mutex::new(url.to_owned());
+    let outbox = outbox.clone();
     Arc::new(move || {
         let text = input::text_file(&file, SETTINGS_BYTES_MAX).unwrap_or_default();
         // Several outboxes can share the file, so put a discovered outbox's name or a shard's node
@@ -142,7 +144,11 @@ pub fn broker_routes(config: &Config, refused: &[SocketAddr]) -> Vec<(String, Ro
     broker_routes_with_databases(config, refused, &SeenAddresses::default())
 }
 
-fn broker_routes_with_databases(config: &Config, refused: &[SocketAddr], database: &SeenAddresses) -> Vec<(String, Route)> {
+fn broker_routes_with_databases(
+    config: &Config,
+    refused: &[SocketAddr],
+    database: &SeenAddresses,
+) -> Vec<(String, Route)> {
     let route = |name: String, options: BrokerOptions| {
         let private_networks = options.private_networks.clone();
         let guard = AddressGuard {

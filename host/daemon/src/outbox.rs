@@ -157,7 +157,10 @@ impl OpenOutbox {
 
         // Write the counts of attempts, for the charts.
         tasks.start(|end| {
-            let (recent, admin, snapshot, cadence) = (recent.clone(), admin.clone(), snapshot.clone(), cadence(end));
+            let recent = recent.clone();
+            let admin = admin.clone();
+            let snapshot = snapshot.clone();
+            let cadence = cadence(end);
             async move { recent.tallying.share_until(&*admin, snapshot, cadence).await }
         });
         // Count the messages in the table, for the metrics and the admin UI.
@@ -176,7 +179,9 @@ impl OpenOutbox {
 
         // Release the held messages of topics that are no longer ordered.
         let routes = handlers.clone();
-        self.start_writing_task(tasks, move |store, cadence| release_held::unorder_until(store, routes.clone(), cadence));
+        self.start_writing_task(tasks, move |store, cadence| {
+            release_held::unorder_until(store, routes.clone(), cadence)
+        });
         // Resume delivery to endpoints that were repaired.
         let routes = handlers.clone();
         self.start_writing_task(tasks, move |store, cadence| {
@@ -190,7 +195,9 @@ impl OpenOutbox {
         let errors = self.errors.clone();
         self.start_writing_task(tasks, move |store, cadence| errors.clone().follow_erasures(store, cadence));
         let poll_interval = self.poll_interval;
-        self.start_writing_task(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
+        self.start_writing_task(tasks, move |store, cadence| {
+            cancellations::complete_until(store, poll_interval, cadence)
+        });
         self.start_writing_task(tasks, cancellations::purge_replace_keys_until);
 
         // Record the subscribers, and the plugins that have loaded.
@@ -199,7 +206,8 @@ impl OpenOutbox {
         self.start_writing_task(tasks, move |_, cadence| {
             let plugins = plugins.clone();
             let attached = attached.clone();
-            let interval = if cadence.skips_passes() { IDLE_SUBSCRIBERS_SYNC_INTERVAL } else { SUBSCRIBERS_SYNC_INTERVAL };
+            let interval =
+                if cadence.skips_passes() { IDLE_SUBSCRIBERS_SYNC_INTERVAL } else { SUBSCRIBERS_SYNC_INTERVAL };
             let problem_kind = "deploys";
             let outage = cadence.outage(problem_kind, "recording the subscribers");
             async move { plugins.sync_subscribers_until(&attached, interval, outage, cadence.end).await }
@@ -211,8 +219,11 @@ impl OpenOutbox {
 
     /// Starts a task that writes to the outbox. The task is stopped while the outbox belongs to
     /// another environment, and started again afterwards.
-    pub fn start_writing_task<F>(&self, tasks: &Tasks, task: impl Fn(Arc<dyn OutboxAdmin>, Cadence) -> F + Send + 'static)
-    where
+    pub fn start_writing_task<F>(
+        &self,
+        tasks: &Tasks,
+        task: impl Fn(Arc<dyn OutboxAdmin>, Cadence) -> F + Send + 'static,
+    ) where
         F: Future<Output = ()> + Send + 'static,
     {
         // This is `Some` while the outbox belongs to another environment.
@@ -221,7 +232,10 @@ impl OpenOutbox {
         let cadence = self.cadence_factory();
         tasks.start(|end| async move {
             // Each round waits until there is no reason to stop, and runs the task until there is one.
-            while end.run_until_cancelled(stop_reason.wait_for(Option::is_none)).await.is_some_and(|waited| waited.is_ok())
+            while end
+                .run_until_cancelled(stop_reason.wait_for(Option::is_none))
+                .await
+                .is_some_and(|waited| waited.is_ok())
             {
                 let stop = end.child_token();
                 let stop_when_needed = async {

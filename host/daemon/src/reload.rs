@@ -63,8 +63,10 @@ impl Reload {
     }
 
     async fn reread_secret_files(&mut self) {
-        let (mut files, tokens) = (self.config.secret_files.clone(), self.tokens.clone());
-        let (secrets, credentials) = (self.config.secrets.clone(), self.config.credentials.clone());
+        let mut files = self.config.secret_files.clone();
+        let tokens = self.tokens.clone();
+        let secrets = self.config.secrets.clone();
+        let credentials = self.config.credentials.clone();
         let rotated = tokio::task::spawn_blocking(move || {
             rotation::rotate(&mut files, &secrets, &credentials, &tokens);
             files
@@ -102,7 +104,11 @@ impl Reload {
         if let Some(sources) = &self.sources {
             sources.send_replace(self.config.outboxes.clone());
         }
-        if restart_keys.is_empty() { Ok(()) } else { Err(format!("a restart is needed for {}", restart_keys.join(", "))) }
+        if restart_keys.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("a restart is needed for {}", restart_keys.join(", ")))
+        }
     }
 
     /// Applies the secrets, the credentials, the brokers' credentials and the admin tokens.
@@ -158,7 +164,8 @@ impl Reload {
 
 /// Returns the changed keys that a running relay cannot apply, named as `run --check` prints them.
 fn keys_needing_restart(running: &Config, loaded: &Config) -> Vec<String> {
-    let (old, new) = (values_by_key(running), values_by_key(loaded));
+    let old = values_by_key(running);
+    let new = values_by_key(loaded);
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let requires_restart = |key: &&String| match key.as_str() {
         "retention.delivered" => deletes_at_once(running) != deletes_at_once(loaded),

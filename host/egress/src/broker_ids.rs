@@ -39,7 +39,8 @@ impl SendIds {
         message: &mut Outgoing,
     ) -> Result<(), SendError> {
         if id_prefix != self.id_prefix {
-            (self.id_prefix, self.generated_count) = (id_prefix, 0);
+            self.id_prefix = id_prefix;
+            self.generated_count = 0;
         }
         // A message repeats a failed one if the handler gave both the same ID. Without an ID from
         // the handler, it must have the same idempotency key and be equal except for its ID.
@@ -60,7 +61,11 @@ impl SendIds {
         }
         message.id = explicit_id.unwrap_or_else(|| {
             self.generated_count += 1;
-            if self.generated_count == 1 { self.id_prefix.clone() } else { format!("{}-{}", self.id_prefix, self.generated_count) }
+            if self.generated_count == 1 {
+                self.id_prefix.clone()
+            } else {
+                format!("{}-{}", self.id_prefix, self.generated_count)
+            }
         });
         self.reserve(broker, &message.id)
     }
@@ -91,7 +96,12 @@ impl SendIds {
 mod tests {
     use super::*;
 
-    fn message_with_id(ids: &mut SendIds, id_prefix: &str, destination: &str, explicit_id: Option<&str>) -> Result<Outgoing, SendError> {
+    fn message_with_id(
+        ids: &mut SendIds,
+        id_prefix: &str,
+        destination: &str,
+        explicit_id: Option<&str>,
+    ) -> Result<Outgoing, SendError> {
         let mut message = Outgoing { destination: destination.into(), ..Outgoing::default() };
         ids.assign(id_prefix.into(), "events", explicit_id.map(String::from), &mut message).map(|()| message)
     }
@@ -100,7 +110,8 @@ mod tests {
     fn the_numbering_restarts_after_each_checkpoint() {
         let mut ids = SendIds::default();
 
-        let sent = ["M", "M", "M", "M-s1", "M-s1"].map(|id_prefix| message_with_id(&mut ids, id_prefix, "a", None).unwrap().id);
+        let sent = ["M", "M", "M", "M-s1", "M-s1"]
+            .map(|id_prefix| message_with_id(&mut ids, id_prefix, "a", None).unwrap().id);
 
         assert_eq!(sent, ["M", "M-2", "M-3", "M-s1", "M-s1-2"]);
     }

@@ -18,13 +18,13 @@ use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{Target, TopicPattern, safe_text};
 
 use crate::broker_ids::SendIds;
+use crate::call::at_most_once::arrival_of_emails;
 use crate::call::blame::Culprit;
-use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::send_record::recipients;
+use crate::call::state::CallEgress;
 use crate::call::target_health::PendingResponse;
-use crate::call::at_most_once::arrival_of_emails;
 use crate::http::body::take;
 use crate::http::unfilled::Place;
 
@@ -52,7 +52,8 @@ impl CallEgress {
     }
 
     fn charge_broker_request(&self) -> Result<(), SendError> {
-        self.charge_request().map_err(|_| self.record_denial("the call has reached its request limit (limits.requests)".into()))
+        self.charge_request()
+            .map_err(|_| self.record_denial("the call has reached its request limit (limits.requests)".into()))
     }
 
     /// Rejects a message that contains a secret's placeholder, and charges its size to the upload
@@ -88,7 +89,8 @@ impl CallEgress {
             let send = async { vec![script.brokers.respond(name, message)] };
             return self.send_tracking_arrival(&[message], send).await.remove(0);
         }
-        let (broker, started) = (self.broker(name)?, Instant::now());
+        let broker = self.broker(name)?;
+        let started = Instant::now();
         let pending = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
         let sent = self.send_tracking_arrival(&[message], async { vec![broker.send(message).await] }).await.remove(0);
         self.end_send(pending, std::slice::from_ref(&sent));
@@ -189,7 +191,8 @@ impl CallEgress {
     async fn begin_send(&self, name: &str, paced_as: &str) -> (PendingResponse, Option<RequestId>) {
         // Pacing has its own `Destination`: the broker, `paced_as` and the outbox message's key.
         let credential = None;
-        let destination_for_key = |key: Option<&str>| Destination::new(Dependency::broker(name), credential, paced_as, key);
+        let destination_for_key =
+            |key: Option<&str>| Destination::new(Dependency::broker(name), credential, paced_as, key);
         let is_write = true;
         let request_deadline = None;
         let pacing_id = self.wait_for_pacing(destination_for_key, is_write, request_deadline).await;
@@ -226,7 +229,8 @@ impl CallEgress {
     fn granted_destinations(&self, name: &str) -> Result<&[TopicPattern], SendError> {
         let policy = &self.gateway.policy;
         policy.brokers.get(name).map(Vec::as_slice).ok_or_else(|| {
-            let (name, manifest) = (safe_text(name, 64), &policy.manifest);
+            let name = safe_text(name, 64);
+            let manifest = &policy.manifest;
             self.record_denial(format!(
                 "broker {name:?} is not granted; to allow it, add `{name} = [\"DESTINATION\"]` to [grants.brokers] of {manifest}"
             ))
@@ -254,13 +258,15 @@ impl CallEgress {
     /// the plugin could park it, although it can deliver other messages. Only a destination that
     /// comes from the plugin's settings is certainly the plugin's mistake.
     fn destination_not_granted(&self, name: &str, destination: &str) -> SendError {
-        let (shown, manifest) = (safe_text(destination, 255), &self.gateway.policy.manifest);
+        let shown = safe_text(destination, 255);
+        let manifest = &self.gateway.policy.manifest;
         let why = format!(
             "destination {shown:?} is not granted; to allow it, add it to {name} in [grants.brokers] of {manifest}"
         );
         // An email's sender may be written as `Name <address>`.
         let bracketed = format!("<{destination}>");
-        let is_from_settings = self.gateway.settings.iter().any(|setting| setting == destination || setting.ends_with(&bracketed));
+        let is_from_settings =
+            self.gateway.settings.iter().any(|setting| setting == destination || setting.ends_with(&bracketed));
         if is_from_settings {
             return self.record_denial(why);
         }

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 
-use super::call::state::CallEgress;
 use super::call::gateway::Gateway;
 use super::call::limits::Limits;
+use super::call::state::CallEgress;
 use super::call::target_health::HealthSignal;
 pub use super::credentials::fuzzing::{account_key, token_response};
 use super::guard::destination::{Destination, HostPattern};

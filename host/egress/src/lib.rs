@@ -41,7 +41,6 @@ pub use outboxd_base::ip::{embedded_ipv4, embedded_ipv4 as faces, is_public};
 
 pub use self::broker_ids::SendIds;
 pub use self::call::blame::Asked;
-pub use self::call::state::CallEgress;
 #[doc(hidden)]
 pub use self::call::deadline::{CallDeadline, CpuWait};
 pub use self::call::error::EgressError;
@@ -50,6 +49,7 @@ pub use self::call::exchanges::{BrokerSend, Exchange};
 pub use self::call::gateway::Gateway;
 pub use self::call::idempotency::{KeyHistory, SentKeys};
 pub use self::call::limits::Limits;
+pub use self::call::state::CallEgress;
 #[doc(hidden)]
 pub use self::call::{idempotency::is_idempotency_header, recorder::Transcripts};
 pub use self::credentials::{AwsKeys, Credentials};

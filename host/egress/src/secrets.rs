@@ -112,7 +112,8 @@ impl Secrets {
     /// value on this machine.
     pub fn with_overrides(mut self, overrides: BTreeMap<String, String>, incomplete: Vec<String>) -> Secrets {
         let settings = Arc::make_mut(&mut self.settings);
-        (settings.overrides, settings.incomplete) = (overrides, incomplete);
+        settings.overrides = overrides;
+        settings.incomplete = incomplete;
         self
     }
 
@@ -197,7 +198,8 @@ pub fn ed25519(secret: &SecretString, data: &[u8]) -> Result<[u8; 64], WrongKind
 
 /// Returns the signature of a JSON Web Token. `name` is the secret's name, for errors.
 pub fn sign_token(name: &str, secret: &SecretString, algorithm: &str, data: &[u8]) -> Result<Vec<u8>, String> {
-    let (name, text) = (format!("secret {name:?}"), secret.expose_secret());
+    let name = format!("secret {name:?}");
+    let text = secret.expose_secret();
     if algorithm == "HS256" {
         return mac(text.as_bytes(), data).map(Vec::from).map_err(|WrongKind| format!("{name} is empty"));
     }

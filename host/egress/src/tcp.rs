@@ -15,9 +15,9 @@ use http::Method;
 use outboxd_core::Target;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::call::state::CallEgress;
 use super::call::error::EgressError;
 use super::call::gateway::Transport;
+use super::call::state::CallEgress;
 use super::call::target_health::{PendingResponse, TcpAttempt, is_target_failure};
 use super::guard::destination::Host;
 use super::guard::tcp_peer::TcpPeer;
@@ -55,7 +55,8 @@ impl CallEgress {
             self.charge_request().map_err(|error| self.noted(error))?;
         }
         // Until `pending` ends, the target counts as failed, because the call may time out first.
-        let (call, pending) = (self.clone(), PendingResponse::new(&self.target_status));
+        let call = self.clone();
+        let pending = PendingResponse::new(&self.target_status);
         Ok(AbortOnDropHandle::new(tokio::spawn(async move {
             let found = call.resolve_and_check(host).await.inspect_err(|error| call.note_connection(Err(error)));
             // `Unseen` adds nothing to the target's status. A failure was just noted, and a
@@ -93,7 +94,8 @@ impl CallEgress {
     pub fn admit_connection(&self, address: SocketAddr) -> Result<(), EgressError> {
         let admitted = self.try_admit_connection(address).inspect_err(|error| self.note(error));
         // The call's transcript shows the connection as a request without headers or a status.
-        let (headers, is_for_endpoint) = (None, false);
+        let headers = None;
+        let is_for_endpoint = false;
         let record = self.record_request(&Method::CONNECT, &address.to_string(), headers, is_for_endpoint);
         record.end(admitted.clone().map(|()| None));
         if admitted.is_ok() {
@@ -105,7 +107,8 @@ impl CallEgress {
 
     fn try_admit_connection(&self, address: SocketAddr) -> Result<(), EgressError> {
         self.admit_socket()?;
-        let (ip, guard) = (address.ip().to_canonical(), &self.gateway.connector.guard);
+        let ip = address.ip().to_canonical();
+        let guard = &self.gateway.connector.guard;
         let mut peers = self.gateway.policy.tcp.iter().filter(|peer| peer.port() == address.port());
         let checked = {
             let resolved_names = self.resolved_names.lock();

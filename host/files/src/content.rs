@@ -50,7 +50,8 @@ impl Content {
         let component_sha256 = hasher.clone().finalize().into();
         let digest_hasher = if is_built_in { Sha256::new() } else { hasher };
         let digest = hex::encode(digest_hasher.chain_update(manifest.as_deref().unwrap_or_default()).finalize());
-        let (source_file, signature) = (None, None);
+        let source_file = None;
+        let signature = None;
         Content { component, source_file, manifest, signature, digest, component_sha256, is_built_in, executable, code }
     }
 

@@ -275,9 +275,10 @@ mod tests {
             fs::write(&path, text).unwrap();
             path
         };
-        let (built_in, shadowed) =
-            (file("print.toml", "component = \"builtin:print\""), file("print.wasm", "another component"));
-        let (manifest, component) = (file("shop.toml", "topics = [\"shop\"]"), file("shop.wasm", "a component"));
+        let built_in = file("print.toml", "component = \"builtin:print\"");
+        let shadowed = file("print.wasm", "another component");
+        let manifest = file("shop.toml", "topics = [\"shop\"]");
+        let component = file("shop.wasm", "a component");
 
         assert!(is_plugin(&built_in) && !is_plugin(&shadowed));
         assert!(!is_plugin(&manifest) && is_plugin(&component));

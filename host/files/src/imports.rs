@@ -39,7 +39,8 @@ pub(crate) fn decode(code: &[u8]) -> Vec<Import> {
 
 /// Reads the files that the source file `main_file` imports, directly or not, without their signatures.
 pub(crate) fn read(main_file: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
-    let (folder, main_name) = (main_file.with_file_name("."), main_file.file_name().unwrap_or_default().to_string_lossy());
+    let folder = main_file.with_file_name(".");
+    let main_name = main_file.file_name().unwrap_or_default().to_string_lossy();
     let mut unread = paths_in(&main_name, &String::from_utf8_lossy(source));
     let mut imports: Vec<Import> = Vec::new();
     while let Some(path) = unread.pop() {

@@ -43,7 +43,8 @@ pub fn has_handler(path: &Path) -> bool {
 
 /// Reads the whole file, or only its start and its end if it is too large to load.
 fn read_start_and_end(path: &Path) -> io::Result<Vec<u8>> {
-    let (mut file, mut bytes) = (open_regular(path)?, vec![]);
+    let mut file = open_regular(path)?;
+    let mut bytes = vec![];
     (&file).take(SOURCE_BYTES_MAX).read_to_end(&mut bytes)?;
     // Skip the middle, but don't go back over what was just read.
     let tail_offset = file.metadata()?.len().saturating_sub(SOURCE_BYTES_MAX);

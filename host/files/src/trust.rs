@@ -121,7 +121,8 @@ wLMDjy9FLAuxZ3q4NlEvkgtyhrr0gtTu6KC4KBJdITbbOeAi1zBIYo0v4iTgt8jJpIidRJnp94ABQkJA
 
     #[test]
     fn a_pinned_plugin_must_match_a_digest_which_covers_its_manifest() {
-        let (first, second) = (content("first", None), content("second", None));
+        let first = content("first", None);
+        let second = content("second", None);
         let pins = vec![first.digest.clone(), second.digest.clone()];
         let trust = Trust { pins: [("shop".into(), pins)].into(), ..Trust::default() };
 

@@ -83,7 +83,8 @@ impl<S: Clone> Across<S> {
         for (index, target) in self.targets.iter().enumerate() {
             servers.entry(target.server.clone()).or_default().waiting.push_back(index);
         }
-        let (mut queries, mut failed) = (FuturesUnordered::new(), BTreeMap::new());
+        let mut queries = FuturesUnordered::new();
+        let mut failed = BTreeMap::new();
         loop {
             // Start as many queries as the limits allow.
             let is_past_deadline = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
@@ -146,7 +147,8 @@ impl<S: Clone> Across<S> {
         Work: Future<Output = Result<T, StoreError>>,
     {
         let mut all = Vec::new();
-        self.each(work, |Target { name, server, .. }, result| all.push(Target { name, server, handle: result })).await?;
+        self.each(work, |Target { name, server, .. }, result| all.push(Target { name, server, handle: result }))
+            .await?;
         all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
@@ -162,7 +164,8 @@ impl<S: Clone> Across<S> {
     where
         Work: Future<Output = Result<Vec<T>, StoreError>>,
     {
-        let (mut first, is_single_outbox) = (Vec::<Named<T>>::new(), self.targets.len() == 1);
+        let mut first = Vec::<Named<T>>::new();
+        let is_single_outbox = self.targets.len() == 1;
         self.each(work, |target, items| {
             first.extend(items.into_iter().map(|item| Named { outbox: target.name.clone(), item }));
             if !is_single_outbox {

@@ -18,7 +18,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::actor::Person;
-use super::bulk::{self, BATCH, ChangeError, Change, Done};
+use super::bulk::{self, BATCH, Change, ChangeError, Done};
 use super::filter::{Filter, IdPart, Query, Terms};
 use super::find::{self, COUNT_MAX, Scan};
 use super::format::{counted, is_in_doubt};
@@ -113,7 +113,15 @@ impl Plan {
         ids.dedup();
         let audit_description = ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let scope = Scope::Ids(ids.clone());
-        Plan { action, spacing: Duration::ZERO, include_expired: true, scope, explicit_ids: ids, audit_description, at_ms: now_ms() }
+        Plan {
+            action,
+            spacing: Duration::ZERO,
+            include_expired: true,
+            scope,
+            explicit_ids: ids,
+            audit_description,
+            at_ms: now_ms(),
+        }
     }
 
     /// Plans an action on the messages that match `terms`. Relative times count back from `at_ms`. The error
@@ -163,7 +171,15 @@ impl Plan {
         // A filter on a complete ID counts as typing that ID.
         let explicit_ids = Vec::from_iter(query.id.as_ref().and_then(IdPart::whole));
         let scope = Scope::Matching(Box::new(Filter { query, recipients, in_doubt }));
-        Ok(Plan { action, spacing: Duration::ZERO, include_expired, scope, explicit_ids, audit_description: terms.to_string(), at_ms })
+        Ok(Plan {
+            action,
+            spacing: Duration::ZERO,
+            include_expired,
+            scope,
+            explicit_ids,
+            audit_description: terms.to_string(),
+            at_ms,
+        })
     }
 
     /// Returns a plan that also applies to the copies of the fanned-out events that it selects.
@@ -241,12 +257,17 @@ impl Plan {
     }
 
     /// Loads the statuses of the messages, except those that are skipped because they are in doubt.
-    async fn statuses_without_in_doubt(&self, store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
+    async fn statuses_without_in_doubt(
+        &self,
+        store: &dyn OutboxAdmin,
+        ids: &[MessageId],
+    ) -> Result<Vec<MessageStatus>, StoreError> {
         let mut statuses = store.statuses(ids).await?;
         if self.skips_in_doubt() {
             // Every message in doubt has this reason, but so do some other dead letters. The
             // messages that have it must be loaded to tell them apart.
-            let maybe_in_doubt = statuses.iter().filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
+            let maybe_in_doubt =
+                statuses.iter().filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
             let skipped = self.in_doubt_among(store, maybe_in_doubt.map(|status| status.id).collect()).await?;
             statuses.retain(|status| !skipped.contains(&status.id));
         }
@@ -298,7 +319,8 @@ impl Plan {
     ) -> Result<Selected, StoreError> {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
         // `earliest` keeps one message beyond the limit, which shows whether there are more.
-        let (mut scan, mut earliest) = (Scan::new(store, filter, None).await?, Vec::new());
+        let mut scan = Scan::new(store, filter, None).await?;
+        let mut earliest = Vec::new();
         while let Some(ids) = scan.next(limit + 1).await? {
             for status in self.statuses_without_in_doubt(store, &ids).await? {
                 if status.is_expired && !self.include_expired {
@@ -341,14 +363,17 @@ impl Plan {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
         match &self.scope {
             Scope::Ids(ids) => {
-                let ids = if self.action == Action::StopRedrive { redriven_among(store, ids).await? } else { ids.clone() };
+                let ids =
+                    if self.action == Action::StopRedrive { redriven_among(store, ids).await? } else { ids.clone() };
                 self.add_all_applicable(store, &mut selected, ids, candidates, limit).await?;
             }
             Scope::Matching(filter) => {
                 let mut filter = Filter::clone(filter);
                 // Scan only the range of IDs that the candidates are in.
                 if let Some(candidates) = candidates {
-                    let (Some(first), Some(last)) = (candidates.first(), candidates.last()) else { return Ok(selected) };
+                    let (Some(first), Some(last)) = (candidates.first(), candidates.last()) else {
+                        return Ok(selected);
+                    };
                     filter.query.search.ids = first.0..=last.0;
                 }
                 let mut scan = Scan::new(store, &filter, None).await?;

@@ -58,7 +58,8 @@ impl Activity {
     /// Sums the rollups of `topics`, or of all topics if that list is empty. `is_of_fleet` says
     /// whether the rollups cover all relays.
     pub fn new(tallies: &Tallies, period: Period, topics: &[String], is_of_fleet: bool) -> Activity {
-        let (first_slot, zeros) = (tallies.slot_now + 1 - period.slots(), vec![0; period.slots() as usize]);
+        let first_slot = tallies.slot_now + 1 - period.slots();
+        let zeros = vec![0; period.slots() as usize];
         let empty_curves = || Curves { delivered: zeros.clone(), failed: zeros.clone(), waited_ms: zeros.clone() };
         let mut activity = Activity {
             since_ms: first_slot * period.slot_ms(),
@@ -72,7 +73,9 @@ impl Activity {
         for (slot, tally) in tallies.rows.iter().filter(|(_, tally)| topics.is_empty() || topics.contains(&tally.topic))
         {
             // A slot can be in the future if the database's clock was set back.
-            let Some(index) = usize::try_from(slot - first_slot).ok().filter(|index| *index < zeros.len()) else { continue };
+            let Some(index) = usize::try_from(slot - first_slot).ok().filter(|index| *index < zeros.len()) else {
+                continue;
+            };
             activity.total.add(index, tally);
             activity.topics.entry(tally.topic.clone()).or_insert_with(empty_curves).add(index, tally);
             if tally.failed > 0 {

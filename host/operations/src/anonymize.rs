@@ -117,7 +117,8 @@ impl Redaction {
         values.retain(|value| !REDACTED_EMAIL.contains(*value));
         // Longest first, because one value may contain another.
         values.sort_by_key(|text| Reverse(text.len()));
-        let redact_text = |text: &str| values.iter().fold(text.to_owned(), |text, value| text.replace(*value, REDACTED));
+        let redact_text =
+            |text: &str| values.iter().fold(text.to_owned(), |text, value| text.replace(*value, REDACTED));
         // A value can also be the name of a field, as in a map by email address. But a field such
         // as `password`, whose value was redacted, keeps its name.
         let redact_name = |name: &str| {

@@ -132,7 +132,9 @@ pub(super) async fn history_details(
     };
     let is_for_endpoint = CopyTopic::is_for_endpoints(&message.summary.topic);
     let details = |entry: &HistoryEntry| {
-        let index = stored.iter().position(|candidate| (candidate.entry.at_ms, candidate.entry.attempt) == (entry.at_ms, entry.attempt));
+        let index = stored
+            .iter()
+            .position(|candidate| (candidate.entry.at_ms, candidate.entry.attempt) == (entry.at_ms, entry.attempt));
         let mut details = index.map(|index| stored.remove(index)).unwrap_or_default();
         // A stored transcript leaves out the status and the response that its entry already has.
         details.transcript.expand(entry.http_status, entry.response.as_deref(), is_for_endpoint);

@@ -29,7 +29,8 @@ pub(super) struct AuditFilters {
 
 impl AuditFilters {
     pub fn of<'a>(descriptions: impl Iterator<Item = &'a str>) -> AuditFilters {
-        let unmatched_searches = descriptions.flat_map(parse_filters).filter_map(|filter| filter.searched_text()).collect();
+        let unmatched_searches =
+            descriptions.flat_map(parse_filters).filter_map(|filter| filter.searched_text()).collect();
         AuditFilters { names: BTreeSet::new(), unmatched_searches }
     }
 
@@ -126,7 +127,12 @@ fn parse_filters(mut description: &str) -> Vec<LoggedFilter<'_>> {
             // The description was truncated, and ends with an ellipsis.
             None => (from_quote, from_quote[1..].trim_end_matches('…')),
         };
-        filters.push(LoggedFilter { kind, quoted, value: unescaped(escaped).into_owned(), is_truncated: end.is_none() });
+        filters.push(LoggedFilter {
+            kind,
+            quoted,
+            value: unescaped(escaped).into_owned(),
+            is_truncated: end.is_none(),
+        });
         description = &from_quote[quoted.len()..];
     }
     filters

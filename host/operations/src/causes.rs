@@ -70,7 +70,8 @@ pub async fn causes(store: &dyn OutboxAdmin, activity: &Activity, topics: &[Stri
 #[doc(hidden)]
 pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Filter) -> Result<Causes, StoreError> {
     let topics = &filter.query.search.topics;
-    let (mut messages, mut more) = (Vec::new(), false);
+    let mut messages = Vec::new();
+    let mut more = false;
     // Dead letters are searched separately, so that a backlog does not hide them. `Dead` is the
     // last state in the list.
     let (waiting, dead) = UNDELIVERED.split_at(UNDELIVERED.len() - 1);
@@ -155,14 +156,16 @@ pub fn group(activity: &Activity, messages: &[Listed]) -> Vec<Group> {
         );
     }
     for message in messages {
-        let (group, summary) = (groups.entry(message.cause()).or_default(), &message.summary);
+        let group = groups.entry(message.cause()).or_default();
+        let summary = &message.summary;
         match summary.state.as_str() {
             "dead" => group.dead += 1,
             _ => group.waiting += 1,
         }
         group.topics.insert(summary.topic.clone());
         if group.example.is_none() {
-            (group.example, group.error) = (Some(summary.id.clone()), summary.last_error.clone());
+            group.example = Some(summary.id.clone());
+            group.error = summary.last_error.clone();
         }
     }
     let mut groups: Vec<Group> = groups.into_iter().map(|(cause, group)| Group { cause, ..group }).collect();

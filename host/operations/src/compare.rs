@@ -160,7 +160,8 @@ async fn compare_one(
         return Err("the message was delivered, but the old version fails with its record".into());
     }
 
-    let new_run = if handles(new, &summary.topic) { Some(run_plugin(new, &claim, playback, replay).await?) } else { None };
+    let new_run =
+        if handles(new, &summary.topic) { Some(run_plugin(new, &claim, playback, replay).await?) } else { None };
     let redactor = Redactor::default();
     let mut differences = Differences::new(RecordRedactor::new(&redactor, Some(&claim.message)));
     let Some(new_run) = new_run else {
@@ -170,11 +171,16 @@ async fn compare_one(
     };
     // If a request has no complete recorded response, what the plugin does after it is meaningless.
     // The requests up to and including that one are still compared.
-    let missing_response = [&old_run, &new_run].into_iter().filter_map(|run| first_missing_response(run, playback)).min();
+    let missing_response =
+        [&old_run, &new_run].into_iter().filter_map(|run| first_missing_response(run, playback)).min();
     let comparable = missing_response.map_or(usize::MAX, |(position, _)| position + 1);
     differences.compare_lists("request", &mock_requests(&old_run, comparable), &mock_requests(&new_run, comparable));
     if missing_response.is_none() {
-        differences.compare_values("signing keys", signing_keys(&old_run).as_deref(), signing_keys(&new_run).as_deref());
+        differences.compare_values(
+            "signing keys",
+            signing_keys(&old_run).as_deref(),
+            signing_keys(&new_run).as_deref(),
+        );
         differences.compare_lists("send", &mock_sends(&old_run), &mock_sends(&new_run));
         differences.compare_results(&old_run.invoked, &new_run.invoked);
     }
@@ -212,7 +218,11 @@ async fn run_plugin(plugin: &OnePlugin, claim: &Claim, playback: &Playback, repl
     let replies = playback.with_distinct_stand_ins(replay.salt);
     let checkpoint = None;
     plugin
-        .run(claim, checkpoint, Responses::Recorded { replies: &replies, confirms: &playback.confirms, replay: Some(replay) })
+        .run(
+            claim,
+            checkpoint,
+            Responses::Recorded { replies: &replies, confirms: &playback.confirms, replay: Some(replay) },
+        )
         .await
 }
 
@@ -237,7 +247,8 @@ fn check_against_record(old: &Run, control: &Run, playback: &Playback) -> Result
         if playback.are_incomplete[reply] {
             return Ok(());
         }
-        may_have_masked_id |= unredacted_requests.get(index).is_some_and(|request| may_hide_known_id(recorded, &request.url));
+        may_have_masked_id |=
+            unredacted_requests.get(index).is_some_and(|request| may_hide_known_id(recorded, &request.url));
     }
     if used_replies.len() < playback.requests.len() {
         return Err("the old version doesn't make all the recorded requests".into());

@@ -27,7 +27,9 @@ pub fn failed<'a>(topics: &'a [TopicStats], named: &[impl AsRef<str>]) -> Vec<Fa
     let is_named = |topic: &str| named.iter().any(|name| name.as_ref() == topic);
     let mut failed = Vec::new();
     for stats in topics {
-        let Some(CopyTopic::Subscriber { name: subscriber, original }) = CopyTopic::parse(&stats.topic) else { continue };
+        let Some(CopyTopic::Subscriber { name: subscriber, original }) = CopyTopic::parse(&stats.topic) else {
+            continue;
+        };
         // A topic's last error may belong to a discarded message. So it proves that a message is
         // being retried only if none was discarded.
         let is_retrying = stats.live() > 0 && stats.last_error.is_some() && stats.discarded == 0;
@@ -47,11 +49,16 @@ pub async fn confirmed<T: Send>(
 ) -> Result<Vec<T>, StoreError> {
     let mut confirmed = Vec::new();
     for item in items {
-        let (topic, mut ids) = (topic(&item), Vec::new());
+        let topic = topic(&item);
+        let mut ids = Vec::new();
         for state in [State::Pending, State::Held, State::Dead] {
             let filter = MessageFilter { state: Some(state), topic: Some(topic.into()), reason: None };
             ids.extend(
-                store.list(&filter, None, SAMPLE).await?.iter().filter_map(|summary| summary.id.parse().ok().map(MessageId)),
+                store
+                    .list(&filter, None, SAMPLE)
+                    .await?
+                    .iter()
+                    .filter_map(|summary| summary.id.parse().ok().map(MessageId)),
             );
         }
         let sample = store.replays()?.replay_facts(&ids).await?;

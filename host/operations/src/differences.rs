@@ -82,7 +82,9 @@ impl<'a> Differences<'a> {
             match (old.get(index), new.get(index)) {
                 (Some(old), Some(new)) if name == "request 1" => self.compare_outputs("", old, new),
                 (Some(old), Some(new)) => self.compare_outputs(&format!("{name} "), old, new),
-                (old, new) => self.compare_values(&name, old.map(|output| &*output.title), new.map(|output| &*output.title)),
+                (old, new) => {
+                    self.compare_values(&name, old.map(|output| &*output.title), new.map(|output| &*output.title))
+                }
             }
         }
     }
@@ -175,9 +177,11 @@ impl<'a> Differences<'a> {
                     self.compare_json(&format!("{field}[]"), old.get(index), new.get(index));
                 }
             }
-            _ => {
-                self.compare_values(field, old.map(ExactJson::normalized).as_deref(), new.map(ExactJson::normalized).as_deref())
-            }
+            _ => self.compare_values(
+                field,
+                old.map(ExactJson::normalized).as_deref(),
+                new.map(ExactJson::normalized).as_deref(),
+            ),
         }
     }
 

@@ -193,7 +193,9 @@ pub async fn try_with_record(
     let summary = &recording.message.summary;
     let base = Tried { topic: summary.topic.clone(), error_before: summary.last_error.clone(), ..base };
     let call_result = match response_source {
-        ResponseSource::Live => call(plugin, id, &recording, Responses::Live).await.map(|run| (run, RecordedPositions::new())),
+        ResponseSource::Live => {
+            call(plugin, id, &recording, Responses::Live).await.map(|run| (run, RecordedPositions::new()))
+        }
         ResponseSource::Recorded => {
             call_as_recorded(plugin, id, &recording, &Playback::load(store, id, &recording).await?).await
         }
@@ -334,7 +336,8 @@ pub(super) fn simulated_claim(plugin: &OnePlugin, id: MessageId, recording: &Rec
         return Err(format!("the plugin's manifest does not list topic {topic:?}"));
     }
     plugin.check_type(&mut message)?;
-    let (lease_id, attempt) = (LeaseId(Uuid::nil()), Attempt(1));
+    let lease_id = LeaseId(Uuid::nil());
+    let attempt = Attempt(1);
     Ok(Claim {
         message,
         lease_id,

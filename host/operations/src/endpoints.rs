@@ -102,7 +102,8 @@ pub async fn list_by_state(
     }
     // The store cannot filter by failure, so read enabled endpoints until enough of them are failing.
     let filter = EndpointFilter { tenant: tenant.map(Into::into), state: Some(EndpointState::Enabled) };
-    let (mut endpoints, mut after) = (Vec::new(), after.map(String::from));
+    let mut endpoints = Vec::new();
+    let mut after = after.map(String::from);
     loop {
         let page = list(store, &filter, after.as_deref(), 1000).await?;
         endpoints.extend(page.endpoints.into_iter().filter(|endpoint| endpoint.failing_since_ms.is_some()));
@@ -147,7 +148,10 @@ pub async fn deliveries(
     let mut deliveries =
         store.endpoint_deliveries(&endpoint.id, &endpoint.tenant, after, limit.saturating_add(1)).await?;
     // The stored error has advice for the operator. Replace it, because customers see this list.
-    for delivery in deliveries.iter_mut().filter(|delivery| in_doubt::is_in_doubt(delivery.reason.as_deref(), delivery.error.as_deref())) {
+    for delivery in deliveries
+        .iter_mut()
+        .filter(|delivery| in_doubt::is_in_doubt(delivery.reason.as_deref(), delivery.error.as_deref()))
+    {
         delivery.error = Some(IN_DOUBT.into());
     }
     let next = truncate_to_page(&mut deliveries, limit).map(|last| last.id.clone());
@@ -174,7 +178,8 @@ pub async fn add(
     let id = store.add_endpoint(&new).await.map_err(|error| to_operation_error(error.into()))?;
     // The audit entry needs the ID, so it is written after the endpoint. If that fails, the caller
     // must still get the secret.
-    let (what, added) = (audit_name(&id, tenant), async { Ok(Done { changed: 1, more: false }) });
+    let what = audit_name(&id, tenant);
+    let added = async { Ok(Done { changed: 1, more: false }) };
     if let Err(error) = person.changes(store, "add-endpoint", &what, added).await {
         warn!("{what} was added, but the audit log was not written: {error}");
     }
@@ -204,9 +209,17 @@ pub async fn update(
     if fields.is_empty() {
         return Err(OperationError::Invalid("nothing to update; pass a new URL, topics or headers".into()));
     }
-    let (detail, has_url) = (format!(": {}", fields.join(", ")), url.is_some());
-    change_and_audit(store, person, endpoint, "update-endpoint", &detail, EndpointChange::Update { url, topics, headers })
-        .await?;
+    let detail = format!(": {}", fields.join(", "));
+    let has_url = url.is_some();
+    change_and_audit(
+        store,
+        person,
+        endpoint,
+        "update-endpoint",
+        &detail,
+        EndpointChange::Update { url, topics, headers },
+    )
+    .await?;
     // A new URL raises the revision. Passing the same URL again doesn't.
     let has_url_changed =
         has_url && store.endpoint(&endpoint.id).await?.is_some_and(|updated| updated.revision != endpoint.revision);
@@ -357,7 +370,10 @@ pub async fn send_test_event(
         id = store.send_test_event(&endpoint.id).await?;
         Ok(Done { changed: id.is_some().into(), more: false })
     };
-    person.changes(store, "test-endpoint", &audit_name(&endpoint.id, &endpoint.tenant), send).await.map_err(to_operation_error)?;
+    person
+        .changes(store, "test-endpoint", &audit_name(&endpoint.id, &endpoint.tenant), send)
+        .await
+        .map_err(to_operation_error)?;
     id.ok_or_else(|| not_found(&endpoint.id))
 }
 

@@ -8,7 +8,7 @@
 use outboxd_core::State;
 use outboxd_store::{EndpointChange, EndpointFilter, EndpointState, OutboxAdmin, Search, Selection, StoreError};
 
-use super::bulk::{self, ChangeError, Change};
+use super::bulk::{self, Change, ChangeError};
 use super::find;
 
 /// The longest name of an environment. Characters.
@@ -91,7 +91,8 @@ pub async fn disable_endpoints(store: &dyn OutboxAdmin) -> Result<u64, StoreErro
     }
     let enabled = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
     let disable = EndpointChange::Disable { reason: "the outbox is a copy from another environment".into() };
-    let (mut after, mut count) = (None, 0);
+    let mut after = None;
+    let mut count = 0;
     loop {
         let mut page = store.list_endpoints(&enabled, after.as_deref(), bulk::BATCH).await?;
         for endpoint in &page {

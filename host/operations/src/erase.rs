@@ -111,8 +111,9 @@ impl Erasure {
     /// have already compared the headers, the state and the time.
     pub(super) fn matches(&self, topic: &str, key: Option<&str>, headers: &[(String, String)]) -> bool {
         let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
-        let (original_topic, original_key) =
-            Lineage::decode(topic, key, header).original().map_or((topic, key), |original| (original.topic, original.key));
+        let (original_topic, original_key) = Lineage::decode(topic, key, header)
+            .original()
+            .map_or((topic, key), |original| (original.topic, original.key));
         let accepts_either = |wanted: &[String], values: [Option<&str>; 2]| {
             wanted.is_empty() || wanted.iter().any(|value| values.contains(&Some(value)))
         };

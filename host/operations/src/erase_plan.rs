@@ -112,7 +112,10 @@ impl ErasePlan {
         let mut changed = 0;
         for _ in 0..PASSES_MAX {
             let changed_before = changed;
-            remnants.collect_from(store, &found.matches, &found.keys_and_endpoints).await.map_err(|error| ChangeError { changed, error })?;
+            remnants
+                .collect_from(store, &found.matches, &found.keys_and_endpoints)
+                .await
+                .map_err(|error| ChangeError { changed, error })?;
             // A later replace finds waiting copies through the replace key, so erase the replace
             // keys only if no message is left waiting.
             let leaves_none_waiting = self.includes_waiting || found.waiting == 0;

@@ -128,13 +128,17 @@ impl Event {
         let needing_headers = Vec::from_iter(messages.iter().filter_map(|listed| id_if_headers_needed(listed, types)));
         // Headers are read with the query for replays, which not every store has.
         let can_read_headers = store.replays().is_ok();
-        let linked =
-            if can_read_headers { LinkedMessage::load_without_payloads(store, &needing_headers).await? } else { Vec::new() };
+        let linked = if can_read_headers {
+            LinkedMessage::load_without_payloads(store, &needing_headers).await?
+        } else {
+            Vec::new()
+        };
         let linked: HashMap<_, _> = linked.iter().map(|message| (message.id.to_string(), message)).collect();
         let event = |listed: Listed| {
             let linked = linked.get(&listed.summary.id);
             Event {
-                event_type: linked.and_then(|message| types.of_row(&listed.summary.topic, message.lineage(), &message.headers)),
+                event_type: linked
+                    .and_then(|message| types.of_row(&listed.summary.topic, message.lineage(), &message.headers)),
                 recipients: recipients.remove(&listed.summary.id),
                 copy: linked.and_then(|message| message.copy_info()),
                 ..Event::without_details(listed)
@@ -154,7 +158,8 @@ impl Event {
         // the outbox together with those of its messages that have details to load.
         let mut targets_to_query = Vec::new();
         for target in &outboxes.targets {
-            let own_messages = messages.iter().filter(|message| message.outbox == target.name).map(|message| &message.item);
+            let own_messages =
+                messages.iter().filter(|message| message.outbox == target.name).map(|message| &message.item);
             let to_load = Vec::from_iter(own_messages.filter(|listed| may_have_details(listed, types)).cloned());
             if !to_load.is_empty() {
                 targets_to_query.push(Target {
@@ -178,7 +183,9 @@ impl Event {
             outboxes.unavailable.extend(queried.unavailable);
         }
         let event = |Named { outbox, item }: Named<Listed>| Named {
-            item: loaded.remove(&(outbox.clone(), item.summary.id.clone())).unwrap_or_else(|| Event::without_details(item)),
+            item: loaded
+                .remove(&(outbox.clone(), item.summary.id.clone()))
+                .unwrap_or_else(|| Event::without_details(item)),
             outbox,
         };
         Ok(messages.into_iter().map(event).collect())

@@ -100,7 +100,8 @@ impl<'a> FieldSearch<'a> {
             return false;
         }
         let text = json.get();
-        let child_matches = |name: &str, value| path_after(path, name).is_some_and(|rest| self.has_value_at(value, rest, depth + 1));
+        let child_matches =
+            |name: &str, value| path_after(path, name).is_some_and(|rest| self.has_value_at(value, rest, depth + 1));
         match text.as_bytes().first() {
             Some(b'{') => {
                 let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text).unwrap_or_default();
@@ -110,7 +111,11 @@ impl<'a> FieldSearch<'a> {
                 let items: Vec<&RawValue> = serde_json::from_str(text).unwrap_or_default();
                 let is_numbered = path.split('.').next().is_some_and(|name| name.parse::<usize>().is_ok());
                 items.into_iter().enumerate().any(|(index, item)| {
-                    if is_numbered { child_matches(&index.to_string(), item) } else { self.has_value_at(item, path, depth + 1) }
+                    if is_numbered {
+                        child_matches(&index.to_string(), item)
+                    } else {
+                        self.has_value_at(item, path, depth + 1)
+                    }
                 })
             }
             // Anything else has no children, so the path must end here.

@@ -206,7 +206,9 @@ impl Terms {
                     return Err(format!("{name} {value:?} is not supported; use {name}=true or omit it"));
                 }
                 "since" => search.time_ms.start = checked_time(name, value, times::parse_moment(value, now_ms))?,
-                "until" => search.time_ms.end = checked_time(name, value, times::parse_range_end(value, since, now_ms))?,
+                "until" => {
+                    search.time_ms.end = checked_time(name, value, times::parse_range_end(value, since, now_ms))?
+                }
                 // Only `text` is left.
                 _ if value.trim().is_empty() => return Err("the text to search for is empty".into()),
                 _ => search.text = Some(value.trim().into()),
@@ -227,8 +229,11 @@ impl Terms {
 pub fn find_plugin<'a>(name: &str, plugins: &'a [Routing]) -> Result<&'a Routing, String> {
     plugins.iter().find(|plugin| plugin.plugin == name).ok_or_else(|| {
         let names = Vec::from_iter(plugins.iter().map(|plugin| plugin.plugin.as_str())).join(", ");
-        let known =
-            if names.is_empty() { "the plugin directory has no valid one".into() } else { format!("the plugins are {names}") };
+        let known = if names.is_empty() {
+            "the plugin directory has no valid one".into()
+        } else {
+            format!("the plugins are {names}")
+        };
         format!("there is no plugin {name:?}; {known}")
     })
 }

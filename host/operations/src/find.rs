@@ -198,7 +198,8 @@ impl<'a> Scan<'a> {
             return Ok(None);
         }
         let (Scanned { ids, stopped_at }, _) = scan_window(self.store, &self.filter, self.after, enough).await?;
-        (self.after, self.is_done) = (stopped_at, stopped_at.is_none());
+        self.after = stopped_at;
+        self.is_done = stopped_at.is_none();
         Ok(Some(ids))
     }
 }
@@ -235,7 +236,8 @@ pub async fn all_of(
 /// Counts the messages that a purge of `query` would delete. A purge keeps a dead letter that
 /// blocks its key.
 pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<Count, StoreError> {
-    let (mut scan, mut count) = (Scan::new(store, &query.clone().into(), None).await?, 0);
+    let mut scan = Scan::new(store, &query.clone().into(), None).await?;
+    let mut count = 0;
     while count <= COUNT_MAX
         && let Some(ids) = scan.next(COUNT_MAX + 1).await?
     {
@@ -352,14 +354,18 @@ async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, Sto
     let text_as_id = || query.search.text.as_ref()?.parse::<IdPart>().ok();
     let Some(part) = query.id.clone().or_else(text_as_id) else { return Ok(query) };
     let by_prefix = Search { ids: id_range(store, &part).await?, ..Search::default() };
-    let (window, limit) = (1, 1);
+    let window = 1;
+    let limit = 1;
     let is_prefix = !store.scan(&by_prefix, window, limit).await?.ids.is_empty();
     let ids_with_prefix = overlap(&query.search.ids, &by_prefix.ids);
     match query.id.take() {
         Some(_) if is_prefix || part.whole().is_some() => query.search.ids = ids_with_prefix,
         Some(_) => query.search.id_end = Some(part.as_end()),
         // The digits came from the text, which stays an ordinary search unless it starts an ID.
-        None if is_prefix => (query.search.ids, query.search.text) = (ids_with_prefix, None),
+        None if is_prefix => {
+            query.search.ids = ids_with_prefix;
+            query.search.text = None;
+        }
         None => {}
     }
     Ok(query)

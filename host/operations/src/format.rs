@@ -161,7 +161,9 @@ pub fn pretty_json(text: &str, bytes_max: usize) -> String {
     if serde_json::from_str::<IgnoredAny>(text).is_err() {
         return text.into();
     }
-    let (mut pretty, mut depth, mut previous) = (String::new(), 0, ' ');
+    let mut pretty = String::new();
+    let mut depth = 0;
+    let mut previous = ' ';
     let mut chars = text.chars();
     while let Some(char) = chars.find(|char| !char.is_ascii_whitespace()) {
         let closes = matches!(char, '}' | ']');
@@ -204,7 +206,8 @@ pub fn trace_id<'a>(message: &'a MessageDetail, attempt: &'a HistoryEntry) -> Op
     if let Some(recorded) = &attempt.trace_id {
         return Some(recorded.as_str());
     }
-    let (_, traceparent) = message.headers.as_object()?.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"))?;
+    let (_, traceparent) =
+        message.headers.as_object()?.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"))?;
     // Its format is `VERSION-TRACE_ID-SPAN_ID-FLAGS`.
     traceparent.as_str()?.split('-').nth(1)
 }

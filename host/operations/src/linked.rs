@@ -18,7 +18,11 @@ pub(crate) struct LinkedMessage {
 impl LinkedMessage {
     /// Loads the messages in no particular order, and skips IDs that don't exist. `extent` limits
     /// the length of their errors and payloads.
-    pub async fn load(store: &dyn OutboxAdmin, ids: &[MessageId], extent: Extent) -> Result<Vec<LinkedMessage>, StoreError> {
+    pub async fn load(
+        store: &dyn OutboxAdmin,
+        ids: &[MessageId],
+        extent: Extent,
+    ) -> Result<Vec<LinkedMessage>, StoreError> {
         let mut messages = Vec::new();
         for ids in ids.chunks(BATCH as usize) {
             // The query for replays is the one that returns headers.
@@ -34,7 +38,10 @@ impl LinkedMessage {
     }
 
     /// Like [`Self::load`], with no payloads and only the start of each error.
-    pub async fn load_without_payloads(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<LinkedMessage>, StoreError> {
+    pub async fn load_without_payloads(
+        store: &dyn OutboxAdmin,
+        ids: &[MessageId],
+    ) -> Result<Vec<LinkedMessage>, StoreError> {
         LinkedMessage::load(store, ids, Extent::CAUSES).await
     }
 

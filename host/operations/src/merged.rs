@@ -102,7 +102,8 @@ impl<S: HasStore> Across<S> {
     where
         Work: Future<Output = Result<Found, StoreError>>,
     {
-        let (mut matches, is_single_outbox) = (Matches::default(), self.targets.len() == 1);
+        let mut matches = Matches::default();
+        let is_single_outbox = self.targets.len() == 1;
         self.each(page, |target, found| {
             matches.add(&target.name, found);
             if !is_single_outbox {
@@ -143,7 +144,8 @@ impl<S: HasStore> Across<S> {
     where
         Work: Future<Output = Result<Causes, StoreError>>,
     {
-        let (mut groups, mut more) = (BTreeMap::<String, Group>::new(), false);
+        let mut groups = BTreeMap::<String, Group>::new();
+        let mut more = false;
         self.each(causes, |target, found| {
             more |= found.more;
             for group in found.groups {
@@ -170,7 +172,8 @@ fn add_group(sum: &mut Group, outbox: &str, group: Group) {
     sum.topics.extend(group.topics);
     // An example is a message's ID, so the greater one is newer.
     if group.example > sum.example {
-        (sum.example, sum.error) = (group.example, group.error);
+        sum.example = group.example;
+        sum.error = group.error;
     }
     // An outbox has no name if the configuration has a single database.
     if !outbox.is_empty() {
@@ -218,10 +221,13 @@ mod tests {
         let mut expected: Vec<u128> = outboxes.concat().into_iter().filter(|id| id % 3 != 0).collect();
         expected.sort_by_key(|id| Reverse(*id));
         for (window, limit) in [(1, 1), (2, 5), (5, 2), (7, 7), (100, 3), (100, 100)] {
-            let (mut shown, mut after) = (Vec::new(), None);
+            let mut shown = Vec::new();
+            let mut after = None;
             loop {
                 let matches = merged(&outboxes, after, window, limit);
-                shown.extend(matches.messages.iter().map(|message| message.item.summary.id.parse::<Uuid>().unwrap().as_u128()));
+                shown.extend(
+                    matches.messages.iter().map(|message| message.item.summary.id.parse::<Uuid>().unwrap().as_u128()),
+                );
                 after = matches.next;
                 if after.is_none() {
                     break;

@@ -169,7 +169,8 @@ pub fn is_redriven_before(message: &MessageDetail, index: usize) -> bool {
     let previous = entry_before(message, index);
     let previous_is_dead = previous.is_some_and(|previous| previous.result == "dead");
     // A released attempt doesn't count.
-    let attempts_used = previous.map(|previous| previous.attempt.saturating_sub(u32::from(previous.result == "released")));
+    let attempts_used =
+        previous.map(|previous| previous.attempt.saturating_sub(u32::from(previous.result == "released")));
     if let Some(next) = message.history.get(index) {
         let has_count_restarted = attempts_used.is_some_and(|used| next.attempt <= used);
         return previous_is_dead || has_count_restarted;
@@ -200,7 +201,11 @@ fn lineage(message: &MessageDetail) -> Lineage<'_> {
 
 /// Loads the message that a header of `child` refers to. `id` is the header's value. If that is a
 /// stable ID, the row that has it is searched for first.
-async fn load_parent(store: &dyn OutboxAdmin, id: Option<&str>, child: MessageId) -> Result<Option<Parent>, StoreError> {
+async fn load_parent(
+    store: &dyn OutboxAdmin,
+    id: Option<&str>,
+    child: MessageId,
+) -> Result<Option<Parent>, StoreError> {
     let Some(id) = id.and_then(|id| id.parse().ok()).map(MessageId) else { return Ok(None) };
     // A parent is older than its child, so the search for its row can end around the child's time.
     let last_possible_id = *ids_around(child.time_ms(), WIDE_SPREAD_MS).end();
@@ -276,7 +281,8 @@ async fn find_by_header(
     scopes: &[Search],
     header: (String, String),
 ) -> Result<(Vec<MessageSummary>, bool), StoreError> {
-    let (mut ids, mut is_incomplete) = (Vec::new(), false);
+    let mut ids = Vec::new();
+    let mut is_incomplete = false;
     for scope in scopes {
         let search = Search { headers: [header.clone()].into(), ..scope.clone() };
         let found = store.scan(&search, EXAMINED_MESSAGES_MAX, CHILDREN_MAX).await?;
@@ -314,7 +320,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_copy_is_found_among_more_neighbours_than_one_search_examines() {
-        let (store, parent, at_ms) = (MemoryStore::default(), MessageId(Uuid::nil()), 1_800_000_000_000);
+        let store = MemoryStore::default();
+        let parent = MessageId(Uuid::nil());
+        let at_ms = 1_800_000_000_000;
         let id = |ms, n: u32| Some(MessageId(Uuid::from_u128(ids_around(ms, 0).start().as_u128() + u128::from(n))));
         let headers = [Lineage::header_of_copies(parent)].into();
         store.put(MemoryMessage { id: id(at_ms, 0), topic: "crm/orders".into(), headers, ..MemoryMessage::default() });

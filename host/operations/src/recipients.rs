@@ -32,7 +32,9 @@ pub struct LeftOut {
 
 impl LeftOut {
     pub(crate) async fn of(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<LeftOut, StoreError> {
-        let copies = Vec::from_iter(LinkedMessage::load_without_payloads(store, ids).await?.iter().filter_map(LinkedMessage::copy_info));
+        let copies = Vec::from_iter(
+            LinkedMessage::load_without_payloads(store, ids).await?.iter().filter_map(LinkedMessage::copy_info),
+        );
         Ok(LeftOut { count: copies.len() as u64, names: copies.iter().map(|copy| copy.recipient().into()).collect() })
     }
 

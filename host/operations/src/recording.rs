@@ -133,10 +133,13 @@ impl Recording {
         let content_type = headers.remove(binary::CONTENT_TYPE_HEADER);
         let mut checkpoint = match &self.checkpoint {
             // `structured` parses text that holds JSON, so that its fields can be redacted.
-            Some(saved) => ExactJson::structured(str::from_utf8(&saved.bytes).map_err(|_| "its checkpoint is not text")?),
+            Some(saved) => {
+                ExactJson::structured(str::from_utf8(&saved.bytes).map_err(|_| "its checkpoint is not text")?)
+            }
             None => ExactJson::default(),
         };
-        let (mut key, mut headers) = (ExactJson::of(json!({ "key": plugin_message.key })), ExactJson::of(headers));
+        let mut key = ExactJson::of(json!({ "key": plugin_message.key }));
+        let mut headers = ExactJson::of(headers);
         let mut replies: Vec<Reply> = replies.iter().map(Reply::of).collect();
 
         // Redact those parts. Secrets are always removed from the checkpoint, because a handler may

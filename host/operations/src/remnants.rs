@@ -170,7 +170,8 @@ pub struct LiveCauses(BTreeSet<String>);
 impl LiveCauses {
     pub async fn load(store: &dyn OutboxAdmin) -> Result<LiveCauses, StoreError> {
         // Without the counts of past attempts, the causes come only from the messages that exist.
-        let (no_past_attempts, all_topics) = (Activity::empty(Period::Hour), &[]);
+        let no_past_attempts = Activity::empty(Period::Hour);
+        let all_topics = &[];
         let groups = causes(store, &no_past_attempts, all_topics).await?.groups;
         Ok(LiveCauses(groups.into_iter().map(|group| group.cause).collect()))
     }

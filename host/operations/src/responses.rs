@@ -135,7 +135,9 @@ impl Sample {
         // The history entry has a truncated response. With `record = "full"`, the transcript has
         // more of it, so prefer that.
         for (details, entry) in history_details(store, id, &message).await?.into_iter().zip(&mut message.history) {
-            let Some(start) = entry.response.as_deref().and_then(|response| response.strip_suffix('…')) else { continue };
+            let Some(start) = entry.response.as_deref().and_then(|response| response.strip_suffix('…')) else {
+                continue;
+            };
             let mut responses = details.transcript.exchanges.into_iter().filter_map(|exchange| exchange.response);
             if let Some(longer) = responses.rfind(|response| response.starts_with(start)) {
                 entry.response = Some(longer);
@@ -153,10 +155,15 @@ impl Sample {
             _ => None,
         });
         let advice = "give a response body instead";
-        let (status, stored) =
-            found.ok_or(format!("message {id} has no successful response with a body; {advice}"))?;
-        let truncation_error = format!("only the first 256 bytes of the response to message {id} were stored; {advice}");
-        Ok(Sample { body: parseable_body(&stored).ok_or(truncation_error)?, is_partial: is_truncated(&stored), id, status })
+        let (status, stored) = found.ok_or(format!("message {id} has no successful response with a body; {advice}"))?;
+        let truncation_error =
+            format!("only the first 256 bytes of the response to message {id} were stored; {advice}");
+        Ok(Sample {
+            body: parseable_body(&stored).ok_or(truncation_error)?,
+            is_partial: is_truncated(&stored),
+            id,
+            status,
+        })
     }
 }
 
@@ -175,7 +182,9 @@ pub(super) fn parseable_body(stored: &str) -> Option<String> {
     }
     // `closing_brackets` holds the brackets that would close the JSON at the current position, and `closed_json`
     // is the JSON up to the last comma, with those brackets added.
-    let (mut closing_brackets, mut closed_json, mut in_string) = (String::new(), None, false);
+    let mut closing_brackets = String::new();
+    let mut closed_json = None;
+    let mut in_string = false;
     let mut chars = body.char_indices();
     while let Some((at, char)) = chars.next() {
         match char {
@@ -204,7 +213,10 @@ mod tests {
     fn truncated_json_is_closed_after_its_last_complete_value() {
         let truncated_after = |start: &str| parseable_body(&format!("{start}{}…", "x".repeat(250)));
 
-        assert_eq!(truncated_after(r#"{"id":"a\",]","in":[{"b":[]},"c,"#).as_deref(), Some(r#"{"id":"a\",]","in":[{"b":[]}]}"#));
+        assert_eq!(
+            truncated_after(r#"{"id":"a\",]","in":[{"b":[]},"c,"#).as_deref(),
+            Some(r#"{"id":"a\",]","in":[{"b":[]}]}"#)
+        );
         assert_eq!([truncated_after(r#"{"only":""#), truncated_after("<p>a, b")], [None, None]);
         assert_eq!(parseable_body("wait, …").as_deref(), Some("wait, …"));
     }

@@ -62,7 +62,10 @@ mod tests {
             [trace, &format!("{}…", &trace[..45]), "short", "short"].map(|text| shown.text(text).to_owned())[1..],
             ["(shown above)", "short", "short"]
         );
-        assert_eq!(without_quoted_response("422: the currency is wr… (hint)", Some("the currency is wrong")), "422 (hint)");
+        assert_eq!(
+            without_quoted_response("422: the currency is wr… (hint)", Some("the currency is wrong")),
+            "422 (hint)"
+        );
         assert_eq!(without_quoted_response("410 gone", Some("gone")), "410 gone");
     }
 }

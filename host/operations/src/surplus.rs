@@ -30,7 +30,8 @@ pub async fn discard(store: &dyn OutboxAdmin, topic: &str, since: Instant) -> Re
         if ids.is_empty() {
             return Ok(());
         }
-        let (no_limit, ignore_progress) = (u64::MAX, |_: u64| {});
+        let no_limit = u64::MAX;
+        let ignore_progress = |_: u64| {};
         let done = bulk::change(store, Change::Discard, &Selection::Found(ids), no_limit, &ignore_progress).await;
         match done.map_err(|failure| failure.error)?.changed {
             0 => return Ok(()),

@@ -45,7 +45,8 @@ impl Candidates {
             .running
             .try_lock()
             .map_err(|_| "another dry run is in progress on this relay; try again in a moment")?;
-        let (path, trust) = (options.dir.join(file), options.trust.clone());
+        let path = options.dir.join(file);
+        let trust = options.trust.clone();
         let read = tokio::task::spawn_blocking(move || {
             let (name, content) = read_one(&path)?;
             trust.admit(&name, &content).map(|()| (name, content))

@@ -28,9 +28,19 @@ pub enum GuestEnding<'a> {
 }
 
 /// Returns the outcome of a call with this ending and these observations.
-pub fn outcome_of(ending: GuestEnding<'_>, refusal: Option<String>, failure: Option<String>, stderr: String) -> Outcome {
-    let observed =
-        Observations { refusal, failure, stderr_tail: stderr, time_limit: Duration::from_secs(1), ..Observations::default() };
+pub fn outcome_of(
+    ending: GuestEnding<'_>,
+    refusal: Option<String>,
+    failure: Option<String>,
+    stderr: String,
+) -> Outcome {
+    let observed = Observations {
+        refusal,
+        failure,
+        stderr_tail: stderr,
+        time_limit: Duration::from_secs(1),
+        ..Observations::default()
+    };
     let ended = match ending {
         GuestEnding::Success => CallEnd::Returned(Ok(())),
         GuestEnding::Retry(reason, after_ms) => {

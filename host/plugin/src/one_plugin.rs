@@ -126,7 +126,14 @@ impl OnePlugin {
         let version = prepare(&sandbox, cache, name, &content, manifest.clone()).await?;
         let load_time = started.elapsed();
         let version_handler = Arc::new(VersionHandler::new(sandbox, Arc::default(), version));
-        Ok(OnePlugin { manifest, digest: content.digest, handler: Arc::new(version_handler.clone()), version_handler, brokers, load_time })
+        Ok(OnePlugin {
+            manifest,
+            digest: content.digest,
+            handler: Arc::new(version_handler.clone()),
+            version_handler,
+            brokers,
+            load_time,
+        })
     }
 
     #[doc(hidden)]
@@ -185,7 +192,8 @@ impl OnePlugin {
         responses: Responses<'_>,
     ) -> Result<Run, String> {
         let VersionHandler { sandbox, version, .. } = &*self.version_handler;
-        let mocks = self.mock_targets(responses).map_err(|error| format!("a reply is not valid: {error}"))?.map(Arc::new);
+        let mocks =
+            self.mock_targets(responses).map_err(|error| format!("a reply is not valid: {error}"))?.map(Arc::new);
         // A gateway is a call's network access. A *rehearsal* gateway sends to mock targets instead,
         // and a *watched* one lists what it sends in `exchanges`.
         let live_gateway = &version.code.setup.gateway;
@@ -194,7 +202,8 @@ impl OnePlugin {
             None => live_gateway.clone(),
         };
         let exchanges = Arc::new(Exchanges::default());
-        let (gateway, control) = (gateway.watched(exchanges.clone()), control_with_checkpoint(checkpoint));
+        let gateway = gateway.watched(exchanges.clone());
+        let control = control_with_checkpoint(checkpoint);
         let report = version.code.call(sandbox, Arc::new(claim.clone()), control, Some(gateway)).await?;
         Ok(Run::new(report, &exchanges, mocks))
     }
@@ -233,8 +242,8 @@ impl OnePlugin {
     pub async fn run_batch(&self, claims: Vec<Claim>) -> Result<(Vec<Outcome>, Run), String> {
         let VersionHandler { sandbox, version, .. } = &*self.version_handler;
         let exchanges = Arc::new(Exchanges::default());
-        let (gateway, claims) =
-            (version.code.setup.gateway.watched(exchanges.clone()), claims.into_iter().map(Arc::new).collect());
+        let gateway = version.code.setup.gateway.watched(exchanges.clone());
+        let claims = claims.into_iter().map(Arc::new).collect();
         let report = version.code.call_batch(sandbox, claims, CallControl::default(), Some(gateway)).await?;
         let outcomes = report.per_message.into_iter().map(|message_report| message_report.verdict.outcome).collect();
         Ok((outcomes, Run::new(report.call, &exchanges, None)))

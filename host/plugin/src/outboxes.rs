@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument as _, Span, debug};
 
-use crate::sightings::{Roster, Subscriber, SightingsSync};
+use crate::sightings::{Roster, SightingsSync, Subscriber};
 
 /// The longest time that a delivery attempt waits for a [`PluginStore`].
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -114,7 +114,11 @@ impl Outboxes {
 
     /// Reads and renews the outbox's sightings. Returns the last result instead if that is younger
     /// than `age_max` and the roster hasn't changed since.
-    pub(crate) async fn sync_sightings(&self, outbox: &AttachedOutbox, age_max: Duration) -> Result<Arc<SightingsSync>, String> {
+    pub(crate) async fn sync_sightings(
+        &self,
+        outbox: &AttachedOutbox,
+        age_max: Duration,
+    ) -> Result<Arc<SightingsSync>, String> {
         let _one_at_a_time = outbox.syncing.lock().await;
         let roster = self.roster.borrow().clone();
         let last = outbox.last_sync.lock().clone();

@@ -74,7 +74,8 @@ impl StoppedSchedules {
             self.report = None;
         } else {
             let report = self.report.get_or_insert_with(|| Reports::of_process().add("schedules"));
-            report.set(Some(format!("these schedules publish no ticks: {}; see the relay's log", self.names.join(", "))));
+            report
+                .set(Some(format!("these schedules publish no ticks: {}; see the relay's log", self.names.join(", "))));
         }
         // Subtract the old ones last, so that a scrape in between doesn't see a stopped schedule as
         // running.
@@ -190,7 +191,8 @@ impl Scheduler {
             return Ok(READ_CLOCK_EVERY);
         }
         let stored = store.schedules().await?;
-        let (read_at, mut rejected) = (Instant::now(), None);
+        let read_at = Instant::now();
+        let mut rejected = None;
         for schedule in schedules {
             match self.publish_latest(store, schedule, &stored).await {
                 Err(error @ StoreError::Unavailable(_)) => return Err(error),
@@ -209,7 +211,8 @@ impl Scheduler {
             return Err(error);
         }
         let next_tick_ms = schedules.iter().filter_map(|schedule| schedule.timetable.next_after(stored.now_ms)).min();
-        let wait = next_tick_ms.map_or(READ_CLOCK_EVERY, |tick_ms| Duration::from_millis(tick_ms.abs_diff(stored.now_ms)));
+        let wait =
+            next_tick_ms.map_or(READ_CLOCK_EVERY, |tick_ms| Duration::from_millis(tick_ms.abs_diff(stored.now_ms)));
         // The wait counts from when the clock was read, and publishing has used some of it.
         Ok(wait.saturating_sub(read_at.elapsed()).min(READ_CLOCK_EVERY))
     }
@@ -223,7 +226,9 @@ impl Scheduler {
         stored: &StoredSchedules,
     ) -> Result<(), StoreError> {
         let Schedule { name, timetable, expires, .. } = schedule;
-        let (row, now_ms, our_timetable) = (stored.get(name), stored.now_ms, timetable.to_string());
+        let row = stored.get(name);
+        let now_ms = stored.now_ms;
+        let our_timetable = timetable.to_string();
         let registered_ms = match self.registered.get(name) {
             // Register only once, or relays with different manifests would keep overwriting each other.
             Some(registration) if registration.timetable == our_timetable && row.is_some() => registration.at_ms,
@@ -310,7 +315,8 @@ mod tests {
 
     /// Starts a relay's scheduler, which stops when the guard is dropped.
     fn start(store: &Arc<MemoryStore>, cron: &str) -> (Arc<Plugins>, tokio_util::sync::DropGuard) {
-        let (plugins, end) = (Arc::new(Plugins(Arc::new(report(cron)).into())), CancellationToken::new());
+        let plugins = Arc::new(Plugins(Arc::new(report(cron)).into()));
+        let end = CancellationToken::new();
         tokio::spawn(Scheduler::default().run(store.clone(), plugins.clone(), end.clone()));
         (plugins, end.drop_guard())
     }
@@ -383,7 +389,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_missed_tick_is_published_although_an_outdated_relay_registered_last() {
         let store = Arc::new(MemoryStore::default());
-        let (mut relay, new) = (Scheduler::default(), report("0 3 * * *"));
+        let mut relay = Scheduler::default();
+        let new = report("0 3 * * *");
         relay.publish_due(&*store, &new).await.unwrap();
         Scheduler::default().publish_due(&*store, &report("0 4 * * *")).await.unwrap();
         store.advance(4 * HOUR);

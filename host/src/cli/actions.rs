@@ -81,8 +81,13 @@ struct Options {
 pub async fn redrive(global: &Global, args: RedriveArgs) -> anyhow::Result<()> {
     if args.stop {
         // Stopping needs neither a filter nor a confirmation.
-        return run(global, Action::StopRedrive, SelectionArgs { all: true, yes: true, ..args.selection }, Options::default())
-            .await;
+        return run(
+            global,
+            Action::StopRedrive,
+            SelectionArgs { all: true, yes: true, ..args.selection },
+            Options::default(),
+        )
+        .await;
     }
     let options = Options { spacing: args.rate, include_expired: args.include_expired, ..Options::default() };
     run(global, Action::Redrive, args.selection, options).await
@@ -125,9 +130,15 @@ async fn run(global: &Global, action: Action, selection: SelectionArgs, options:
 }
 
 /// Applies the plan to one outbox, and prints what it changed and what it skipped.
-async fn apply_plan(store: &dyn OutboxAdmin, plan: &Plan, selection: &SelectionArgs, options: &Options) -> anyhow::Result<()> {
+async fn apply_plan(
+    store: &dyn OutboxAdmin,
+    plan: &Plan,
+    selection: &SelectionArgs,
+    options: &Options,
+) -> anyhow::Result<()> {
     let plan = &if options.excludes_recipients { plan.clone() } else { plan.with_recipients(store).await? };
-    let (action, terms) = (plan.action, selection.filters.terms());
+    let action = plan.action;
+    let terms = selection.filters.terms();
     let mut selected = plan.select(store, usize::MAX).await?;
     let count = selected.ids.len() as u64;
     let is_by_filter = selection.ids.is_empty();
@@ -161,7 +172,8 @@ async fn apply_plan(store: &dyn OutboxAdmin, plan: &Plan, selection: &SelectionA
     }
 
     let progress = Progress::new(if action == Action::Redrive { "redriving" } else { "changing" });
-    let changed = plan.carry_out(store, &selected, &user::operator(), &|count| progress.set_count(count)).await?.changed;
+    let changed =
+        plan.carry_out(store, &selected, &user::operator(), &|count| progress.set_count(count)).await?.changed;
     drop(progress);
     print_result(plan, changed, skipped_in_doubt)?;
     if changed < count {

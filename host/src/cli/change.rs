@@ -127,7 +127,12 @@ impl ChangeGuard<'_> {
 
     /// Fails if the command would change an outbox of another environment. Before a destructive
     /// change, it also prints the database's name.
-    async fn check_owner(&self, outbox_config: &OutboxConfig, store: &dyn OutboxAdmin, effect: Effect) -> anyhow::Result<()> {
+    async fn check_owner(
+        &self,
+        outbox_config: &OutboxConfig,
+        store: &dyn OutboxAdmin,
+        effect: Effect,
+    ) -> anyhow::Result<()> {
         let environment = self.config.environment.as_deref();
         if effect != Effect::None
             && environment.is_some()

@@ -177,19 +177,23 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         }
         _ => Effect::Reversible,
     };
-    let (admin, operator) = (change::open_store(global, effect).await?.admin, user::operator());
+    let admin = change::open_store(global, effect).await?.admin;
+    let operator = user::operator();
     let store = &*admin;
     let report = |endpoint: &Endpoint, text: &str| output::line(format!("endpoint {:?} {text}", endpoint.id));
     match command {
         EndpointsCommand::List(args) => show_endpoints::list(store, args).await?,
         EndpointsCommand::Show(args) => show_endpoints::show(store, args).await?,
         EndpointsCommand::Add { tenant, url, fields, secret: secret_options } => {
-            let (fields, imported_secret) = (fields.into_update(Some(url))?, secret_options.read()?);
-            let (id, signing_secret) = endpoints::add(store, &operator, &tenant, fields, imported_secret).await.map_err(command_error)?;
+            let fields = fields.into_update(Some(url))?;
+            let imported_secret = secret_options.read()?;
+            let (id, signing_secret) =
+                endpoints::add(store, &operator, &tenant, fields, imported_secret).await.map_err(command_error)?;
             secret_options.print(&id, &signing_secret)?;
         }
         EndpointsCommand::Update { endpoint, url, fields, no_headers } => {
-            let (mut update, endpoint) = (fields.into_update(url)?, endpoint.find(store).await?);
+            let mut update = fields.into_update(url)?;
+            let endpoint = endpoint.find(store).await?;
             if no_headers {
                 // An empty map removes the headers, whereas `None` would keep them.
                 update.headers.get_or_insert_default();
@@ -198,9 +202,11 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
             report(&endpoint, "is updated");
         }
         EndpointsCommand::Rotate { endpoint, grace, secret: secret_options } => {
-            let (grace, imported_secret) = (endpoints::parse_grace(grace.as_deref()).map_err(command_error)?, secret_options.read()?);
+            let grace = endpoints::parse_grace(grace.as_deref()).map_err(command_error)?;
+            let imported_secret = secret_options.read()?;
             let endpoint = endpoint.find(store).await?;
-            let signing_secret = endpoints::rotate(store, &operator, &endpoint, imported_secret, grace).await.map_err(command_error)?;
+            let signing_secret =
+                endpoints::rotate(store, &operator, &endpoint, imported_secret, grace).await.map_err(command_error)?;
             secret_options.print(&endpoint.id, &signing_secret)?;
         }
         EndpointsCommand::Disable { endpoint, reason } => {
@@ -216,10 +222,14 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         EndpointsCommand::Enable { endpoint, resend: true, rate } => {
             let endpoint = endpoint.find(store).await?;
             // This also enables the endpoint.
-            let resent =
-                endpoints::resend(store, &operator, &endpoint, rate, filters::event_types(global)?).await.map_err(command_error)?;
+            let resent = endpoints::resend(store, &operator, &endpoint, rate, filters::event_types(global)?)
+                .await
+                .map_err(command_error)?;
             let count = resent.count;
-            report(&endpoint, &format!("is enabled; resending {}{}", counted(count, "message"), describe_spread(rate, count)));
+            report(
+                &endpoint,
+                &format!("is enabled; resending {}{}", counted(count, "message"), describe_spread(rate, count)),
+            );
             if let Some(note) = describe_in_doubt_skipped(resent.in_doubt_skipped) {
                 output::note(&format!(
                     "{note}; to send those, run: outboxd redrive --in-doubt --endpoint {:?}",

@@ -53,8 +53,10 @@ pub async fn environment(global: &Global, command: EnvironmentCommand) -> anyhow
             change::for_each_outbox(global, Effect::None, async |store: &dyn OutboxAdmin| show(store).await).await
         }
         EnvironmentCommand::Stamp => {
-            change::for_each_outbox(global, Effect::Reversible, async |store: &dyn OutboxAdmin| stamp(store, configured.as_deref()).await)
-                .await
+            change::for_each_outbox(global, Effect::Reversible, async |store: &dyn OutboxAdmin| {
+                stamp(store, configured.as_deref()).await
+            })
+            .await
         }
         EnvironmentCommand::Adopt(args) => adopt_all(global, &args).await,
     }

@@ -63,7 +63,8 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
         // Only the manifests say where a message names its tenant, so none of them may be missing.
         let config = settings::load_for_command(global)?;
         let folder = PluginFolder::read(&config);
-        let (validity, plugins) = (folder.check_manifests(), folder.routing);
+        let validity = folder.check_manifests();
+        let plugins = folder.routing;
         if validity.verdict == Verdict::Fail {
             return Err(WrongSettings::one(format!("--tenant needs every manifest to be valid: {}", validity.found)));
         }

@@ -28,8 +28,10 @@ pub struct FailuresArgs {
 }
 
 pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()> {
-    let (mut outboxes, wanted_topics) = (outbox::open_all(global).await?, &args.topic);
-    let terms = wanted_topics.iter().map(|topic| ("topic", topic)).chain(args.plugin.iter().map(|name| ("plugin", name)));
+    let mut outboxes = outbox::open_all(global).await?;
+    let wanted_topics = &args.topic;
+    let terms =
+        wanted_topics.iter().map(|topic| ("topic", topic)).chain(args.plugin.iter().map(|name| ("plugin", name)));
     let filter = &filters::parse(global, &terms.collect())?;
     let period = if args.day { Period::Day } else { Period::Hour };
     let causes_in_outbox = |Store { admin: store, .. }| async move {

@@ -48,9 +48,10 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     }
     let is_here = args.folder == Path::new(".");
     // An SQLite path is made absolute, so that it names the same file from inside the folder.
-    let database = global.database.as_ref().map(|url| {
-        if url.starts_with("sqlite:") && !is_here { canonical_name(url) } else { url.clone() }
-    });
+    let database = global
+        .database
+        .as_ref()
+        .map(|url| if url.starts_with("sqlite:") && !is_here { canonical_name(url) } else { url.clone() });
     let env_url = std::env::var("DATABASE_URL").ok().filter(|url| !url.is_empty());
     let global = Global { config: None, database, table: global.table.clone(), outbox: None };
 
@@ -79,7 +80,12 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
 
 /// Writes the files, records them in `created`, and migrates. `has_env_url` says whether `DATABASE_URL`
 /// is set.
-async fn create_project(global: &Global, has_env_url: bool, folder: &Path, created: &mut CreatedPaths) -> anyhow::Result<()> {
+async fn create_project(
+    global: &Global,
+    has_env_url: bool,
+    folder: &Path,
+    created: &mut CreatedPaths,
+) -> anyhow::Result<()> {
     created.create_folder(folder)?;
     created.create_folder(&folder.join("plugins"))?;
     created.create_file(&folder.join("outboxd.toml"), &configuration(global, has_env_url))?;
@@ -198,8 +204,9 @@ mod tests {
 
     #[test]
     fn the_configuration_uses_the_flag_or_the_variable_or_the_default() {
-        let database =
-            |url, has_env_url| configuration(&global(url), has_env_url).parse::<toml::Table>().unwrap()["database"].clone();
+        let database = |url, has_env_url| {
+            configuration(&global(url), has_env_url).parse::<toml::Table>().unwrap()["database"].clone()
+        };
 
         assert_eq!(database(None, false).as_str(), Some("sqlite:outbox.db"));
         assert_eq!(database(None, true)["env"].as_str(), Some("DATABASE_URL"));

@@ -26,8 +26,15 @@ pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
             .await;
         }
         Some(KeysCommand::Resume { topic, keys }) => {
-            return change_keys(global, &topic, &keys, Switch::ResumeKey, "is resumed", "is neither paused nor waiting")
-                .await;
+            return change_keys(
+                global,
+                &topic,
+                &keys,
+                Switch::ResumeKey,
+                "is resumed",
+                "is neither paused nor waiting",
+            )
+            .await;
         }
         None => {}
     }
@@ -37,7 +44,9 @@ pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
     // One more than the limit shows whether there are more keys.
     let mut keys = outboxes.keys(&filter, args.limit.saturating_add(1)).await?;
     // The key of a webhook is its endpoint's ID, so the table adds the endpoint's tenant.
-    if !args.json && let Some(store) = outbox::single_store(&outboxes) {
+    if !args.json
+        && let Some(store) = outbox::single_store(&outboxes)
+    {
         let tenants = tenants_of_keys(store, &Vec::from_iter(keys.iter().map(|key| key.item.clone()))).await;
         for key in keys.iter_mut().map(|key| &mut key.item.key) {
             if let Some(tenant) = tenants.get(key.as_str()) {
@@ -60,7 +69,8 @@ async fn change_keys<'a>(
     if_changed: &str,
     if_unchanged: &str,
 ) -> anyhow::Result<()> {
-    let (store, mut failures) = (change::open_store(global, Effect::Reversible).await?.admin, Vec::new());
+    let store = change::open_store(global, Effect::Reversible).await?.admin;
+    let mut failures = Vec::new();
     for key in keys {
         // `switches` makes the change, and records it in the audit log.
         match user::operator().switches(&*store, topic, action(key)).await? {

@@ -14,7 +14,7 @@ use outboxd_base::times::clock;
 use outboxd_core::MessageId;
 use outboxd_store::Store;
 
-use super::actions::{self, SelectionArgs, DiscardArgs};
+use super::actions::{self, DiscardArgs, SelectionArgs};
 use super::filters::{self, Filters};
 use super::options::Global;
 use super::record::{RecordArgs, record};
@@ -84,7 +84,9 @@ pub async fn messages(global: &Global, command: MessagesCommand) -> anyhow::Resu
 
 pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let filter = &filters::parse(global, &args.filters.terms())?;
-    let (mut outboxes, after, limit) = (outbox::open_all(global).await?, args.after.map(MessageId), args.limit as usize);
+    let mut outboxes = outbox::open_all(global).await?;
+    let after = args.after.map(MessageId);
+    let limit = args.limit as usize;
     let query = &filter.query;
     // JSON lists every message, and a table groups copies under their event. JSON has no place to
     // say how far the search got, so it waits for a full page.
@@ -132,7 +134,8 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
 /// Says how much of the outbox this page covers, and how to get the next one.
 fn describe_next_page(found: &Matches, after: Option<MessageId>, next: MessageId, has_grouped_rows: bool) -> String {
     let mut notes = Vec::new();
-    let (shown, total) = (found.messages.len(), found.count);
+    let shown = found.messages.len();
+    let total = found.count;
     let has_more = total.more || total.count > shown as u64;
     // The total includes copies, so it can't be compared with rows that group them under an event.
     if has_more && !has_grouped_rows {
@@ -150,7 +153,8 @@ fn describe_next_page(found: &Matches, after: Option<MessageId>, next: MessageId
 fn format_table(messages: &[Named<Event>]) -> String {
     let has_type = messages.iter().any(|event| event.item.event_type.is_some());
     let has_recipient = messages.iter().any(|event| event.item.copy.is_some());
-    let mut header = vec!["id", "topic", "type", "recipient", "key", "state", "attempts", "published", "reason", "error"];
+    let mut header =
+        vec!["id", "topic", "type", "recipient", "key", "state", "attempts", "published", "reason", "error"];
     header.retain(|name| match *name {
         "type" => has_type,
         "recipient" => has_recipient,

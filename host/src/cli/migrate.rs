@@ -108,7 +108,9 @@ async fn migrate_cluster(config: &Config, cluster: &Cluster, args: &MigrateArgs)
         from if from < migrated.to => format!("was updated from version {from}"),
         _ => "is up to date".into(),
     };
-    let (name, table, database) = (&coordinator.name, &coordinator.table, without_password(&coordinator.database));
+    let name = &coordinator.name;
+    let table = &coordinator.table;
+    let database = without_password(&coordinator.database);
     output::line(format!("{name}: table {table} in {database} {done}: version {}", migrated.to));
     if args.enable_features {
         outboxd_store::enable_stable_ids(&options).await.context("cannot enable the features")?;
@@ -124,7 +126,8 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
     let options = outbox_options(config, outbox)?;
     let prefix = if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
     let report = |text: &str| output::line(format!("{prefix}{text}"));
-    let (table, database) = (&outbox.table, without_password(&outbox.database));
+    let table = &outbox.table;
+    let database = without_password(&outbox.database);
     let repair = async || {
         let damage = outboxd_store::repair(&options).await.context("cannot migrate")?;
         damage.iter().for_each(|damage| report(&format!("repaired outbox {table}, where {damage}")));

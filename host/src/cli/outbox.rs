@@ -55,7 +55,10 @@ pub fn ambiguous_error(config: &Config, alternative: &str) -> anyhow::Error {
         OutboxSource::Citus(_) => format!("{}/SHARD", source.name()),
     };
     let names: Vec<String> = config.outboxes.iter().take(NAMES_SHOWN_MAX).map(name).collect();
-    WrongSettings::one(format!("there are several outboxes; choose one with --outbox ({}){alternative}", names.join(", ")))
+    WrongSettings::one(format!(
+        "there are several outboxes; choose one with --outbox ({}){alternative}",
+        names.join(", ")
+    ))
 }
 
 /// Returns the Citus cluster, if it is the only selected entry of `[outboxes]`.
@@ -98,10 +101,7 @@ pub async fn connect(global: &Global) -> anyhow::Result<Store> {
 pub async fn connect_to(global: &Global, config: &Config, outbox: &OutboxConfig) -> anyhow::Result<Store> {
     let exists = |file: &str| Path::new(file).exists();
     // The user is probably in the wrong folder, and a new, empty outbox would mislead them.
-    if global.config.is_none()
-        && outbox.database == DATABASE_DEFAULT
-        && !exists("outboxd.toml")
-        && !exists("outbox.db")
+    if global.config.is_none() && outbox.database == DATABASE_DEFAULT && !exists("outboxd.toml") && !exists("outbox.db")
     {
         return Err(WrongSettings::one(
             "this folder holds neither outboxd.toml nor outbox.db; name the relay's configuration with --config or \
@@ -133,7 +133,8 @@ pub async fn list_with_warnings(config: &Config) -> anyhow::Result<(Across<Outbo
     // A `Watcher` lists the outboxes of one entry. It gets the store options unchanged.
     let watchers = config.outboxes.iter().map(|source| Watcher::new(config, source, |options| options));
     let watchers = watchers.collect::<anyhow::Result<Vec<Watcher>>>()?;
-    let (mut listed, mut warnings) = (Across::new(vec![], vec![]), Vec::new());
+    let mut listed = Across::new(vec![], vec![]);
+    let mut warnings = Vec::new();
     let listings = join_all(watchers.iter().map(Watcher::list)).await;
     for (source, listing) in config.outboxes.iter().zip(listings) {
         let target = |handle: OutboxConfig| Target { name: handle.name.clone(), server: handle.server(), handle };
@@ -228,7 +229,10 @@ pub fn note_unavailable(unavailable: &[Unavailable]) {
         output::note(&format!("{outbox} is left out: {error}"));
     }
     if unavailable.len() > NAMES_SHOWN_MAX {
-        output::note(&format!("{} more are left out; \"outboxd stats\" lists them", unavailable.len() - NAMES_SHOWN_MAX));
+        output::note(&format!(
+            "{} more are left out; \"outboxd stats\" lists them",
+            unavailable.len() - NAMES_SHOWN_MAX
+        ));
     }
 }
 
@@ -279,8 +283,9 @@ pub fn fail_if_any(failed: &[Unavailable]) -> anyhow::Result<()> {
 
 /// Adds the name of the database to an error that came from the outbox.
 pub fn add_database_context(global: &Global, error: anyhow::Error) -> anyhow::Error {
-    let is_store_error =
-        error.chain().any(|cause| cause.is::<StoreError>() || cause.is::<outboxd_admin::operations::bulk::ChangeError>());
+    let is_store_error = error
+        .chain()
+        .any(|cause| cause.is::<StoreError>() || cause.is::<outboxd_admin::operations::bulk::ChangeError>());
     match load_for_command(global).and_then(|config| single_selected(&config)) {
         Ok(Some(outbox)) if is_store_error => error.context(outbox.described()),
         _ => error,

@@ -121,7 +121,8 @@ async fn publish_lines(
     // `publish_batches` calls `next_batch` until that returns `None`, and passes each batch's results
     // to `write_results`.
     let next_batch = || {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while batch.len() < BATCH_LINES_MAX && bytes < BATCH_BYTES_MAX {
             let Some(line) = payloads.next().transpose().map_err(temporary_file_error)? else { break };
             bytes += line.len();
@@ -171,7 +172,8 @@ fn spool_lines(payload_max: u64) -> anyhow::Result<File> {
     let mut checked = BufWriter::new(temporary_file()?);
     let lines = std::iter::from_fn(|| input::line(io::stdin().lock(), payload_max).transpose());
     for (line, number) in lines.zip(1..) {
-        let line = line.map_err(|error| read_error(&format!("line {number} of standard input"), &error, payload_max))?;
+        let line =
+            line.map_err(|error| read_error(&format!("line {number} of standard input"), &error, payload_max))?;
         let line = without_bom(&line);
         if line.trim().is_empty() {
             continue;

@@ -49,7 +49,8 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
         }
         let what = format!("{noun}s older than {}", humantime::format_duration(older_than));
         // `changes` runs the deletion, and records it in the audit log.
-        let done = user::operator().changes(store, "purge", &what, delete_in_batches(store, finished, older_than)).await;
+        let done =
+            user::operator().changes(store, "purge", &what, delete_in_batches(store, finished, older_than)).await;
         let total = done.map_err(|failure| failure.error)?.changed;
         output::line(format!("{total} {noun}{} deleted", if total == 1 { "" } else { "s" }));
         Ok(())
@@ -62,8 +63,13 @@ fn time_range_before(age: Duration) -> Range<i64> {
     0..now_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0)
 }
 
-async fn delete_in_batches(store: &dyn OutboxAdmin, state: Finished, older_than: Duration) -> Result<Done, ChangeError> {
-    let (progress, mut changed) = (Progress::new("deleting"), 0);
+async fn delete_in_batches(
+    store: &dyn OutboxAdmin,
+    state: Finished,
+    older_than: Duration,
+) -> Result<Done, ChangeError> {
+    let progress = Progress::new("deleting");
+    let mut changed = 0;
     loop {
         let purged = store.purge(state, older_than, BATCH).await.map_err(|error| ChangeError { changed, error })?;
         changed += purged;

@@ -167,7 +167,9 @@ mod tests {
         assert_ne!(Signature::of(&secret, &headers, b"{}"), Signature::Valid);
         assert_ne!(Signature::of(&SecretString::from("whsec_a2V5"), &headers, body), Signature::Valid);
         headers.remove("webhook-signature");
-        assert!(matches!(Signature::of(&secret, &headers, body), Signature::Invalid(why) if why.starts_with("missing")));
+        assert!(
+            matches!(Signature::of(&secret, &headers, body), Signature::Invalid(why) if why.starts_with("missing"))
+        );
     }
 
     #[test]

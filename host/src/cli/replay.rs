@@ -73,7 +73,10 @@ pub async fn replay(global: &Global, args: ReplayArgs) -> anyhow::Result<()> {
     let effect = Effect::destructive_unless(args.dry_run);
     let replay_in_outbox = async |store: &dyn OutboxAdmin, ids| replay_in(store, &config, &args, ids).await;
     if args.ids.is_empty() {
-        return change::for_each_outbox(global, effect, async |store: &dyn OutboxAdmin| replay_in_outbox(store, vec![]).await).await;
+        return change::for_each_outbox(global, effect, async |store: &dyn OutboxAdmin| {
+            replay_in_outbox(store, vec![]).await
+        })
+        .await;
     }
     change::for_message_ids(global, effect, &args.ids, replay_in_outbox).await
 }
@@ -104,7 +107,8 @@ async fn replay_in(
 
     // Select the messages, and tell the user what the replay will and won't include.
     let selection = replay.select(store, usize::MAX).await?;
-    let (selected, counts_by_kind) = (selection.count(), selection.counts());
+    let selected = selection.count();
+    let counts_by_kind = selection.counts();
     note_caveats(&selection, &folder);
     note_in_doubt(selection.in_doubt_skipped());
     let is_by_filter = args.ids.is_empty();
@@ -124,11 +128,16 @@ async fn replay_in(
     }
 
     let progress = Progress::new("replaying");
-    let changed = replay.carry_out(store, &selection, &user::operator(), &|count| progress.set_count(count)).await?.changed;
+    let changed =
+        replay.carry_out(store, &selection, &user::operator(), &|count| progress.set_count(count)).await?.changed;
     drop(progress);
     match changed {
         0 => output::line("no messages to replay"),
-        _ => output::line(format!("replaying {}{kinds}{}", replay.describe(changed), describe_spread(args.rate, changed))),
+        _ => output::line(format!(
+            "replaying {}{kinds}{}",
+            replay.describe(changed),
+            describe_spread(args.rate, changed)
+        )),
     }
     if changed < selected {
         let skipped = counted(selected - changed, "message");

@@ -53,7 +53,8 @@ struct WithDeliveries<'a> {
 
 pub async fn list(store: &dyn OutboxAdmin, args: ListArgs) -> anyhow::Result<()> {
     let filter = (args.tenant.as_deref(), args.state.as_deref());
-    let page = endpoints::list_by_state(store, filter, args.after.as_deref(), args.limit).await.map_err(command_error)?;
+    let page =
+        endpoints::list_by_state(store, filter, args.after.as_deref(), args.limit).await.map_err(command_error)?;
     let header = ["tenant", "state", "topics", "id and url"];
     output::list("endpoints", page.endpoints, args.limit, args.json, &header, endpoint_row)?;
     note_next_page(page.next);
@@ -68,7 +69,8 @@ fn endpoint_row(endpoint: &Endpoint) -> Vec<String> {
 
 pub async fn show(store: &dyn OutboxAdmin, args: ShowArgs) -> anyhow::Result<()> {
     let endpoint = args.endpoint.find(store).await?;
-    let page = endpoints::deliveries(store, &endpoint, args.after.map(MessageId), args.limit).await.map_err(command_error)?;
+    let page =
+        endpoints::deliveries(store, &endpoint, args.after.map(MessageId), args.limit).await.map_err(command_error)?;
     if args.json {
         output::json(&WithDeliveries { endpoint: &endpoint, deliveries: &page.deliveries })?;
     } else {

@@ -14,8 +14,8 @@ use outboxd_admin::operations::copy_info::CopyInfo;
 use outboxd_admin::operations::events::Recipient;
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::format::{describe_reason, fate, pretty_json, short_digest, shown_reason, trace_id};
-use outboxd_admin::operations::shown_once::ShownOnce;
 use outboxd_admin::operations::message_context::{Children, Story, is_redriven_before, is_replayed_before};
+use outboxd_admin::operations::shown_once::ShownOnce;
 use outboxd_core::{binary, one_line, safe_text};
 use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary, TopicStats};
 
@@ -37,7 +37,8 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
     let routes = TopicRoutes::read(&settings::load_for_command(global)?.plugins);
     let Some(story) = Story::load(&*store, id, |topic| routes.plugin(topic)).await? else {
         let children = Children::of_deleted(&*store, id).await?;
-        let remaining: Vec<String> = describe_children(&children).map(|(name, message)| format!("{name} {message}")).collect();
+        let remaining: Vec<String> =
+            describe_children(&children).map(|(name, message)| format!("{name} {message}")).collect();
         if remaining.is_empty() {
             bail!("there is no message {id}")
         } else {

@@ -42,7 +42,8 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     let admin_flag = args.admin.clone().filter(|admin| admin != "off");
     let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
     let config = settings::load(global, overrides, Purpose::Outbox)?;
-    let (mut outboxes, routes) = (outbox::open_all(global).await?, TopicRoutes::read(&config.plugins));
+    let mut outboxes = outbox::open_all(global).await?;
+    let routes = TopicRoutes::read(&config.plugins);
     let is_exact = args.exact;
     let count =
         |Store { admin, .. }| async move { if is_exact { admin.stats().await } else { admin.bounded_stats().await } };
@@ -114,7 +115,8 @@ fn row(outbox: &str, stats: TopicStats, is_estimate: bool, routes: &TopicRoutes,
     // Prefer the relay's view to the manifests, because it may have rejected a plugin. The manifests
     // decide if there is no relay, or if it doesn't know a new topic yet.
     let relay_topic = relay.and_then(|relay| relay.get(&(outbox.to_owned(), stats.topic.clone())));
-    let unrouted = relay_topic.and_then(|topic| topic["unrouted"].as_bool()).unwrap_or_else(|| !routes.contains(&stats.topic));
+    let unrouted =
+        relay_topic.and_then(|topic| topic["unrouted"].as_bool()).unwrap_or_else(|| !routes.contains(&stats.topic));
     let is_parked = relay_topic.is_some_and(|topic| topic["parked"] == true);
     let parked = relay.is_some().then_some(is_parked);
     Row { is_estimate, stats, unrouted, parked }

@@ -125,9 +125,7 @@ pub(crate) enum Fate {
     /// A plugin delivered it, so it has no copies.
     DeliveredByPlugin,
     /// It was delivered by fan-out, so its copies have to be cancelled too.
-    FannedOut {
-        at_ms: i64,
-    },
+    FannedOut { at_ms: i64 },
     /// Its row no longer exists.
     Gone,
 }
@@ -175,8 +173,11 @@ pub(crate) trait CancellationOperations: Sync {
     /// Finds the unfinished copies and series members of these messages, and the copies that were
     /// dead-lettered since `dead_since_ms`. It may return unrelated messages too. It reads one
     /// snapshot, so it cannot miss a message that changes its state meanwhile.
-    async fn descendants(&self, parents: &[Cancellation], dead_since_ms: Option<i64>)
-    -> Result<Vec<Descendant>, StoreError>;
+    async fn descendants(
+        &self,
+        parents: &[Cancellation],
+        dead_since_ms: Option<i64>,
+    ) -> Result<Vec<Descendant>, StoreError>;
 
     /// Lists the [`PastMaxWait`] copies in the topics of these cancellations.
     async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError>;
@@ -190,8 +191,9 @@ pub(crate) trait CancellationOperations: Sync {
 /// that it made no progress.
 pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) -> Result<u64, StoreError> {
     // 1. Delete the cancelled messages that still exist, and then read their new state.
-    let needs_deletion =
-        |record: &Cancellation, fate| fate == Fate::Undelivered && matches!(record.kind, Kind::Started | Kind::PastMaxWait);
+    let needs_deletion = |record: &Cancellation, fate| {
+        fate == Fate::Undelivered && matches!(record.kind, Kind::Started | Kind::PastMaxWait)
+    };
     let mut records = store.cancellations(limit).await?;
     let to_delete = select(&records, needs_deletion);
     if perform(store, Step::DeleteMessages, &to_delete).await? > 0 {
@@ -215,7 +217,8 @@ pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) ->
     let first_fan_out_ms = records.iter().filter_map(|(record, fate)| fanned_out_at(record, *fate)).min();
     let dead_since_ms = first_fan_out_ms.map(|ms| ms - CLOCK_SKEW_MS);
     let descendants = if parents.is_empty() { Vec::new() } else { store.descendants(&parents, dead_since_ms).await? };
-    let (mut implied, mut series_members) = (Vec::new(), Vec::new());
+    let mut implied = Vec::new();
+    let mut series_members = Vec::new();
     for (parent, cancellation) in implied_cancellations(&parents, &descendants) {
         // A message of the series that is in flight may still publish the next one, so the
         // series' record has to stay.
@@ -261,7 +264,10 @@ fn earliest_fan_out_ms(record: &Cancellation, fate: Fate, just_deleted: &[Cancel
 }
 
 /// Returns pairs of a parent and a cancellation that it implies for one of `descendants`.
-fn implied_cancellations<'a>(parents: &'a [Cancellation], descendants: &[Descendant]) -> Vec<(&'a Cancellation, Cancellation)> {
+fn implied_cancellations<'a>(
+    parents: &'a [Cancellation],
+    descendants: &[Descendant],
+) -> Vec<(&'a Cancellation, Cancellation)> {
     let mut parents_by_id: BTreeMap<MessageId, Vec<&'a Cancellation>> = BTreeMap::new();
     for parent in parents {
         parents_by_id.entry(parent.id).or_default().push(parent);
@@ -292,13 +298,19 @@ fn cancel_all_but_oldest(mut copies: Vec<PastMaxWait>) -> Vec<Cancellation> {
 
 /// Returns the cancellations that meet a condition, sorted.
 fn select(records: &[(Cancellation, Fate)], applies: impl Fn(&Cancellation, Fate) -> bool) -> Vec<Cancellation> {
-    let mut selected = Vec::from_iter(records.iter().filter(|(record, fate)| applies(record, *fate)).map(|(record, _)| record.clone()));
+    let mut selected = Vec::from_iter(
+        records.iter().filter(|(record, fate)| applies(record, *fate)).map(|(record, _)| record.clone()),
+    );
     selected.sort();
     selected
 }
 
 /// Performs a step, without a statement if the list is empty.
-async fn perform(store: &impl CancellationOperations, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
+async fn perform(
+    store: &impl CancellationOperations,
+    step: Step,
+    cancellations: &[Cancellation],
+) -> Result<u64, StoreError> {
     if cancellations.is_empty() { Ok(0) } else { store.perform(step, cancellations).await }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use outboxd_core::failure::{Carryover, Wait};
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{
-    ERROR_BYTES_MAX, LeaseId, MessageId, Order, KeyPause, KeyPauseCause, Settlement, State, Transition, safe_text,
+    ERROR_BYTES_MAX, KeyPause, KeyPauseCause, LeaseId, MessageId, Order, Settlement, State, Transition, safe_text,
 };
 use serde::Serialize;
 

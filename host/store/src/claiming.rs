@@ -25,8 +25,8 @@ use outboxd_core::{Claim, Lane, Order};
 use parking_lot::Mutex;
 
 use crate::delivery::Claimed;
-use crate::lookahead::{Edge, Lookahead, claim_ahead};
 use crate::key_slots::ArrangeMode;
+use crate::lookahead::{Edge, Lookahead, claim_ahead};
 use crate::{ClaimTerms, StoreError};
 
 /// While the relay is saturated, keys are still arranged once in this many claims. Otherwise a new
@@ -73,7 +73,12 @@ impl ClaimState {
 #[async_trait]
 pub(crate) trait ClaimOperations: Sync {
     /// Leases due messages. A message with a key is only taken if it has a slot.
-    async fn lease_due(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<ClaimedMessage>, StoreError>;
+    async fn lease_due(
+        &self,
+        lanes: &[Lane],
+        terms: ClaimTerms,
+        starts: &Starts,
+    ) -> Result<Vec<ClaimedMessage>, StoreError>;
 
     /// Gives free slots to waiting messages, and holds the other due messages. Returns how many
     /// keys changed.
@@ -93,7 +98,11 @@ pub(crate) trait ClaimOperations: Sync {
 ///
 /// Once any message is leased, later errors are ignored. Returning an error would drop that
 /// message, which would then be stuck until its lease expires.
-pub(crate) async fn claim(store: &impl ClaimOperations, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
+pub(crate) async fn claim(
+    store: &impl ClaimOperations,
+    lanes: &[Lane],
+    terms: ClaimTerms,
+) -> Result<Claimed, StoreError> {
     let state = store.state();
     let starts = state.bounds_of(lanes);
     // A lookahead is for lanes with keys, and not for a claim that takes only first attempts.
@@ -135,7 +144,8 @@ pub(crate) async fn claim(store: &impl ClaimOperations, lanes: &[Lane], terms: C
     let mut more = keys_changed;
     for lane in lookahead_lanes {
         if lane.idle > 0 && claimed_in(lane) == 0 && !keys_changed {
-            let (further, may_find_more) = claim_ahead(store, lane, terms, ArrangeMode::Idle, starts.of(&lane.topic)).await;
+            let (further, may_find_more) =
+                claim_ahead(store, lane, terms, ArrangeMode::Idle, starts.of(&lane.topic)).await;
             claims.extend(further);
             more |= may_find_more;
         }

@@ -129,13 +129,17 @@ mod tests {
         health.mark_broken(start + SECOND);
 
         assert!(!health.is_usable(at(start), start + 3 * SECOND));
-        assert!(health.is_usable(ConnectionTimes { opened_at: start, responded_at: start + 2 * SECOND }, start + 3 * SECOND));
+        assert!(
+            health
+                .is_usable(ConnectionTimes { opened_at: start, responded_at: start + 2 * SECOND }, start + 3 * SECOND)
+        );
     }
 
     #[test]
     fn old_connections_expire_only_once_a_new_one_is_open() {
         let start = Instant::now();
-        let (health, due) = (ConnectionHealth::for_server(AGE_MAX, start), start + AGE_MAX);
+        let health = ConnectionHealth::for_server(AGE_MAX, start);
+        let due = start + AGE_MAX;
         let retry = due + ROTATION_RETRY_DELAY;
         let old = ConnectionTimes { opened_at: start, responded_at: retry };
 

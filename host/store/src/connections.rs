@@ -13,10 +13,10 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use crate::StoreError;
+use crate::connection_health::{ConnectionHealth, ConnectionTimes};
 use crate::error::{READ_ONLY, is_read_only, with_timeout};
 use crate::job::{Job, Output, Work, job};
 use crate::servers::pool::Borrower;
-use crate::connection_health::{ConnectionTimes, ConnectionHealth};
 
 /// How long a settle or a lease renewal waits for a lock before the relay tries again. With a
 /// longer timeout, a single locked row would hold up all the others.
@@ -80,7 +80,12 @@ pub(crate) struct Pool<C: DatabaseConnection> {
 }
 
 impl<C: DatabaseConnection> Connections<C> {
-    pub(crate) fn new(open: Opener<C>, health: ConnectionHealth, connections_max: usize, client_timeout: Duration) -> Self {
+    pub(crate) fn new(
+        open: Opener<C>,
+        health: ConnectionHealth,
+        connections_max: usize,
+        client_timeout: Duration,
+    ) -> Self {
         let permits = Semaphore::new(connections_max.max(1));
         Connections::Own(Arc::new(Pool { open, idle: Mutex::default(), health, permits, client_timeout }))
     }
@@ -183,7 +188,12 @@ impl<C: DatabaseConnection> Drop for Pool<C> {
 /// Replaces the old connections, which is done regularly so that none stays on a former primary.
 /// It opens a new one and passes it to `add_to_pool`. The old ones expire only if that succeeds
 /// within `timeout`, so a DNS outage doesn't stop a relay that is already connected.
-pub(crate) async fn rotate<C: DatabaseConnection>(open: &Opener<C>, health: &ConnectionHealth, timeout: Duration, add_to_pool: impl FnOnce(C, Instant)) {
+pub(crate) async fn rotate<C: DatabaseConnection>(
+    open: &Opener<C>,
+    health: &ConnectionHealth,
+    timeout: Duration,
+    add_to_pool: impl FnOnce(C, Instant),
+) {
     let started_at = Instant::now();
     let open_writable = async {
         let mut connection = open().await?;

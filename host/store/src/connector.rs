@@ -236,7 +236,8 @@ async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Op
     }
     // A server that rejected the credentials or is full may be the primary, so its error is more
     // useful than "read-only".
-    let rejection = errors.iter().position(|error| matches!(error, StoreError::Broken(_)) || is_too_many_connections(error));
+    let rejection =
+        errors.iter().position(|error| matches!(error, StoreError::Broken(_)) || is_too_many_connections(error));
     match (rejection, read_only) {
         (Some(index), _) => Err(errors.swap_remove(index)),
         (None, Some(opened)) => Ok(opened),
@@ -276,7 +277,11 @@ async fn open_one<C: Driver>(server: Server<C>) -> Result<Opened<C>, StoreError>
     let connection = options.connect().await.map_err(|error| {
         let error = StoreError::from(error);
         let message = format!("{reason}; connecting without TLS failed too: {}", error.reason());
-        if matches!(error, StoreError::Broken(_)) { StoreError::Broken(message) } else { StoreError::Unavailable(message) }
+        if matches!(error, StoreError::Broken(_)) {
+            StoreError::Broken(message)
+        } else {
+            StoreError::Unavailable(message)
+        }
     })?;
     static WARNED: Once = Once::new();
     WARNED.call_once(|| warn!("connections to the database are not encrypted: {reason}"));

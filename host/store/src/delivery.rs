@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Carryover, Position, Previous, DelayedMessage, Wait};
+use outboxd_core::failure::{Carryover, DelayedMessage, Position, Previous, Wait};
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
 

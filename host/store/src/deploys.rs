@@ -70,5 +70,10 @@ pub trait OutboxDeploys: Send + Sync {
 
     /// Returns at most `limit` waiting messages that have had no attempt and became due in the last
     /// `within`, oldest first.
-    async fn unattempted_messages(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError>;
+    async fn unattempted_messages(
+        &self,
+        topic: &str,
+        within: Duration,
+        limit: u32,
+    ) -> Result<Vec<MessageId>, StoreError>;
 }

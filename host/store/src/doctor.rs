@@ -113,7 +113,8 @@ pub async fn examine_for(
 
     // A relay can deliver without the privileges for the audit log and the charts (`Records`), and
     // for purging replace keys.
-    let optional = if are_features_enabled { &[Feature::Records, Feature::ReplaceKeys][..] } else { &[Feature::Records] };
+    let optional =
+        if are_features_enabled { &[Feature::Records, Feature::ReplaceKeys][..] } else { &[Feature::Records] };
     // On Citus, connect as if the outbox weren't a shard. Otherwise the statements would lock the
     // shard, which needs one of the privileges that are being checked.
     let unsharded = StoreOptions { notify: Notify::PollOnly, shard: None, ..options.clone() };
@@ -254,11 +255,7 @@ pub(crate) fn shard_indexes(missing: &[String]) -> Finding {
     let found = format!("missing or invalid: {}", missing.join(", "));
     let advice = "create them as \"outboxd migrate --print\" shows, with \"create index concurrently\" on a busy table";
     let lacks_claim_index = missing.iter().any(|name| name.contains("_due_"));
-    if lacks_claim_index {
-        Finding::fail(CHECK, found, advice)
-    } else {
-        Finding::warn(CHECK, found, advice)
-    }
+    if lacks_claim_index { Finding::fail(CHECK, found, advice) } else { Finding::warn(CHECK, found, advice) }
 }
 
 /// Compares this host's clock with the database's. Relays use only the database's clock, so a
@@ -267,7 +264,8 @@ pub(crate) fn clock(database_ms: i64, sent_at: SystemTime, received_at: SystemTi
     const CHECK: &str = "clock";
     const SKEW_MS_MAX: i64 = 2000;
     let ms = |time: SystemTime| time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
-    let (sent_at, received_at) = (ms(sent_at), ms(received_at));
+    let sent_at = ms(sent_at);
+    let received_at = ms(received_at);
     // The database read its clock at some moment between the request and the response, so only a
     // difference beyond that interval counts.
     let ahead_ms = database_ms - received_at;

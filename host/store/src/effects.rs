@@ -57,7 +57,9 @@ impl Effects {
                     }
                     FollowUp::EndpointCopy(copy) => {
                         let dedup_scope = copy.dedup_scope();
-                        let (topic, key, headers) = (copy.topic, Some(copy.endpoint), copy.headers);
+                        let topic = copy.topic;
+                        let key = Some(copy.endpoint);
+                        let headers = copy.headers;
                         effects.copies.push((held, NewCopy { topic, key, headers, dedup_scope }));
                     }
                     FollowUp::New(draft) => effects.drafts.push((held, draft)),

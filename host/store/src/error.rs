@@ -119,7 +119,8 @@ const PERMANENT_POOLER_ERRORS: [&str; 4] =
 
 /// Classifies PostgreSQL's errors by their SQLSTATE.
 fn postgres_error(error: &PgDatabaseError) -> StoreError {
-    let (code, message) = (error.code(), error.message());
+    let code = error.code();
+    let message = error.message();
     let class = code.get(..2).unwrap_or_default();
     match (class, code) {
         (_, "08P01") if PERMANENT_POOLER_ERRORS.iter().any(|permanent| message.contains(permanent)) => {
@@ -162,7 +163,8 @@ pub(crate) const MYSQL_TABLE_MISSING: u16 = 1146;
 /// Whether the server rejected a statement because it is read-only, as a former primary is after a failover.
 pub(crate) fn is_read_only(error: &(dyn DatabaseError + 'static)) -> bool {
     // 1290 is for `read_only`, 1836 and 1874 are for `innodb_read_only`.
-    let is_mysql_read_only = |error: &MySqlDatabaseError| matches!(error.number(), 1290 | 1836 | 1874) || is_replica(error);
+    let is_mysql_read_only =
+        |error: &MySqlDatabaseError| matches!(error.number(), 1290 | 1836 | 1874) || is_replica(error);
     let is_postgres_read_only = error.code().is_some_and(|code| code == "25006");
     is_postgres_read_only || error.try_downcast_ref().is_some_and(is_mysql_read_only)
 }
@@ -174,7 +176,8 @@ fn is_replica(error: &MySqlDatabaseError) -> bool {
 
 /// Classifies the errors of MySQL and MariaDB by their numbers and SQLSTATE classes.
 pub(crate) fn mysql_error(error: &MySqlDatabaseError) -> StoreError {
-    let (number, message) = (error.number(), error.message());
+    let number = error.number();
+    let message = error.message();
     let summary = format!("{message} ({number})");
     let class = error.code().and_then(|code| code.get(..2)).unwrap_or_default();
     match (number, class) {

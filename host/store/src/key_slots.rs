@@ -120,7 +120,8 @@ pub(crate) fn keys_with_hidden_first_attempts(rows: &[KeyRow], lanes: &[Lane]) -
         let is_paused = row.free_at > row.now;
         is_held && is_limited && !is_paused && (row.is_retry() || row.is_circuit_open())
     };
-    let keys: BTreeMap<&str, &KeyRow> = rows.iter().filter(may_hide_first_attempt).map(|row| (&*row.place, row)).collect();
+    let keys: BTreeMap<&str, &KeyRow> =
+        rows.iter().filter(may_hide_first_attempt).map(|row| (&*row.place, row)).collect();
     keys.into_values().cloned().collect()
 }
 

@@ -58,7 +58,8 @@ impl<Id: PartialEq> StoredKey<Id> {
     where
         Id: Clone,
     {
-        let (head, turns) = (self.head.clone(), self.turns.clone());
+        let head = self.head.clone();
+        let turns = self.turns.clone();
         let is_paused = self.free_at > now;
         Key { order, head, turns, rests: is_paused, failures: self.failures, messages }
     }

@@ -116,7 +116,8 @@ pub(crate) async fn claim_ahead(
     mode: ArrangeMode,
     start: Position,
 ) -> (Vec<ClaimedMessage>, bool) {
-    let (started_at, state) = (Instant::now(), &store.state().lookahead);
+    let started_at = Instant::now();
+    let state = &store.state().lookahead;
     let cursor = state.lock().cursors.remove(&lane.topic).unwrap_or_default();
     let mut run = Run { store, lane, terms, mode, cursor, claims: Vec::new(), more: false };
     // A database error is ignored here, because the claim of the oldest window reports it.
@@ -187,7 +188,9 @@ impl<Store: ClaimOperations> Run<'_, Store> {
 
     /// Moves the cursor until it finds a message, the end or its time limit.
     async fn advance_cursor(&mut self, start: Position, window_rows: i64) -> Result<(), StoreError> {
-        let (started_at, store, topic) = (Instant::now(), self.store, &self.lane.topic);
+        let started_at = Instant::now();
+        let store = self.store;
+        let topic = &self.lane.topic;
         if self.cursor.paused_until.is_some_and(|until| started_at < until) {
             return Ok(());
         }
@@ -214,16 +217,21 @@ impl<Store: ClaimOperations> Run<'_, Store> {
         let is_pass_over = cursor.position.is_none();
         self.more |= !is_pass_over || cursor.has_claimed;
         if is_pass_over {
-            let pause = if cursor.has_claimed { Duration::ZERO } else { (INTERVAL_FACTOR * cursor.took).min(CURSOR_PAUSE_MAX) };
-            *cursor =
-                Cursor { paused_until: Some(Instant::now() + pause), goes_first: cursor.goes_first, ..Cursor::default() };
+            let pause =
+                if cursor.has_claimed { Duration::ZERO } else { (INTERVAL_FACTOR * cursor.took).min(CURSOR_PAUSE_MAX) };
+            *cursor = Cursor {
+                paused_until: Some(Instant::now() + pause),
+                goes_first: cursor.goes_first,
+                ..Cursor::default()
+            };
         }
         Ok(())
     }
 
     /// Gives slots to the keys in one window, and returns whether it claimed a message there.
     async fn claim_window(&mut self, start: Position) -> Result<bool, StoreError> {
-        let (lanes, starts) = (std::slice::from_ref(self.lane), Starts([(self.lane.topic.clone(), start)].into()));
+        let lanes = std::slice::from_ref(self.lane);
+        let starts = Starts([(self.lane.topic.clone(), start)].into());
         let changed_keys = self.store.arrange(lanes, self.mode, self.terms.pick, &starts).await?;
         self.more |= changed_keys > 0;
         self.claims = self.store.lease_due(lanes, self.terms, &starts).await?;

@@ -49,7 +49,8 @@ pub(crate) async fn run(
             bounds.lock().timed_out(poll, began.elapsed());
         }
     })?;
-    let (took, now_us) = (began.elapsed(), rows.first().map_or(0, |row| row.now_us));
+    let took = began.elapsed();
+    let now_us = rows.first().map_or(0, |row| row.now_us);
     // A topic can have several rows. Find its earliest position (due time and ID), which can become
     // its next bound, and how long it has been due.
     let mut oldest = Starts::default();

@@ -169,7 +169,8 @@ impl Privileges {
     }
 
     pub(crate) fn mysql(options: &StoreOptions) -> Privileges {
-        let database_of_url = || Some(MySqlConnection::servers(&options.url).ok()?.first()?.options.get_database()?.to_owned());
+        let database_of_url =
+            || Some(MySqlConnection::servers(&options.url).ok()?.first()?.options.get_database()?.to_owned());
         let schema = options.table.schema().map(Into::into).or_else(database_of_url);
         Privileges { dialect: MySql, table: options.table.clone(), schema }
     }
@@ -182,9 +183,9 @@ impl Privileges {
     fn needs(&self, feature: Feature) -> impl Iterator<Item = &'static Need> {
         // The default schema needs no grant, since everyone may use it unless that was revoked.
         let is_on_default_schema = |need: &Need| matches!(need.object, Schema) && self.schema.is_none();
-        NEEDS
-            .iter()
-            .filter(move |need| need.feature == feature && need.dialects.contains(&self.dialect) && !is_on_default_schema(need))
+        NEEDS.iter().filter(move |need| {
+            need.feature == feature && need.dialects.contains(&self.dialect) && !is_on_default_schema(need)
+        })
     }
 
     /// Returns an object's name without quotes and without its schema.

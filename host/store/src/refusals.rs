@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn a_refusal_is_logged_at_most_once_a_minute() {
-        let (refusals, start) = (RefusalLog::default(), Instant::now());
+        let refusals = RefusalLog::default();
+        let start = Instant::now();
 
         assert!(refusals.should_log(start));
         assert!(!refusals.should_log(start + LOG_INTERVAL / 2));

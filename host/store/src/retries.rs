@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use outboxd_core::failure::{Carryover, LastAttempt, Past, Pick, Position, Previous, DelayedMessage, Wait};
+use outboxd_core::failure::{Carryover, DelayedMessage, LastAttempt, Past, Pick, Position, Previous, Wait};
 use outboxd_core::{MessageId, Reason};
 use serde::Deserialize;
 
@@ -89,7 +89,8 @@ impl StoredEntry {
             Some(Reason::Retry) => self.result == "released" && self.carryover.throttled == 0,
             _ => false,
         };
-        let (age, digest) = (duration_between(self.at_ms, now_ms), self.digest.map(Into::into));
+        let age = duration_between(self.at_ms, now_ms);
+        let digest = self.digest.map(Into::into);
         LastAttempt { age, attempt: self.attempt, digest, was_fault, wait: self.wait }
     }
 }
@@ -159,7 +160,8 @@ impl Waiting {
                 Waiting::HeldBack => entry.as_ref().is_some_and(|entry| entry.carryover.held_back),
             };
             if row.is_wanted && is_of_this_kind {
-                page.messages.push(DelayedMessage { position, last: entry.map(|entry| entry.into_last_attempt(row.now_ms)) });
+                page.messages
+                    .push(DelayedMessage { position, last: entry.map(|entry| entry.into_last_attempt(row.now_ms)) });
             }
         }
         Ok(page)

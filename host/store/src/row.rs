@@ -102,7 +102,8 @@ impl ClaimRow {
 
     /// Returns the claim, and what is known about the earlier attempts.
     pub(crate) fn read(self) -> Result<ClaimedMessage, StoreError> {
-        let times = MessageTimes { created_at_ms: self.created_at_ms, expires_at_ms: self.expires_at_ms, now_ms: self.now_ms };
+        let times =
+            MessageTimes { created_at_ms: self.created_at_ms, expires_at_ms: self.expires_at_ms, now_ms: self.now_ms };
         let previous = decode_previous(self.is_first_attempt(), optional_string(self.last_entry).as_deref(), times);
         let are_headers_too_large = self.headers.is_none();
         let claim = Claim {
@@ -134,7 +135,11 @@ impl ClaimRow {
 /// Finishes the result of a claim: decodes each payload, and gives each message the `order` of its
 /// *lane*, which is its topic's part of the claim. Statements return rows in any order, so this
 /// also sorts them by ID, which approximates publish order.
-pub(crate) fn finish_claims(mut claims: Vec<ClaimedMessage>, lanes: &[Lane], payload_bytes_max: u64) -> Vec<ClaimedMessage> {
+pub(crate) fn finish_claims(
+    mut claims: Vec<ClaimedMessage>,
+    lanes: &[Lane],
+    payload_bytes_max: u64,
+) -> Vec<ClaimedMessage> {
     for (claim, _) in &mut claims {
         claim.message.decode_payload(payload_bytes_max);
         let lane = lanes.iter().find(|lane| lane.topic == claim.message.topic);

@@ -126,7 +126,9 @@ pub(crate) fn version_inserts(
 ) -> String {
     let applied = migrations.iter().filter(|migration| versions.contains(&migration.version));
     applied
-        .map(|migration| format!("{};\n", record_migration(sql, migration.version, migration.works_with_after(is_new)).trim_end()))
+        .map(|migration| {
+            format!("{};\n", record_migration(sql, migration.version, migration.works_with_after(is_new)).trim_end())
+        })
         .collect()
 }
 

@@ -8,7 +8,8 @@ const NO_SOURCE: i64 = -1;
 /// small. Returns `None` if the mappings are invalid.
 pub fn table(mappings: &str, libraries: &[u8]) -> Option<Vec<u8>> {
     let mut table = Vec::new();
-    let (mut source, mut source_line) = (0, 0);
+    let mut source = 0;
+    let mut source_line = 0;
     let mut last = None;
     for (line, segments) in (0..).zip(mappings.split(';')) {
         let mut column = 0;

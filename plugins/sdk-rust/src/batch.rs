@@ -50,7 +50,8 @@ pub fn alone(message: &Message, deliver: Deliver) -> Result<(), Failure> {
 /// Calls the handler, and panics unless it returns one outcome per message.
 fn deliver_checked(messages: &[Message], deliver: Deliver) -> Result<Outcomes, Failure> {
     let outcomes = deliver(messages)?;
-    let (returned, count) = (outcomes.len(), messages.len());
+    let returned = outcomes.len();
+    let count = messages.len();
     assert!(returned == count, "the batch handler returned {returned} outcomes for a batch of {count}");
     Ok(outcomes)
 }

@@ -135,7 +135,9 @@ mod tests {
     #[test]
     fn only_2xx_is_accepted_and_a_retry_respects_retry_after() {
         assert!(response(204, &[]).accepted().is_ok());
-        let Err(Failure::Retry(retry)) = response(503, &[("retry-after", " 30 ")]).accepted() else { panic!("accepted") };
+        let Err(Failure::Retry(retry)) = response(503, &[("retry-after", " 30 ")]).accepted() else {
+            panic!("accepted")
+        };
         assert_eq!((&*retry.reason, retry.after_ms), ("HTTP 503: no such order", Some(30_000)));
     }
 

@@ -298,7 +298,8 @@ mod tests {
     #[test]
     fn a_json_handler_names_the_content_type_of_a_binary_payload() {
         let headers = vec![(CONTENT_TYPE_HEADER.into(), "image/png".into())];
-        let (id, topic) = ("m-1".into(), "a".into());
+        let id = "m-1".into();
+        let topic = "a".into();
         let message = Message { id, topic, key: None, payload: vec![0x89], headers, attempt: 1, created_at_ms: 0 };
 
         let failure = handle(&message, |_: u32, _| Ok(())).unwrap_err();

@@ -39,7 +39,8 @@ pub async fn idle_schemas(report: &mut Report, count: usize, seconds: u64) {
 pub async fn idle_databases(report: &mut Report, count: usize, seconds: u64) {
     let server = server_without_sync();
     idle(report, "1 idle database", &server, &Tenants::single(&server).await, seconds, [None; 4]).await;
-    let (databases, targets) = (Tenants::databases(&server, count).await, [Some("at most 20"), None, None, None]);
+    let databases = Tenants::databases(&server, count).await;
+    let targets = [Some("at most 20"), None, None, None];
     idle(report, &format!("{count} idle databases"), &server, &databases, seconds, targets).await;
 }
 
@@ -62,9 +63,11 @@ async fn idle(
     sleep(Duration::from_secs(6 * seconds)).await;
 
     let cpu = || [cpu::with_children(relay.id()), cpu::with_children(server.pid())];
-    let (before, since) = (cpu(), Instant::now());
+    let before = cpu();
+    let since = Instant::now();
     let connections = tenants::connections_max(server, Duration::from_secs(9 * seconds)).await;
-    let (after, elapsed) = (cpu(), since.elapsed());
+    let after = cpu();
+    let elapsed = since.elapsed();
     let share = |index: usize| 100.0 * after[index].saturating_sub(before[index]).div_duration_f64(elapsed);
     report.add_with_target(format!("{name}: connections"), connections as f64, "at most", targets[0]);
     report.add_with_target(format!("{name}: relay's memory"), relay.resident_mib(), "MiB", targets[1]);
@@ -84,7 +87,8 @@ async fn idle(
 /// Measures a backlog that is spread over 20 schemas, beside the same backlog in one outbox.
 pub async fn spread(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     const OUTBOXES: usize = 20;
-    let (mut rates, mut server_cpu) = ([vec![], vec![]], [vec![], vec![]]);
+    let mut rates = [vec![], vec![]];
+    let mut server_cpu = [vec![], vec![]];
     for _ in 0..rounds {
         let both = [Tenants::single(&stage.postgres).await, Tenants::schemas(&stage.postgres, OUTBOXES).await];
         for (index, tenants) in both.iter().enumerate() {
@@ -108,7 +112,8 @@ pub async fn spread(stage: &Stage, report: &mut Report, messages: u64, rounds: u
 /// Measures one server's latency before and while another server is frozen in the middle of a backlog.
 pub async fn frozen(stage: &Stage, report: &mut Report, seconds: u64) {
     // With the default of 5 `seconds`, this outlasts the statement timeout twice.
-    let (messages, pause) = (200 * seconds as usize, Duration::from_millis(15));
+    let messages = 200 * seconds as usize;
+    let pause = Duration::from_millis(15);
     let single = Tenants::single(&stage.postgres).await;
     let relay = RelayProcess::start(&single.configuration("single"));
     single.latencies(1, pause).await;
@@ -116,7 +121,8 @@ pub async fn frozen(stage: &Stage, report: &mut Report, seconds: u64) {
     drop(relay);
 
     let other = server_without_sync();
-    let (healthy, frozen) = (Tenants::schemas(&stage.postgres, 2).await, Tenants::schemas(&other, 2).await);
+    let healthy = Tenants::schemas(&stage.postgres, 2).await;
+    let frozen = Tenants::schemas(&other, 2).await;
     let _relay = RelayProcess::start(&(healthy.configuration("healthy") + &frozen.configuration("frozen")));
     for tenants in [&healthy, &frozen] {
         tenants.fill(1).await;

@@ -94,7 +94,9 @@ impl Tenants {
 
     /// The time from the first delivery to the last.
     pub async fn delivery_seconds(&self) -> f64 {
-        let times = self.select_from_all("extract(epoch from unnest(array[min(delivered_at), max(delivered_at)]))", "true").await;
+        let times = self
+            .select_from_all("extract(epoch from unnest(array[min(delivered_at), max(delivered_at)]))", "true")
+            .await;
         times.iter().copied().fold(f64::MIN, f64::max) - times.iter().copied().fold(f64::MAX, f64::min)
     }
 
@@ -135,7 +137,9 @@ impl Tenants {
 
 /// The most connections that the server lists for relays at any moment of `duration`.
 pub async fn connections_max(server: &TestPostgres, duration: Duration) -> i64 {
-    let (mut connection, started, mut most) = (connect(&server.url()).await, Instant::now(), 0);
+    let mut connection = connect(&server.url()).await;
+    let started = Instant::now();
+    let mut most = 0;
     while started.elapsed() < duration {
         let count: i64 = sqlx::query_scalar(RELAYS_CONNECTIONS).fetch_one(&mut connection).await.expect("counted");
         most = most.max(count);

@@ -2,9 +2,9 @@
 
 use outboxd::brokers::Protocol;
 
+use crate::broker_stage::BrokerStage as _;
 use crate::servers::TestBroker;
 use crate::servers::programs::{self, PASSWORD};
-use crate::broker_stage::BrokerStage as _;
 use outboxd_test_support::daemon::{Daemon, certificate};
 use outboxd_test_support::stage::Stage;
 
@@ -52,7 +52,8 @@ pub fn certificates_and_passwords_are_checked(peer: &TestBroker) {
         stage.wait_for_retry(&stage.publish("orders", "{}"), &["unavailable", by_client(words)]);
     }
 
-    let (topic, server) = (peer.destination(), secured(peer, "good.pem"));
+    let topic = peer.destination();
+    let server = secured(peer, "good.pem");
     let url = &server.url;
     let stage = Stage::sending_to(url, &tls_keys());
     stage.wait_for_finding("ok", "accepts the connection");
@@ -73,7 +74,8 @@ pub fn certificates_and_passwords_are_checked(peer: &TestBroker) {
 
 /// `tls_port` belongs to the server itself, and requires a client certificate.
 pub fn missing_credentials_or_tls_are_reported(peer: &TestBroker, tls_port: u16) {
-    let (stage, ca) = (Stage::sqlite(), format!("ca = {:?}\n", certificate("ca.pem")));
+    let stage = Stage::sqlite();
+    let ca = format!("ca = {:?}\n", certificate("ca.pem"));
     let without_login = format!("{}://127.0.0.1:{}", peer.scheme(), peer.port);
     // NATS announces TLS, and its client starts it unasked.
     let without_tls = if peer.protocol == Protocol::Nats { "set ca" } else { "whether it requires TLS" };

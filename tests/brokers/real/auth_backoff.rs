@@ -5,8 +5,8 @@ use std::time::Duration;
 use outboxd::brokers::{Protocol, Route, SendError, TlsFiles};
 use outboxd_test_support::proxy::Proxy;
 
-use super::connections::{advance, brokers, set_password};
 use super::auth::secured;
+use super::connections::{advance, brokers, set_password};
 use super::smtp::MailSetup;
 use crate::servers::programs::PASSWORD;
 use crate::servers::{TestBroker, message, route};
@@ -41,7 +41,8 @@ fn smtp_logins_back_off_after_a_rejection() {
 async fn logins_back_off(route: Route, destination: &str, proxy: &Proxy) {
     set_password(&route, "wrong");
     let brokers = brokers(&route);
-    let (broker, mut message) = (brokers.get("events").expect("a broker"), message(destination, "1"));
+    let broker = brokers.get("events").expect("a broker");
+    let mut message = message(destination, "1");
     if route.options.protocol == Protocol::Smtp {
         message.body = Some(r#"{"to": "ada@a.test", "text": ""}"#.into());
     }

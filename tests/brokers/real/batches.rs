@@ -6,8 +6,8 @@ use outboxd::brokers::{Brokers, Outgoing, Protocol};
 use outboxd_test_support::proxy::Behavior;
 use outboxd_test_support::wait_for;
 
+use crate::broker_stage::{BrokerStage as _, MANIFEST, numbered};
 use crate::servers::{TestBroker, message, route};
-use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 pub fn each_message_of_a_batch_gets_its_own_result(peer: &TestBroker) {
@@ -35,7 +35,8 @@ pub fn each_message_of_a_batch_gets_its_own_result(peer: &TestBroker) {
 }
 
 pub fn a_batch_whose_confirmations_are_lost_is_sent_again(peer: &TestBroker) {
-    let (topic, proxy) = (peer.destination(), peer.proxy());
+    let topic = peer.destination();
+    let proxy = peer.proxy();
     let stage = Stage::sending_to(&peer.url_at(proxy.port()), "timeout = \"2s\"");
     stage.manifest(&format!("{MANIFEST}[batch]\ncount = 40\n"));
     let _relay = stage.relay();

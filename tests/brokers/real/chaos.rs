@@ -10,8 +10,8 @@ use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::wait_for;
 use serde_json::Value;
 
+use crate::broker_stage::{BrokerStage as _, MANIFEST, numbered};
 use crate::servers::TestBroker;
-use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 /// How many messages are published before each fault.
@@ -45,7 +45,8 @@ pub fn with_kills(protocol: Protocol) {
 fn with_faults(peer: &TestBroker, faults: &[Fault]) {
     let proxy = peer.proxy();
     let mut run = ChaosRun::begin(&format!("broker {}", peer.scheme()));
-    let (stage, topic) = (Stage::postgres(), peer.destination());
+    let stage = Stage::postgres();
+    let topic = peer.destination();
     stage.broker(&peer.url_at(proxy.port()), "timeout = \"2s\"");
     stage.lease("4s");
     stage.manifest(MANIFEST);
@@ -75,8 +76,12 @@ fn with_faults(peer: &TestBroker, faults: &[Fault]) {
         assert_eq!(copy.body.as_ref(), published.get(&copy.id), "a copy has another id than its message");
     }
     let distinct = stored.iter().map(|copy| &copy.id).collect::<BTreeSet<_>>().len();
-    let (protocol, lost, repeated) = (peer.protocol, published.len() - distinct, stored.len() - distinct);
-    (run.sums.messages, run.sums.lost, run.sums.duplicates) = (published.len(), lost, repeated);
+    let protocol = peer.protocol;
+    let lost = published.len() - distinct;
+    let repeated = stored.len() - distinct;
+    run.sums.messages = published.len();
+    run.sums.lost = lost;
+    run.sums.duplicates = repeated;
     assert_eq!(lost, 0);
     assert!(was_hit, "no fault met a message under way");
     assert!(repeated == 0 || matches!(protocol, Protocol::Kafka | Protocol::Amqp));

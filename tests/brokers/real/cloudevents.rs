@@ -3,8 +3,8 @@
 use outboxd::brokers::Protocol;
 use serde_json::{Value, json};
 
-use crate::servers::{TestBroker, Stored};
-use crate::broker_stage::{MANIFEST, BrokerStage as _};
+use crate::broker_stage::{BrokerStage as _, MANIFEST};
+use crate::servers::{Stored, TestBroker};
 use outboxd_test_support::stage::Stage;
 
 const PAYLOAD: &str = r#"{"order": 7}"#;
@@ -21,7 +21,8 @@ pub fn a_cloudevent_arrives_as_the_binding_says(peer: &TestBroker) {
         _ => json!(stored.headers[name]),
     };
 
-    let (binary, structured) = (sent(peer, "cloudevents-binary"), sent(peer, "cloudevents-structured"));
+    let binary = sent(peer, "cloudevents-binary");
+    let structured = sent(peer, "cloudevents-structured");
 
     let attributes = ["specversion", "id", "subject"].map(|name| binary.headers[&format!("{prefix}{name}")].as_str());
     assert_eq!((attributes, binary.body.as_deref()), (["1.0", &binary.id, subject], Some(PAYLOAD)));
@@ -32,7 +33,8 @@ pub fn a_cloudevent_arrives_as_the_binding_says(peer: &TestBroker) {
 }
 
 fn sent(peer: &TestBroker, format: &str) -> Stored {
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     stage.manifest(&format!("{MANIFEST}format = {format:?}\nsubject = \"Zoë 7\"\n"));
     let _relay = stage.relay();
     stage.wait_until(&stage.publish(&topic, PAYLOAD), "delivered");

@@ -4,12 +4,13 @@ use outboxd::brokers::Protocol;
 use outboxd_test_support::proxy::Behavior;
 use outboxd_test_support::wait_for;
 
+use crate::broker_stage::{BrokerStage as _, MANIFEST};
 use crate::servers::TestBroker;
-use crate::broker_stage::{MANIFEST, BrokerStage as _};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 pub fn a_message_arrives_with_its_id_key_and_headers(peer: &TestBroker) {
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     let payload = r#"{"name": "Zoë",  "n": 1.0}"#;
     let id = stage.outboxd(&["publish", &topic, "--key", "c-7", "--header", "tenant=a b", "--payload", payload]).ok();
     let relay = stage.relay();
@@ -23,7 +24,8 @@ pub fn a_message_arrives_with_its_id_key_and_headers(peer: &TestBroker) {
 }
 
 pub fn a_binary_payload_arrives_with_its_content_type(peer: &TestBroker) {
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     // The reader escapes bytes that are not UTF-8.
     let payloads = [(&b"\0\r\n\x08\x96\xff"[..], "\0\r\n\x08\\x96\\xff"), (b"", "")];
     let ids = payloads.map(|(payload, _)| stage.publish_binary(&topic, payload, "application/x-protobuf"));
@@ -41,7 +43,8 @@ pub fn a_binary_payload_arrives_with_its_content_type(peer: &TestBroker) {
 }
 
 pub fn a_cut_between_send_and_confirmation_causes_at_most_duplicates_with_the_same_id(peer: &TestBroker) {
-    let (topic, proxy) = (peer.destination(), peer.proxy());
+    let topic = peer.destination();
+    let proxy = peer.proxy();
     let stage = Stage::sending_to(&peer.url_at(proxy.port()), "");
     let _relay = stage.relay();
     let first = stage.deliver(&topic);
@@ -60,7 +63,8 @@ pub fn a_cut_between_send_and_confirmation_causes_at_most_duplicates_with_the_sa
 }
 
 pub fn a_recreated_destination_gets_its_messages(peer: &TestBroker) {
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     // With one key, Kafka's new partition gets a sequence number that doesn't start at 0.
     stage.manifest(&format!("{MANIFEST}key = 'c-7'\n"));
     let _relay = stage.relay();
@@ -81,7 +85,8 @@ pub fn a_message_to_a_forbidden_destination_waits_while_others_are_delivered(pee
         Protocol::Redis => ("forbidden", "permissions"),
         Protocol::Smtp => unreachable!("email has tests of its own"),
     };
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     let _relay = stage.relay();
 
     stage.wait_for_retry(&stage.publish(forbidden, "{}"), &["denied", words]);
@@ -117,7 +122,8 @@ pub fn a_message_waits_for_its_destination(peer: &TestBroker, words: &str, creat
 /// The broker must refuse a message of 200 kB, by itself or because of the configuration `keys`.
 /// The error must contain `words`.
 pub fn only_the_message_that_is_too_large_is_dead_lettered(peer: &TestBroker, keys: &str, words: &str) {
-    let (stage, topic) = (Stage::sending_to(&peer.url(), keys), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), keys);
+    let topic = peer.destination();
     let ids = stage.publish_lines(&topic, &["1".into(), format!("{:?}", "x".repeat(200_000)), "3".into()]);
     let _relay = stage.relay();
 

@@ -46,7 +46,8 @@ pub fn set_password(route: &Route, password: &str) {
 
 #[tokio::main(flavor = "current_thread")]
 pub async fn a_closed_or_silent_connection_fails_no_send(peer: &TestBroker) {
-    let (topic, proxy) = (peer.destination(), peer.proxy());
+    let topic = peer.destination();
+    let proxy = peer.proxy();
     let mut route = route(&peer.url_at(proxy.port()));
     route.options.timeout = Duration::from_secs(5);
     let brokers = brokers(&route);
@@ -60,7 +61,8 @@ pub async fn a_closed_or_silent_connection_fails_no_send(peer: &TestBroker) {
 
 #[tokio::main(flavor = "current_thread")]
 pub async fn an_old_connection_is_replaced_without_a_failed_send(peer: &TestBroker) {
-    let (topic, proxy) = (peer.destination(), peer.proxy());
+    let topic = peer.destination();
+    let proxy = peer.proxy();
     let brokers = brokers(&route(&peer.url_at(proxy.port())));
     deliver(&brokers, &topic).await;
     let opened = proxy.opened();

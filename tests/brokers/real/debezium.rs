@@ -11,9 +11,9 @@ use outboxd_test_support::sql::{execute, number};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
 
-use crate::servers::kafka::PARTITIONS;
-use crate::servers::{TestBroker, Stored};
 use crate::broker_stage::BrokerStage as _;
+use crate::servers::kafka::PARTITIONS;
+use crate::servers::{Stored, TestBroker};
 
 const GUIDE: &str = include_str!("../../../docs/guides/debezium.md");
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -29,7 +29,8 @@ struct Migration {
 impl Migration {
     /// Follows the guide's first step.
     fn prepare(stage: Stage) -> Migration {
-        let (peer, prefix) = (TestBroker::shared(Kafka), format!("outbox{}.event.", fastrand::u32(..)));
+        let peer = TestBroker::shared(Kafka);
+        let prefix = format!("outbox{}.event.", fastrand::u32(..));
         stage.broker(&peer.url(), "");
         let migration = Migration { is_postgres: stage.database.starts_with("postgres"), stage, peer, prefix };
         migration.peer.create(&migration.topic());

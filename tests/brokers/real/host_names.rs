@@ -7,9 +7,9 @@ use outboxd::brokers::Protocol::{Kafka, Redis};
 use outboxd_test_support::tools::unshare;
 use outboxd_test_support::wait_for;
 
-use crate::servers::programs::redis_cli;
-use crate::servers::{TestBroker, Server, programs};
 use crate::broker_stage::BrokerStage as _;
+use crate::servers::programs::redis_cli;
+use crate::servers::{Server, TestBroker, programs};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// Writes over the file without emptying it, so that no lookup misses the name and asks a name server.
@@ -21,7 +21,8 @@ fn point_name_at(stage: &Stage, addresses: &[&str]) {
 
 /// An outboxd command that reads the stage's hosts file.
 fn with_hosts(stage: &Stage, command: &str) -> Command {
-    let (outboxd, mut shell) = (stage.command(&[command]), unshare(&["--user", "--map-root-user", "--mount"]));
+    let outboxd = stage.command(&[command]);
+    let mut shell = unshare(&["--user", "--map-root-user", "--mount"]);
     shell.args(["sh", "-c", "mount --bind hosts /etc/hosts && exec \"$@\"", "sh"]);
     shell.current_dir(stage.path()).stdin(Stdio::null());
     shell.arg(outboxd.get_program()).args(outboxd.get_args());

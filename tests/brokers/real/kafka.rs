@@ -8,11 +8,11 @@ use outboxd::brokers::connect;
 use outboxd_test_support::proxy::Behavior;
 use outboxd_test_support::tools::tool;
 
-use super::{common, auth};
+use super::{auth, common};
+use crate::broker_stage::{BrokerStage as _, MANIFEST, numbered};
 use crate::servers::kafka::PARTITIONS;
 use crate::servers::programs::PASSWORD;
 use crate::servers::{TestBroker, message, route};
-use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 use outboxd_test_support::stage::Stage;
 
 super::common_broker_tests!(Kafka);
@@ -26,7 +26,8 @@ fn the_first_example_of_the_guide_delivers_a_message_to_kafka() {
         include_str!("../../../docs/guides/brokers.md").replace("127.0.0.1:9092", &format!("127.0.0.1:{}", peer.port));
     let script = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     let script = format!("outboxd() {{ {:?} \"$@\"; }}\numask 022\n{script}", env!("CARGO_BIN_EXE_outboxd"));
-    let (folder, mut shell) = (tempfile::tempdir().unwrap(), std::process::Command::new("sh"));
+    let folder = tempfile::tempdir().unwrap();
+    let mut shell = std::process::Command::new("sh");
     shell.current_dir(&folder).env("OUTBOXD_CACHE", outboxd_test_support::stage::cache());
 
     let output = shell.args(["-ec", &script]).output().unwrap();
@@ -37,7 +38,8 @@ fn the_first_example_of_the_guide_delivers_a_message_to_kafka() {
 #[test]
 fn keys_land_in_the_partitions_that_javas_client_chooses() {
     let peer = TestBroker::shared(Kafka);
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     stage.manifest(&format!("{MANIFEST}key = \"ü-{{id}}\"\n"));
     stage.publish_lines(&topic, &numbered(0..200));
     let _relay = stage.relay();
@@ -54,7 +56,8 @@ fn keys_land_in_the_partitions_that_javas_client_chooses() {
 #[test]
 fn a_message_without_a_body_is_a_tombstone() {
     let peer = TestBroker::shared(Kafka);
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     stage.manifest(&format!("{MANIFEST}tombstones = \"true\"\n"));
     stage.publish_lines_of_key(&topic, "c-7", &["null".into()]);
     let _relay = stage.relay();
@@ -97,8 +100,10 @@ fn only_the_record_that_kafka_refuses_is_dead_lettered() {
 #[test]
 fn a_message_waits_while_the_write_permission_is_revoked() {
     let peer = TestBroker::shared(Kafka);
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.kafka().topic(&[&[1]], &[]));
-    let (_relay, rule) = (stage.relay(), format!("WRITE:{topic}"));
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.kafka().topic(&[&[1]], &[]);
+    let _relay = stage.relay();
+    let rule = format!("WRITE:{topic}");
     let first = stage.deliver(&topic);
 
     peer.kafka().admin(&["deny", &rule]);
@@ -113,7 +118,8 @@ fn a_message_waits_while_the_write_permission_is_revoked() {
 #[test]
 fn a_topic_that_is_recreated_with_fewer_partitions_gets_all_keys() {
     let peer = TestBroker::shared(Kafka);
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     stage.manifest(&format!("{MANIFEST}key = '{{id}}'\n"));
     let _relay = stage.relay();
     stage.publish_lines(&topic, &numbered(0..30));
@@ -131,7 +137,8 @@ fn a_topic_that_is_recreated_with_fewer_partitions_gets_all_keys() {
 #[test]
 fn the_producer_keeps_its_id_through_a_timeout_and_an_outage() {
     let peer = TestBroker::shared(Kafka);
-    let (topic, proxy) = (peer.kafka().topic(&[&[1]], &[]), peer.proxy());
+    let topic = peer.kafka().topic(&[&[1]], &[]);
+    let proxy = peer.proxy();
     let stage = Stage::sending_to(&peer.url_at(proxy.port()), "timeout = \"2s\"");
     let relay = stage.relay();
     stage.deliver(&topic);
@@ -183,7 +190,8 @@ fn no_message_goes_to_a_cluster_that_names_a_forbidden_address() {
 #[test]
 fn scram_logs_in_with_the_right_password_only() {
     let peer = TestBroker::shared(Kafka);
-    let (stage, url) = (Stage::sqlite(), auth::secured(&peer, "good.pem").url);
+    let stage = Stage::sqlite();
+    let url = auth::secured(&peer, "good.pem").url;
 
     for mechanism in ["scram-sha-256", "scram-sha-512"] {
         let keys = format!("{}mechanism = {mechanism:?}", auth::tls_keys());

@@ -12,11 +12,11 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{chaos, auth};
+use super::{auth, chaos};
+use crate::broker_stage::{BrokerStage as _, MANIFEST, numbered};
 use crate::servers::kafka::{Kafka, remove_at_exit, start_together};
 use crate::servers::programs::PASSWORD;
-use crate::servers::{TestBroker, Server, message, route};
-use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
+use crate::servers::{Server, TestBroker, message, route};
 
 /// A lock on the cluster. It is slow to start, so the tests use the same one, one at a time.
 struct Cluster {
@@ -88,7 +88,8 @@ fn failovers_lose_and_reorder_nothing_with_tls_and_a_login() {
 fn a_topic_that_is_recreated_on_another_broker_gets_its_messages() {
     let cluster = Cluster::lock();
     let first = cluster.broker(1);
-    let (topic, busy) = (first.topic(&[&[2]], &[]), first.topic(&[&[1]], &[]));
+    let topic = first.topic(&[&[2]], &[]);
+    let busy = first.topic(&[&[1]], &[]);
     // Raises the epoch.
     cluster.broker(2).server.kill();
     first.wait_for_partition(&topic, 0, |partition| partition.leader < 0);
@@ -118,7 +119,8 @@ fn a_lack_of_replicas_is_not_logged_as_a_lost_connection() {
     cluster.broker(2).server.kill();
     cluster.broker(1).wait_for_partition(&topic, 0, |partition| partition.in_sync == 1);
     let stage = Stage::sending_to(&cluster.peer.url(), "timeout = \"2s\"");
-    let (relay, id) = (stage.relay(), stage.publish(&topic, "{}"));
+    let relay = stage.relay();
+    let id = stage.publish(&topic, "{}");
 
     stage.wait_for_retry(&id, &["unknown", "min.insync.replicas"]);
     cluster.broker(2).start();
@@ -202,7 +204,8 @@ fn a_quota_causes_no_timeouts_or_duplicates() {
     let stage = Stage::sending_to(&cluster.peer.url(), "client_id = 'limited'");
     stage.manifest(&format!("{MANIFEST}[batch]\ncount = 100\n"));
     let ids = stage.publish_lines(&topic, &vec![format!("{:?}", "x".repeat(10_000)); COUNT]);
-    let (started, relay) = (std::time::Instant::now(), stage.relay());
+    let started = std::time::Instant::now();
+    let relay = stage.relay();
 
     assert!(wait_for(4 * PATIENCE, || delivered(&stage) == COUNT), "{}", relay.log());
 
@@ -223,7 +226,8 @@ fn chaos_with_kills_of_the_only_broker_loses_nothing() {
 #[ignore = "tests/long kafka runs it"]
 fn delivery_continues_after_the_only_broker_has_lost_its_disk() {
     let peer = TestBroker::start(Protocol::Kafka);
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.kafka().topic(&[&[1]], &[]));
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.kafka().topic(&[&[1]], &[]);
     // Raises the leader's epoch, which starts over on the new disk.
     peer.kill();
     peer.restart();
@@ -243,9 +247,11 @@ fn delivery_continues_after_the_only_broker_has_lost_its_disk() {
 #[ignore = "tests/long kafka runs it"]
 fn a_message_waits_until_its_user_may_write_anything() {
     let peer = TestBroker::start(Protocol::Kafka);
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
     peer.kafka().admin(&["deny", "IDEMPOTENT_WRITE:", "WRITE:*"]);
-    let (_relay, id) = (stage.relay(), stage.publish(&topic, "{}"));
+    let _relay = stage.relay();
+    let id = stage.publish(&topic, "{}");
 
     stage.wait_for_retry(&id, &["authorization failed"]);
     peer.kafka().admin(&["allow", "WRITE:*"]);

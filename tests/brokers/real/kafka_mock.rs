@@ -10,8 +10,8 @@ use rdkafka::producer::DefaultProducerContext;
 use rdkafka::types::RDKafkaApiKey::Produce;
 use rdkafka::types::RDKafkaRespErr::*;
 
-use crate::servers::{self, message, route};
 use crate::broker_stage::BrokerStage as _;
+use crate::servers::{self, message, route};
 
 const TOPIC: &str = "orders";
 
@@ -72,7 +72,8 @@ async fn a_rejected_record_is_not_delivered_by_the_success_of_the_next() {
     // Both batches are in flight at once. Like a new partition, the mock accepts the second without the first.
     mock.0.broker_round_trip_time(1, Duration::from_millis(800)).unwrap();
     mock.0.request_errors(Produce, &[RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS]);
-    let (rejected, next) = (message(TOPIC, "rejected"), message(TOPIC, "next"));
+    let rejected = message(TOPIC, "rejected");
+    let next = message(TOPIC, "next");
 
     let results = tokio::join!(connection.send(&rejected), async {
         tokio::time::sleep(Duration::from_millis(300)).await;

@@ -10,14 +10,15 @@ use outboxd::brokers::{Login, Route, connect};
 use outboxd_test_support::proxy::Behavior;
 
 use super::connections::{NOTICED_WITHIN, advance, brokers, deliver, deliver_until};
-use crate::servers::{TestBroker, message, route};
 use crate::broker_stage::BrokerStage as _;
+use crate::servers::{TestBroker, message, route};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 #[test]
 fn each_codec_compresses_a_record() {
     let peer = TestBroker::shared(Kafka);
-    let (topic, proxy) = (peer.destination(), peer.proxy());
+    let topic = peer.destination();
+    let proxy = peer.proxy();
     let unread = peer.destination();
     let payload = format!("{:?}", "x".repeat(200_000));
     proxy.behave(Behavior::SwallowRequests { after_bytes: 50_000 });
@@ -38,7 +39,8 @@ fn each_codec_compresses_a_record() {
 fn requests_carry_the_client_id() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let stage = Stage::sending_to(&format!("kafka://{}", listener.local_addr().unwrap()), "client_id = \"shop-eu\"");
-    let (_relay, mut head) = (stage.relay(), [0; 21]);
+    let _relay = stage.relay();
+    let mut head = [0; 21];
 
     listener.accept().unwrap().0.read_exact(&mut head).unwrap();
 
@@ -60,7 +62,8 @@ async fn a_slow_cluster_has_the_configured_time_to_connect() {
 #[tokio::test]
 async fn a_producer_is_replaced_after_five_minutes_without_an_acknowledgement() {
     let peer = TestBroker::shared(Kafka);
-    let (topic, proxy) = (peer.destination(), peer.proxy());
+    let topic = peer.destination();
+    let proxy = peer.proxy();
     let mut route = route(&peer.url_at(proxy.port()));
     route.options.timeout = Duration::from_secs(1);
     let connection = connect(&route).await.unwrap();
@@ -78,7 +81,8 @@ async fn a_producer_is_replaced_after_five_minutes_without_an_acknowledgement() 
 async fn a_new_password_replaces_the_producer() {
     let peer = TestBroker::shared(Kafka);
     let kafka = peer.kafka();
-    let (topic, mut route) = (kafka.topic(&[&[1]], &[]), route(&peer.url_at(kafka.ports.login)));
+    let topic = kafka.topic(&[&[1]], &[]);
+    let mut route = route(&peer.url_at(kafka.ports.login));
     route.options.mechanism = "scram-sha-256";
     rotate_password(&peer, &route, "first").await;
     let brokers = brokers(&route);

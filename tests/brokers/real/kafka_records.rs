@@ -3,8 +3,8 @@
 use outboxd::brokers::Protocol::Kafka;
 use outboxd_test_support::stage::Stage;
 
+use crate::broker_stage::{BrokerStage as _, MANIFEST, numbered};
 use crate::servers::TestBroker;
-use crate::broker_stage::{MANIFEST, BrokerStage as _, numbered};
 
 #[test]
 fn headers_choose_the_partition_and_the_timestamp() {

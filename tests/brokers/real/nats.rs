@@ -3,9 +3,9 @@
 use outboxd::brokers::Protocol::Nats;
 use outboxd::brokers::{Outgoing, connect};
 
-use super::{common, auth};
-use crate::servers::{TestBroker, Server, message, programs, route};
+use super::{auth, common};
 use crate::broker_stage::BrokerStage as _;
+use crate::servers::{Server, TestBroker, message, programs, route};
 use outboxd_test_support::process::{SIGHUP, send_signal};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
@@ -35,8 +35,10 @@ fn missing_credentials_or_tls_are_reported() {
 fn a_redriven_message_is_delivered_once_the_server_has_raised_its_limit() {
     let server = programs::nats(&format!("max_payload: 2000\n{}", programs::nats_users()));
     let peer = TestBroker::of(Nats, Server::Other(server));
-    let (stage, stream) = (Stage::sending_to(&peer.url(), ""), peer.destination());
-    let (_relay, id) = (stage.relay(), stage.publish(&stream, &format!("{:?}", "x".repeat(5000))));
+    let stage = Stage::sending_to(&peer.url(), "");
+    let stream = peer.destination();
+    let _relay = stage.relay();
+    let id = stage.publish(&stream, &format!("{:?}", "x".repeat(5000)));
     stage.wait_until(&id, "dead");
 
     reload(&peer, "max_payload: 2000", "max_payload: 20000");
@@ -48,7 +50,8 @@ fn a_redriven_message_is_delivered_once_the_server_has_raised_its_limit() {
 #[test]
 fn a_message_waits_while_a_permission_is_revoked() {
     let peer = TestBroker::start(Nats);
-    let (stage, stream) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let stream = peer.destination();
     let _relay = stage.relay();
     stage.deliver(&stream);
 
@@ -77,7 +80,8 @@ fn only_the_message_that_is_too_large_is_dead_lettered() {
 #[tokio::test]
 async fn a_duplicate_is_dropped_although_other_headers_mention_the_ids_name() {
     let peer = TestBroker::start(Nats);
-    let (stream, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
+    let stream = peer.destination();
+    let connection = connect(&route(&peer.url())).await.unwrap();
     let headers = [("Nats-Msg-Id", "own"), ("X-Nats-Msg-Id", "1"), ("note", "see Nats-Msg-Id")];
     let headers = Vec::from(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
 
@@ -95,7 +99,8 @@ async fn a_duplicate_is_dropped_although_other_headers_mention_the_ids_name() {
 async fn a_missing_permission_for_replies_is_named_at_each_send() {
     let server = programs::nats(&programs::nats_users().replace("_INBOX.>", "elsewhere.>"));
     let peer = TestBroker::of(Nats, Server::Other(server));
-    let (stream, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
+    let stream = peer.destination();
+    let connection = connect(&route(&peer.url())).await.unwrap();
 
     for id in 0..2 {
         let error = connection.send(&message(&stream, id)).await.unwrap_err();

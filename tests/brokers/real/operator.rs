@@ -4,9 +4,9 @@
 use outboxd::brokers::Protocol::Redis;
 use serde_json::{Value, json};
 
+use crate::broker_stage::{BrokerStage as _, MANIFEST, get};
 use crate::servers::TestBroker;
 use crate::servers::programs::PASSWORD;
-use crate::broker_stage::{MANIFEST, BrokerStage as _, get};
 use outboxd_test_support::process::SIGHUP;
 use outboxd_test_support::stage::Stage;
 
@@ -16,7 +16,8 @@ fn an_outage_shows_everywhere_and_its_messages_arrive_afterwards() {
     let stage = Stage::sending_to(&peer.url(), "");
     peer.kill();
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
-    let (admin, id) = (relay.admin(), stage.publish("orders", "{}"));
+    let admin = relay.admin();
+    let id = stage.publish("orders", "{}");
 
     stage.wait_for_retry(&id, &["unavailable", "broker \"events\""]);
     stage.wait_for_finding("fail", "cannot be reached");
@@ -56,7 +57,8 @@ fn sighup_loads_a_new_password() {
     let peer = TestBroker::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "password = { file = \"password\" }");
     std::fs::write(stage.path().join("password"), "old").unwrap();
-    let (relay, id) = (stage.relay(), stage.publish("orders", "{}"));
+    let relay = stage.relay();
+    let id = stage.publish("orders", "{}");
     stage.wait_for_retry(&id, &["denied", "the login is refused"]);
 
     std::fs::write(stage.path().join("rotated"), PASSWORD).unwrap();
@@ -69,14 +71,16 @@ fn sighup_loads_a_new_password() {
 #[test]
 fn a_new_connection_reads_the_file_with_the_password_or_url_again() {
     let peer = TestBroker::start(Redis);
-    let (url, file) = (peer.url(), "{ file = \"secret\" }");
+    let url = peer.url();
+    let file = "{ file = \"secret\" }";
     for (keys, secret) in
         [(format!("url = {url:?}\npassword = {file}"), PASSWORD), (format!("url = {file}"), url.as_str())]
     {
         let stage = Stage::sending_to(&url, "");
         stage.configure(&format!("[brokers.events]\n{keys}"));
         std::fs::write(stage.path().join("secret"), secret.replace(PASSWORD, "old")).unwrap();
-        let (_relay, id) = (stage.relay(), stage.publish("orders", "{}"));
+        let _relay = stage.relay();
+        let id = stage.publish("orders", "{}");
         stage.wait_for_retry(&id, &["denied", "the login is refused"]);
 
         std::fs::write(stage.path().join("secret"), secret).unwrap();
@@ -94,7 +98,8 @@ fn invoke_sends_and_prints_the_message() {
     let text = stage.outboxd(&invoke).ok();
     let json: Value = serde_json::from_str(&stage.outboxd(&[&invoke[..], &["--json"]].concat()).ok()).unwrap();
 
-    let (ids, send) = (peer.ids("orders"), &json["sends"][0]);
+    let ids = peer.ids("orders");
+    let send = &json["sends"][0];
     assert!(text.contains(&format!("send      events orders, key \"k\", id {} -> confirmed", ids[0])), "{text}");
     assert_eq!(json!([send["id"], send["body"], send["answer"]]), json!([ids[1], "[1]", "confirmed"]));
 }

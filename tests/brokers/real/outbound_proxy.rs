@@ -36,10 +36,12 @@ fn posting_to(url: &str, networks: &str, settings: &str) -> Stage {
 
 #[test]
 fn a_name_is_checked_and_the_proxy_gets_its_address() {
-    let (proxy, target) = (tinyproxy(""), Receiver::start());
-    let (url, settings) =
-        (target.url("/hook").replace("127.0.0.1", "localhost"), format!("[proxy]\nurl = {:?}", login(&proxy)));
-    let (allowed, denied) = (posting_to(&url, "'127.0.0.0/8'", &settings), posting_to(&url, "", &settings));
+    let proxy = tinyproxy("");
+    let target = Receiver::start();
+    let url = target.url("/hook").replace("127.0.0.1", "localhost");
+    let settings = format!("[proxy]\nurl = {:?}", login(&proxy));
+    let allowed = posting_to(&url, "'127.0.0.0/8'", &settings);
+    let denied = posting_to(&url, "", &settings);
 
     let _denied = denied.relay();
     denied.wait_for_retry(&denied.publish("orders", "{}"), &["is not a public address"]);
@@ -59,7 +61,8 @@ fn a_name_is_checked_and_the_proxy_gets_its_address() {
 
 #[test]
 fn tls_runs_through_the_tunnel_and_the_certificate_is_verified() {
-    let (proxy, target) = (tinyproxy(""), Receiver::start());
+    let proxy = tinyproxy("");
+    let target = Receiver::start();
     for (name, error) in [("good.pem", None), ("expired.pem", Some("it expired on"))] {
         let arguments = format!("front.py {{port}} {} {name}", target.address().port());
         let script = include_str!("../servers/front.py").replace("CERT_REQUIRED", "CERT_NONE");
@@ -93,7 +96,8 @@ fn a_delegated_name_goes_to_the_proxy_unresolved_and_a_refusal_is_retried() {
 
 #[test]
 fn an_address_in_no_proxy_is_reached_directly() {
-    let (proxy, target) = (tinyproxy(""), Receiver::start());
+    let proxy = tinyproxy("");
+    let target = Receiver::start();
     let stage = posting_to(&target.url("/hook"), "", "[proxy]\nfrom_environment = true");
     let _relay = stage.relay_in(&[("http_proxy", &login(&proxy)), ("no_proxy", "127.0.0.0/8")]);
 
@@ -104,14 +108,16 @@ fn an_address_in_no_proxy_is_reached_directly() {
 
 #[test]
 fn a_message_outlasts_missing_credentials_a_wrong_password_and_an_outage() {
-    let (proxy, target) = (tinyproxy(""), Receiver::start());
+    let proxy = tinyproxy("");
+    let target = Receiver::start();
     let settings = format!("[proxy]\nurl = '127.0.0.1:{}'", proxy.port);
     let stage = posting_to(&target.url("/hook"), "", &settings);
     stage.wait_for_finding_of("proxy", "fail", "requires credentials (status 407); set user and password in [proxy]");
     let file = stage.path().join("password");
     std::fs::write(&file, "wrongCanary").unwrap();
     stage.configure(&format!("{settings}\nuser = 'shop'\npassword = {{ file = {file:?} }}"));
-    let (relay, id) = (stage.relay(), stage.publish("orders", "{}"));
+    let relay = stage.relay();
+    let id = stage.publish("orders", "{}");
 
     stage.wait_for_retry(&id, &[&format!("proxy http://127.0.0.1:{} rejected the credentials", proxy.port)]);
     proxy.kill();
@@ -127,12 +133,14 @@ fn a_message_outlasts_missing_credentials_a_wrong_password_and_an_outage() {
 
 #[test]
 fn a_proxy_that_accepts_and_closes_uses_no_attempt() {
-    let (proxy, target) = (tinyproxy(""), Receiver::start());
+    let proxy = tinyproxy("");
+    let target = Receiver::start();
     proxy.kill();
     let listener = TcpListener::bind(("127.0.0.1", proxy.port)).unwrap();
     listener.set_nonblocking(true).unwrap();
     let stage = posting_to(&target.url("/hook"), "", &format!("[proxy]\nurl = {:?}", login(&proxy)));
-    let (_relay, id) = (stage.relay(), stage.publish("orders", "{}"));
+    let _relay = stage.relay();
+    let id = stage.publish("orders", "{}");
 
     let has_failed = || {
         drop(listener.accept());
@@ -147,7 +155,8 @@ fn a_proxy_that_accepts_and_closes_uses_no_attempt() {
 
 #[test]
 fn a_token_is_fetched_through_the_proxy() {
-    let (proxy, issuer) = (tinyproxy(""), Receiver::start());
+    let proxy = tinyproxy("");
+    let issuer = Receiver::start();
     issuer.answer(|_| Answer::status(200).body(r#"{"access_token": "abc", "token_type": "Bearer"}"#));
     let credential =
         format!("oauth2 = {:?}\nclient_id = 'shop'\nclient_secret = {{ env = 'PATH' }}", issuer.url("/token"));

@@ -7,9 +7,9 @@ use outboxd::brokers::Protocol::Amqp;
 use outboxd::brokers::{Brokers, Outgoing, SendError, connect};
 use serde_json::json;
 
-use super::{common, auth};
-use crate::servers::{TestBroker, Server, client, message, programs, route};
-use crate::broker_stage::{MANIFEST, BrokerStage as _, get};
+use super::{auth, common};
+use crate::broker_stage::{BrokerStage as _, MANIFEST, get};
+use crate::servers::{Server, TestBroker, client, message, programs, route};
 use outboxd_test_support::stage::Stage;
 
 super::common_broker_tests!(Amqp);
@@ -31,7 +31,8 @@ fn missing_credentials_or_tls_are_reported() {
 fn a_message_waits_while_its_exchange_is_deleted() {
     let peer = TestBroker::shared(Amqp);
     let queue = peer.destination();
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), format!("{queue}/paid"));
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = format!("{queue}/paid");
     let change_exchange = |verb| client(Amqp, peer.port, verb, &topic);
     change_exchange("create");
     let _relay = stage.relay();
@@ -55,7 +56,8 @@ fn only_the_message_that_is_too_large_is_dead_lettered() {
 #[test]
 fn a_message_passes_an_exchange_as_persistent_and_no_header_routes_it() {
     let peer = TestBroker::shared(Amqp);
-    let (stage, queue) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let queue = peer.destination();
     let topic = format!("amq.topic/{queue}.paid");
     stage.outboxd(&["publish", &topic, "--header", "content-type=a/b", "--header", "CC=x", "--payload", "1"]).ok();
     let _relay = stage.relay();
@@ -70,7 +72,8 @@ fn a_message_passes_an_exchange_as_persistent_and_no_header_routes_it() {
 #[test]
 fn properties_come_from_the_manifest_and_a_wrong_value_dead_letters_only_its_message() {
     let peer = TestBroker::shared(Amqp);
-    let (stage, queue) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let stage = Stage::sending_to(&peer.url(), "");
+    let queue = peer.destination();
     let properties = r#"
         "property.content_type" = "application/json"
         "property.type" = "{topic}"
@@ -80,12 +83,14 @@ fn properties_come_from_the_manifest_and_a_wrong_value_dead_letters_only_its_mes
     "#;
     stage.manifest(&format!("{MANIFEST}{properties}"));
     let publish = |rank| stage.outboxd(&["publish", &queue, "--header", rank, "--payload", "1"]).ok().trim().to_owned();
-    let (id, wrong) = (publish("rank=7"), publish("rank=256"));
+    let id = publish("rank=7");
+    let wrong = publish("rank=256");
     let _relay = stage.relay();
 
     stage.wait_until(&id, "delivered");
 
-    let (stored, dead) = (peer.read(&queue).remove(0), stage.wait_until(&wrong, "dead"));
+    let stored = peer.read(&queue).remove(0);
+    let dead = stage.wait_until(&wrong, "dead");
     let expected = json!({
         "content_type": "application/json", "delivery_mode": 2, "type": queue, "correlation_id": id, "priority": 7,
         "expiration": "600000",
@@ -108,7 +113,8 @@ fn without_mandatory_an_unroutable_message_is_delivered_but_a_missing_exchange_s
 fn an_alarm_shows_in_the_doctor_the_status_and_the_error() {
     let server = programs::rabbitmq("1000000GB");
     let peer = TestBroker::of(Amqp, Server::RabbitMq(Arc::new(server)));
-    let (stage, alarm) = (Stage::sending_to(&peer.url(), "timeout = \"2s\""), "blocks publishers (low on disk)");
+    let stage = Stage::sending_to(&peer.url(), "timeout = \"2s\"");
+    let alarm = "blocks publishers (low on disk)";
     stage.wait_for_finding("fail", alarm);
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
 
@@ -138,8 +144,10 @@ async fn a_message_gets_its_own_result_among_unroutable_ones_and_missing_exchang
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_exchange_does_not_use_up_the_channels() {
     let peer = TestBroker::shared(Amqp);
-    let (queue, brokers) = (peer.destination(), Brokers::new([("events".into(), route(&peer.url()))]));
-    let (broker, unroutable) = (brokers.get("events").unwrap(), message("orders-no-exchange/key", 0));
+    let queue = peer.destination();
+    let brokers = Brokers::new([("events".into(), route(&peer.url()))]);
+    let broker = brokers.get("events").unwrap();
+    let unroutable = message("orders-no-exchange/key", 0);
 
     // The server allows 600 channel numbers.
     for _ in 0..14 {
@@ -153,7 +161,8 @@ async fn a_missing_exchange_does_not_use_up_the_channels() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_of_one_name_all_arrive() {
     let peer = TestBroker::shared(Amqp);
-    let (queue, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
+    let queue = peer.destination();
+    let connection = connect(&route(&peer.url())).await.unwrap();
     let headers = [("CC", "1"), ("Content-Type", "a/2"), ("content-type", "a/3"), ("header-CC", "4")];
     let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
 

@@ -3,10 +3,10 @@
 use outboxd::brokers::Protocol::Redis;
 use outboxd_test_support::wait_for;
 
-use super::{common, auth};
-use crate::servers::programs::{self, PASSWORD, redis_cli};
-use crate::servers::{TestBroker, Server};
+use super::{auth, common};
 use crate::broker_stage::{BrokerStage as _, numbered};
+use crate::servers::programs::{self, PASSWORD, redis_cli};
+use crate::servers::{Server, TestBroker};
 use outboxd_test_support::daemon::Daemon;
 use outboxd_test_support::port::reserve_port;
 use outboxd_test_support::stage::{PATIENCE, Stage};
@@ -85,7 +85,11 @@ fn a_message_waits_while_a_permission_is_revoked() {
 #[test]
 fn only_the_message_that_is_too_large_is_dead_lettered() {
     let peer = TestBroker::start(Redis);
-    common::only_the_message_that_is_too_large_is_dead_lettered(&peer, "message_max = \"100KiB\"", "brokers.events.message_max");
+    common::only_the_message_that_is_too_large_is_dead_lettered(
+        &peer,
+        "message_max = \"100KiB\"",
+        "brokers.events.message_max",
+    );
 }
 
 #[test]

@@ -6,8 +6,8 @@ use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
-use crate::servers::programs::PASSWORD;
 use crate::broker_stage::BrokerStage as _;
+use crate::servers::programs::PASSWORD;
 use outboxd_test_support::daemon::{Daemon, certificate};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
@@ -74,7 +74,8 @@ fn an_email_arrives_with_its_parts_and_without_its_bcc_header() {
     mail.settings(&format!("{FROM}'header.List-Unsubscribe' = '<https://shop.test/u/{{id}}>'"));
     let _relay = mail.stage.relay();
     let subject = "Livraison retardée. Arrivée prévue : 5 août, 11h48 ".repeat(30) + "fin";
-    let (text, name) = (format!(".\n..\nZoë\n{}", "x".repeat(2000)), "Prüfbericht \"Q1\" ".repeat(8) + ".pdf");
+    let text = format!(".\n..\nZoë\n{}", "x".repeat(2000));
+    let name = "Prüfbericht \"Q1\" ".repeat(8) + ".pdf";
 
     let (id, email) = mail.deliver(json!({
         "to": ["Doe, Jörg <joerg@bücher.test>", {"name": "A \"B\" <c>", "address": "ada@a.test"}],
@@ -118,7 +119,8 @@ fn payload_text_adds_no_header_and_no_recipient() {
         "{FROM}{fields}\n'header.X-Name' = '{{payload.name}}'\n'header.Resent-To' = '{{payload.name}}'"
     ));
     let _relay = mail.stage.relay();
-    let (name, note) = ("Ada <eve@a.test>,\r\nBcc: eve@a.test", "a\r.\rb\n.\r\nRCPT TO:<eve@a.test>");
+    let name = "Ada <eve@a.test>,\r\nBcc: eve@a.test";
+    let note = "a\r.\rb\n.\r\nRCPT TO:<eve@a.test>";
 
     let (_, email) = mail.deliver(json!({"name": name, "email": "ada@a.test", "note": note, "bcc": "eve@a.test"}));
 
@@ -168,7 +170,8 @@ fn a_permanent_error_that_may_be_about_the_account_is_retried() {
 #[test]
 fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
     let mail = MailSetup::start("pipelining=on");
-    let (relay, to) = (mail.stage.relay(), json!(["ada@a.test", "unknown@a.test", "bob@a.test"]));
+    let relay = mail.stage.relay();
+    let to = json!(["ada@a.test", "unknown@a.test", "bob@a.test"]);
 
     let error = mail.cancelled(&mail.publish(to.clone(), "Hi"));
     assert!(
@@ -298,7 +301,8 @@ fn a_wrong_password_is_retried_until_its_file_changes() {
     let file = mail.stage.path().join("password");
     std::fs::write(&file, "wrong-canary").unwrap();
     mail.configure("smtps", "", &format!("password = {{ file = {file:?} }}"));
-    let (relay, id) = (mail.stage.relay(), mail.publish(json!("ada@a.test"), "Hi"));
+    let relay = mail.stage.relay();
+    let id = mail.publish(json!("ada@a.test"), "Hi");
 
     mail.stage.wait_for_retry(&id, &["the server rejected the login: 535"]);
     mail.stage.wait_for_finding("fail", "the server rejected the login: 535");

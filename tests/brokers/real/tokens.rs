@@ -14,8 +14,8 @@ use serde_json::json;
 
 use super::auth::tls_keys;
 use super::smtp::MailSetup;
-use crate::servers::TestBroker;
 use crate::broker_stage::BrokerStage as _;
+use crate::servers::TestBroker;
 use outboxd_test_support::daemon::{Daemon, certificate};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
@@ -62,16 +62,20 @@ fn verify(arguments: &[&str]) {
 
 #[test]
 fn kafka_gets_a_fresh_token_for_each_new_connection() {
-    let (peer, issuer) = (TestBroker::shared(Kafka), Receiver::start());
-    let (topic, kafka) = (peer.destination(), peer.kafka());
+    let peer = TestBroker::shared(Kafka);
+    let issuer = Receiver::start();
+    let topic = peer.destination();
+    let kafka = peer.kafka();
     issuer.answer(|_| Answer::status(503));
     let stage = Stage::sending_to(&peer.url_at(kafka.secured_proxy.port()), &(tls_keys() + &oauth2(&issuer)));
-    let (relay, id) = (stage.relay(), stage.publish(&topic, "{}"));
+    let relay = stage.relay();
+    let id = stage.publish(&topic, "{}");
 
     stage.wait_for_retry(&id, &["credential \"login\"", "503"]);
     issuer.answer(|_| short_lived("valid-fresh"));
     assert_eq!(stage.wait_until(&id, "delivered")["attempts"], 1);
-    let (first, fetches) = (last_token(&kafka.server, "valid-fresh"), issuer.count());
+    let first = last_token(&kafka.server, "valid-fresh");
+    let fetches = issuer.count();
     assert!(wait_for(PATIENCE, || issuer.count() >= fetches + 3));
     kafka.secured_proxy.cut();
 
@@ -82,8 +86,10 @@ fn kafka_gets_a_fresh_token_for_each_new_connection() {
 
 #[test]
 fn delivery_continues_while_kafka_ends_sessions_with_their_tokens() {
-    let (peer, issuer) = (TestBroker::shared(Kafka), Receiver::start());
-    let (topic, kafka) = (peer.destination(), peer.kafka());
+    let peer = TestBroker::shared(Kafka);
+    let issuer = Receiver::start();
+    let topic = peer.destination();
+    let kafka = peer.kafka();
     issuer.answer(|_| short_lived("valid-brief"));
     let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
     let _relay = stage.relay();
@@ -101,11 +107,14 @@ fn delivery_continues_while_kafka_ends_sessions_with_their_tokens() {
 
 #[test]
 fn a_token_that_kafka_rejects_is_replaced() {
-    let (peer, issuer) = (TestBroker::shared(Kafka), Receiver::start());
-    let (topic, kafka) = (peer.destination(), peer.kafka());
+    let peer = TestBroker::shared(Kafka);
+    let issuer = Receiver::start();
+    let topic = peer.destination();
+    let kafka = peer.kafka();
     issuer.answer(|_| issued("revoked-canary", 3600));
     let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
-    let (_relay, id) = (stage.relay(), stage.publish(&topic, "{}"));
+    let _relay = stage.relay();
+    let id = stage.publish(&topic, "{}");
 
     stage.wait_for_retry(&id, &["the login is refused"]);
     issuer.answer(|_| short_lived("valid-replaced"));
@@ -115,11 +124,13 @@ fn a_token_that_kafka_rejects_is_replaced() {
 
 #[test]
 fn smtp_logs_in_with_xoauth2_and_replaces_a_rejected_token() {
-    let (mail, issuer) = (MailSetup::start("auth=XOAUTH2"), Receiver::start());
+    let mail = MailSetup::start("auth=XOAUTH2");
+    let issuer = Receiver::start();
     issuer.answer(|_| issued("revoked-canary", 3600));
     let keys = format!("user = 'shop'\nca = {:?}\n{}", certificate("ca.pem"), oauth2(&issuer));
     mail.stage.broker(&format!("smtp://127.0.0.1:{}", mail.server.port), &keys);
-    let (relay, id) = (mail.stage.relay(), mail.publish(json!("ada@a.test"), "Hi"));
+    let relay = mail.stage.relay();
+    let id = mail.publish(json!("ada@a.test"), "Hi");
 
     mail.stage.wait_for_retry(&id, &["the server rejected the login: 535"]);
     issuer.answer(|_| issued("token-canary", 3600));
@@ -131,7 +142,8 @@ fn smtp_logs_in_with_xoauth2_and_replaces_a_rejected_token() {
 #[test]
 fn an_msk_token_equals_that_of_the_aws_signer() {
     let peer = TestBroker::shared(Kafka);
-    let (topic, kafka) = (peer.destination(), peer.kafka());
+    let topic = peer.destination();
+    let kafka = peer.kafka();
     let keys = format!("{}credential = 'role'\nregion = 'eu-west-1'\n{AWS}", tls_keys());
     let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &keys);
     let _relay = stage.relay_in(&AWS_KEYS);
@@ -143,7 +155,8 @@ fn an_msk_token_equals_that_of_the_aws_signer() {
 
 #[test]
 fn an_rds_token_equals_that_of_botocore_and_travels_only_over_tls() {
-    let (mut stage, socket) = (Stage::postgres(), TestPostgres::shared().socket());
+    let mut stage = Stage::postgres();
+    let socket = TestPostgres::shared().socket();
     let front = Daemon::new("/usr/bin/python3", &format!("rds.py {{port}} {}", socket.display()));
     let front = front.file("rds.py", include_str!("../servers/rds.py")).started();
     let name = stage.database.split('?').next().unwrap().rsplit('/').next().unwrap();

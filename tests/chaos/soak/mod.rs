@@ -34,7 +34,8 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
     let _exclusive = run_exclusively();
     let minutes = std::env::var("OUTBOXD_SOAK_MINUTES").map_or(30, |text| text.parse().expect("whole minutes"));
     let mut project = Project::new();
-    let (survivor, victim) = (project.start_relay(), project.start_relay());
+    let survivor = project.start_relay();
+    let victim = project.start_relay();
     let database = project.stage.database.clone();
     let run = Instant::now()..Instant::now() + Duration::from_secs(60 * minutes);
 
@@ -55,7 +56,8 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
         problems.extend(verdict.problems.into_iter().take(PROBLEMS_SHOWN));
     }
     problems.extend(checker::check_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
-    let (throttled, backlog) = (project.metered.throttled(), PAUSE.div_duration_f64(PUBLISH_EVERY) as usize);
+    let throttled = project.metered.throttled();
+    let backlog = PAUSE.div_duration_f64(PUBLISH_EVERY) as usize;
     let summary = format!("{throttled} requests were throttled, with a backlog of {backlog}");
     println!("{samples}{summary}");
     problems.extend((!(1..2 * backlog).contains(&throttled)).then_some(summary));

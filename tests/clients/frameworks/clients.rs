@@ -25,7 +25,8 @@ fn python(project: &Project, drivers: &[&str]) {
 }
 
 fn node(project: &Project, drivers: &[&str]) {
-    let (root, modules) = (repository(), install("js"));
+    let root = repository();
+    let modules = install("js");
     project.sh(&format!(
         "cp -r {root:?}/host/client/js {root:?}/host/client/python .
          ln -s {modules:?} node_modules

@@ -9,8 +9,10 @@ use outboxd::plugin::egress::{AddressGuard, is_public};
 pub fn try_one(bytes: &[u8]) {
     let Some(&bytes) = bytes.first_chunk::<16>() else { return };
     let [a, b, c, d, ..] = bytes;
-    let (v4, v6) = (Ipv4Addr::new(a, b, c, d), Ipv6Addr::from(bytes));
-    let [high, low] = [u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])];
+    let v4 = Ipv4Addr::new(a, b, c, d);
+    let v6 = Ipv6Addr::from(bytes);
+    let high = u16::from_be_bytes([a, b]);
+    let low = u16::from_be_bytes([c, d]);
     let embedded = [
         Ipv6Addr::new(0, 0, 0, 0, 0, 0xffff, high, low),
         Ipv6Addr::new(0, 0, 0, 0, 0xffff, 0, high, low),

@@ -20,7 +20,8 @@ pub fn try_one(text: &str) {
         assert_eq!(subscription.original("lake", copy), Some(&*topic));
     }
 
-    let (key, headers) = (parts.next(), std::iter::from_fn(|| parts.next().zip(parts.next())).collect());
+    let key = parts.next();
+    let headers = std::iter::from_fn(|| parts.next().zip(parts.next())).collect();
     let draft = Draft { topic, key, payload, headers, ..Draft::default() };
     if let Err(error) = draft.check(1000) {
         return assert_readable(&error);

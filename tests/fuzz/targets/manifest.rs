@@ -21,7 +21,8 @@ pub fn try_one(text: &str) {
     match Manifest::parse("a.toml", text, "a", &ceiling, &RetryPolicy::default()) {
         Ok(manifest) => {
             assert!(!manifest.topics.is_empty());
-            let (limits, grants) = (manifest.limits, manifest.grants);
+            let limits = manifest.limits;
+            let grants = manifest.grants;
             assert!(
                 limits.memory <= ceiling.memory && limits.cpu <= ceiling.cpu && limits.deadline <= ceiling.deadline
             );

@@ -18,7 +18,8 @@ use crate::wait;
 
 /// Puts the text into every place that an outsider can write to.
 pub fn try_one(text: &str) {
-    let (safe, line) = (safe_text(text, 40), one_line(text, 20));
+    let safe = safe_text(text, 40);
+    let line = one_line(text, 20);
     assert!(safe.len() <= 40 && !has_control_characters(&safe), "{safe:?}");
     assert!(line.chars().count() <= 20 && !has_control_characters(&line) && !line.contains(['\n', '\t']), "{line:?}");
     let shown = without_password(&format!("postgres://user:canary{}@host/{text}", text.replace(['@', '/'], "")));

@@ -37,7 +37,8 @@ async fn check_response(request: Request<Body>) {
     let mut sites = request.headers().get_all("sec-fetch-site").iter();
     let is_loopback = ["localhost", "127.", "::", ":0"].iter().any(|part| host.to_lowercase().contains(part));
     let is_foreign = !is_loopback || sites.any(|site| site != "same-origin" && site != "none");
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
 
     let response = router(admin(store.clone())).oneshot(request).await.expect("infallible");
 

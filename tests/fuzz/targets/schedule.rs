@@ -7,7 +7,8 @@ use crate::assert_readable;
 /// The text has a cron expression, a time zone and a time in seconds, with `|` between them.
 pub fn try_one(text: &str) {
     let mut parts = text.split('|');
-    let (expression, zone) = (parts.next().unwrap_or_default(), parts.next().unwrap_or("UTC"));
+    let expression = parts.next().unwrap_or_default();
+    let zone = parts.next().unwrap_or("UTC");
     let now_ms = i64::from(parts.next().and_then(|seconds| seconds.parse::<u32>().ok()).unwrap_or(0)) * 1000;
     let timetable = match Timetable::parse(expression).and_then(|timetable| timetable.in_zone(zone)) {
         Ok(timetable) => timetable,

@@ -114,7 +114,8 @@ impl Run {
                 assert_eq!(renewed, [self.status(held)]);
             }
             Operation::Settle(lease, settled) => {
-                let (reason, error) = (Reason::Trap, String::new());
+                let reason = Reason::Trap;
+                let error = String::new();
                 let (transition, state) = match settled {
                     Settled::Delivered => (Transition::Delivered, State::Delivered),
                     Settled::Retry => (Transition::Pending { after: LEASE, reason, error }, State::Pending),
@@ -150,7 +151,9 @@ impl Run {
                 };
                 assert_eq!(count == 1, may_be);
                 if may_be {
-                    (expected.state, expected.lease, expected.is_discarded) = (Some(State::Dead), None, true);
+                    expected.state = Some(State::Dead);
+                    expected.lease = None;
+                    expected.is_discarded = true;
                 }
             }
             Operation::Pause { second_topic } => {

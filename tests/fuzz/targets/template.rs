@@ -17,7 +17,8 @@ pub fn try_one(text: &str) {
     let Ok(template) = Template::parse(setting) else { return };
     let message =
         Fields { id: "1", topic: "t", key: Some(key), outbox: || None, headers: &[("a".into(), header.into())] };
-    let (url, header) = (template.url(&message), template.header(&message));
+    let url = template.url(&message);
+    let header = template.header(&message);
     for filled in url.iter().chain(&header) {
         assert!(filled.matches("{{secret:").count() <= setting.matches("{{").count(), "the message asks for a secret");
     }

@@ -22,7 +22,8 @@ pub fn only_the_wrong_messages_of_a_batch_fail(stage: &Stage, receiver: &Receive
     });
     let before = receiver.count();
     let mut ids = stage.publish_lines("orders", &["1", "-1", "2", "3", "4", "5", "6"].map(String::from));
-    let (negative, binary) = (ids.remove(1), stage.publish_binary("orders", b"\xff", "image/png"));
+    let negative = ids.remove(1);
+    let binary = stage.publish_binary("orders", b"\xff", "image/png");
 
     let _relay = stage.relay_in(&[("BILLING_KEY", "key-7")]);
 

@@ -38,7 +38,8 @@ fn receipts(stage: &Stage) -> Vec<Value> {
 
 /// Runs test cases for each option of a message, and for each way in which a broker fails.
 pub fn options_arrive_and_only_a_refusal_cancels(stage: &Stage, receiver: &Receiver) {
-    let (pay, payment) = (json!({ "payload": { "do": "pay" } }), json!({ "id": "p-7" }));
+    let pay = json!({ "payload": { "do": "pay" } });
+    let payment = json!({ "id": "p-7" });
     let passed = json!({ "do": "pass-on" });
     let order = json!({ "do": "invoice", "id": "7", "email": "me@shop.example", "total": 12.5 });
     let create = |path: &str, key: &str| json!({ "method": "POST", "url": receiver.url(path), "headers": { "idempotency-key": key } });
@@ -74,7 +75,8 @@ pub fn options_arrive_and_only_a_refusal_cancels(stage: &Stage, receiver: &Recei
     for (error, outcome) in [("refused", "cancel"), ("denied", "retry"), ("unavailable", "retry"), ("unknown", "retry")]
     {
         let expect = json!({ "outcome": outcome, "error": format!("{error}: "), "requests": [] });
-        test_cases.push(json!({ "message": pay, "saved": payment, "confirms": [{ "error": error }], "expect": expect }));
+        test_cases
+            .push(json!({ "message": pay, "saved": payment, "confirms": [{ "error": error }], "expect": expect }));
     }
     for (number, test_case) in test_cases.iter().enumerate() {
         let file = stage.plugins().join(format!("orders.tests/steps-{number}.json"));

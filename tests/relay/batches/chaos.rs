@@ -22,8 +22,9 @@ const KILLS_MIN: usize = 4;
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn nothing_is_lost_and_the_bad_message_dies_alone() {
-    let (mut run, server, receiver) =
-        (ChaosRun::begin("batches on postgres"), TestPostgres::start(), Receiver::start());
+    let mut run = ChaosRun::begin("batches on postgres");
+    let server = TestPostgres::start();
+    let receiver = Receiver::start();
     let stage = Stage::on(server.database());
     receiver.answer(|_| Answer::status(200).after(Duration::from_millis(100)));
     let config = fs::read_to_string(stage.config()).unwrap();
@@ -66,7 +67,8 @@ fn nothing_is_lost_and_the_bad_message_dies_alone() {
     let arrived: Vec<String> =
         receiver.received().iter().flat_map(rows).map(|row| row["id"].as_str().unwrap().to_owned()).collect();
     let distinct = BTreeSet::from_iter(arrived.iter().cloned());
-    (run.sums.messages, run.sums.lost) = (published.len() + 1, published.difference(&distinct).count());
+    run.sums.messages = published.len() + 1;
+    run.sums.lost = published.difference(&distinct).count();
     run.sums.duplicates = arrived.len() - distinct.len();
     assert_eq!(distinct, published);
     assert!(dead["history"].to_string().contains("a bad row"), "{dead:#}");

@@ -11,7 +11,8 @@ const MESSAGES: usize = 64;
 
 /// Delivers one batch to a target until each message is delivered or dead.
 fn deliver(max_attempts: u32, answer: fn(&Received) -> Answer) -> (Stage, Receiver, Vec<String>) {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     receiver.answer(answer);
     let retry = format!("retry = {{ max_attempts = {max_attempts}, base = \"10ms\", jitter = 0.0 }}");
     install(&stage, &receiver, &format!("batch = {{ count = {MESSAGES}, wait = \"2s\" }}\n{retry}"));

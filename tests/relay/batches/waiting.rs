@@ -11,7 +11,8 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 
 #[test]
 fn a_batch_ends_at_its_bytes_and_a_larger_message_goes_alone() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, &receiver, "batch = { count = 100, bytes = \"1KiB\", wait = \"100ms\" }");
     let payloads =
         [300, 300, 5000, 300, 300, 300, 300, 300].map(|bytes| json!({ "text": "x".repeat(bytes) }).to_string());
@@ -28,7 +29,8 @@ fn a_batch_ends_at_its_bytes_and_a_larger_message_goes_alone() {
 
 #[test]
 fn a_shutdown_delivers_the_batch_that_is_being_collected_although_its_wait_outlasts_the_grace_period() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let config = fs::read_to_string(stage.config()).unwrap();
     fs::write(stage.config(), config.replace("grace = \"10s\"", "grace = \"5s\"")).unwrap();
     install(&stage, &receiver, "batch = { count = 100, wait = \"10s\" }");
@@ -43,7 +45,8 @@ fn a_shutdown_delivers_the_batch_that_is_being_collected_although_its_wait_outla
 
 #[test]
 fn a_batch_does_not_wait_if_another_message_of_its_size_would_not_fit() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, &receiver, "batch = { count = 100, bytes = \"1KiB\", wait = \"10s\" }\nlimits.concurrency = 1");
     // Waiting for each batch would take a quarter of an hour.
     stage.publish_lines("rows", &vec![json!({ "text": "x".repeat(300) }).to_string(); 300]);
@@ -56,7 +59,8 @@ fn a_batch_does_not_wait_if_another_message_of_its_size_would_not_fit() {
 
 #[test]
 fn the_backlog_of_an_ordered_key_waits_only_once() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, &receiver, "ordered = true\nbatch = { count = 100, wait = \"3s\" }");
     // Waiting for each batch would take five minutes.
     stage.publish_lines_of_key("rows", "busy", &vec!["{}".to_owned(); 100]);

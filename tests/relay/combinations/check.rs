@@ -10,7 +10,8 @@ use super::world::{Arrival, Event, World};
 const CLAIM_MAX: Duration = Duration::from_millis(300);
 
 pub fn findings(world: &World) -> Vec<String> {
-    let (arrivals, mut findings) = (world.arrivals(), copies(world));
+    let arrivals = world.arrivals();
+    let mut findings = copies(world);
     let at = |recipient: &str| Vec::from_iter(arrivals.iter().filter(|one| one.recipient == recipient));
     for (plugin, recipient) in world.setup.recipients() {
         let got = at(&recipient);
@@ -22,7 +23,9 @@ pub fn findings(world: &World) -> Vec<String> {
             }
             let receipts = at("receipts").into_iter().filter(|one| one.event == Some(number));
             let receipts = (plugin.handler == Handler::FollowUps).then(|| ids(receipts).len());
-            let problems = delivery(world, event, &own, receipts).into_iter().chain(attempt_after_cancellation(world, event, &own));
+            let problems = delivery(world, event, &own, receipts)
+                .into_iter()
+                .chain(attempt_after_cancellation(world, event, &own));
             let problems = problems.chain(repeat_without_operator(world, &own).filter(|_| plugin.at_most_once));
             findings.extend(problems.map(|problem| format!("{problem}: event {number} at {recipient}")));
         }
@@ -44,7 +47,8 @@ fn ids<'a>(arrivals: impl IntoIterator<Item = &'a Arrival>) -> BTreeSet<&'a str>
 
 /// An event yields at most one copy per recipient, and a copy is never copied for the same plugin again.
 fn copies(world: &World) -> Vec<String> {
-    let (mut seen, topic) = (BTreeSet::new(), world.setup.topic);
+    let mut seen = BTreeSet::new();
+    let topic = world.setup.topic;
     let rows = world.rows().into_iter().filter(|row| !["ticks", "receipts"].contains(&&*row.summary.topic));
     let is_expected =
         |own: &str| own == topic || own.split_once('/').is_some_and(|(_, rest)| [topic, "@endpoints"].contains(&rest));
@@ -93,11 +97,13 @@ fn attempt_after_cancellation(world: &World, event: &Event, got: &[&Arrival]) ->
         // delivered copy whose original was purged.
         let may_resend = !cancellation.is_replace || world.has_purged;
         let next_resend = world.resends.iter().map(|(at, _)| *at).find(|at| *at > cancellation.at && may_resend);
-        let later = got.iter().filter(|one| one.at > cancellation.at && next_resend.is_none_or(|resend| one.at < resend));
+        let later =
+            got.iter().filter(|one| one.at > cancellation.at && next_resend.is_none_or(|resend| one.at < resend));
         // A replace locks no copy, so nothing shows a claim that was running at its commit.
-        let was_being_claimed = cancellation.is_replace && later.clone().any(|one| one.at < cancellation.at + CLAIM_MAX);
-        let (is_in_flight, is_spared) =
-            (cancellation.had_call_in_flight || was_being_claimed, cancellation.is_replace && event.has_max_wait);
+        let was_being_claimed =
+            cancellation.is_replace && later.clone().any(|one| one.at < cancellation.at + CLAIM_MAX);
+        let is_in_flight = cancellation.had_call_in_flight || was_being_claimed;
+        let is_spared = cancellation.is_replace && event.has_max_wait;
         let has_batches = world.setup.plugins.iter().any(|plugin| plugin.handler == Handler::Batches);
         // A canary's fault uses no attempt, and neither does a split batch whose search gives up.
         let refunds = usize::from(is_spared && world.has_had_canary) + usize::from(is_spared && has_batches);

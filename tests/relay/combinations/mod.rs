@@ -30,7 +30,8 @@ fn run(stage: fn() -> Stage, quick_seeds: [u64; 2]) {
     let Some(minutes) = setting::<u64>("OUTBOXD_COMBINATIONS_MINUTES") else {
         return quick_seeds.into_iter().for_each(|seed| run_seed(seed, false));
     };
-    let (first, end) = (setting("OUTBOXD_COMBINATIONS_SEED"), Instant::now() + Duration::from_secs(60 * minutes));
+    let first = setting("OUTBOXD_COMBINATIONS_SEED");
+    let end = Instant::now() + Duration::from_secs(60 * minutes);
     for seed in first.unwrap_or_else(|| fastrand::u64(..1 << 40)).. {
         run_seed(seed, true);
         if Instant::now() >= end {

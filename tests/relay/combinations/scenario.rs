@@ -181,7 +181,9 @@ impl Setup {
         let plugins = ["crm", "lake"].into_iter().zip(handlers).take(1 + usize::from(subscribes)).map(plugin).collect();
         let broken = [None, Some("subscribe = ["), Some("component = \"builtin:print\"\nsubscribe = [\"shop/*\"]")];
         let broken_manifest = pick(rng, &broken).filter(|_| subscribes);
-        let (relays, deletes_delivered, is_disturbed) = (rng.usize(1..=2), rng.u8(..4) == 0, rng.u8(..5) == 0);
+        let relays = rng.usize(1..=2);
+        let deletes_delivered = rng.u8(..4) == 0;
+        let is_disturbed = rng.u8(..5) == 0;
         Setup {
             topic,
             pattern,

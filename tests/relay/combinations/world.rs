@@ -110,7 +110,8 @@ impl World {
         if setup.is_disturbed {
             stage.lease(&format!("{}s", LEASE.as_secs()));
         }
-        let (receiver, targets) = (Receiver::start(), Arc::<Mutex<Targets>>::default());
+        let receiver = Receiver::start();
+        let targets = Arc::<Mutex<Targets>>::default();
         respond(&receiver, targets.clone());
         let mut world = World {
             setup: setup.clone(),
@@ -161,7 +162,8 @@ impl World {
     }
 
     fn install(&mut self, plugin: &Plugin, canary: bool) {
-        let (webhook, sends) = ("component = \"builtin:webhook\"\n", self.sends_to(plugin.name));
+        let webhook = "component = \"builtin:webhook\"\n";
+        let sends = self.sends_to(plugin.name);
         let (source, handler) = match plugin.handler {
             Handler::Webhook => (None, format!("{webhook}{sends}")),
             Handler::Batches => (Some(BATCHES), format!("{sends}batch = {{ count = 3, wait = \"250ms\" }}\n")),
@@ -179,7 +181,8 @@ impl World {
         };
         self.versions += 1;
         self.has_had_canary |= canary;
-        let (verb, pattern) = (if plugin.subscribes { "subscribe" } else { "topics" }, self.setup.pattern);
+        let verb = if plugin.subscribes { "subscribe" } else { "topics" };
+        let pattern = self.setup.pattern;
         let rollout = if canary { "rollout = { canary = 0.5, calls = 5 }" } else { "" };
         let version = format!("limits.deadline = \"{}ms\"", 10_000 + self.versions);
         let options = [
@@ -314,7 +317,12 @@ impl World {
         self.events.last_mut().unwrap().id = id;
     }
 
-    fn record_cancellation(&mut self, is_replace: bool, had_call_in_flight: bool, covers: impl Fn(usize, &Event) -> bool) {
+    fn record_cancellation(
+        &mut self,
+        is_replace: bool,
+        had_call_in_flight: bool,
+        covers: impl Fn(usize, &Event) -> bool,
+    ) {
         for (_, event) in self.events.iter_mut().enumerate().filter(|(number, event)| covers(*number, event)) {
             event.cancellations.push(Cancellation { at: Instant::now(), is_replace, had_call_in_flight });
         }
@@ -430,7 +438,8 @@ impl World {
 
 /// Returns the ID of a committed message, and the number of messages in flight that a cancel found.
 async fn transact<DB: OutboxDatabase>(url: &str, write: &Write<'_>) -> Result<(Option<Uuid>, u64), PublishError> {
-    let (mut connection, outbox) = (DB::Connection::connect(url).await?, Outbox::default());
+    let mut connection = DB::Connection::connect(url).await?;
+    let outbox = Outbox::default();
     let mut open = connection.begin().await?;
     let result = match write {
         Write::Publish(message) => (Some(outboxd_client::publish(&mut open, &outbox, message.clone()).await?.id), 0),
@@ -453,7 +462,8 @@ async fn transact<DB: OutboxDatabase>(url: &str, write: &Write<'_>) -> Result<(O
 
 fn respond(receiver: &Receiver, targets: Arc<Mutex<Targets>>) {
     receiver.answer(move |request| {
-        let (recipient, mut targets) = (request.path.trim_start_matches('/'), targets.lock().unwrap());
+        let recipient = request.path.trim_start_matches('/');
+        let mut targets = targets.lock().unwrap();
         let payloads = request.json().as_array().cloned().unwrap_or_else(|| vec![request.json()]);
         let is_accepted =
             !targets.failing.contains(recipient) && payloads.iter().all(|payload| payload["poison"] != true);

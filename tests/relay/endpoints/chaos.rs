@@ -50,7 +50,8 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
     stage.lease("2s");
     let shop = Shop::open(stage, "retry.max_attempts = 999\nlimits = { concurrency = 8, deadline = \"2s\" }");
     let accepted = respond_by_url(&shop);
-    let (mut known, mut tenants) = (Vec::new(), BTreeMap::new());
+    let mut known = Vec::new();
+    let mut tenants = BTreeMap::new();
     TENANTS.iter().for_each(|tenant| add(&shop, &mut known, tenant));
     let mut relays = [shop.stage.relay(), shop.stage.relay()];
 
@@ -82,14 +83,16 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
     }
     assert!(wait_for(PATIENCE * 2, || is_drained(&shop)), "{}", shop.stage.outboxd(&["stats"]).ok());
 
-    let (received, accepted) = (shop.receiver.received(), accepted.lock().unwrap());
+    let received = shop.receiver.received();
+    let accepted = accepted.lock().unwrap();
     for (number, endpoint) in live() {
         let lost: Vec<_> =
             endpoint.expected.iter().filter(|id| !accepted.contains(&(number, id.to_string()))).collect();
         assert!(lost.is_empty(), "endpoint {number} never got {lost:?}");
     }
     for request in &received {
-        let (endpoint, id) = (&known[number_of(request)], request.id());
+        let endpoint = &known[number_of(request)];
+        let id = request.id();
         assert!(
             tenants[id] == endpoint.tenant && request.json()["tenant"] == endpoint.tenant,
             "wrong tenant: {request:?}"
@@ -103,7 +106,8 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
         received.iter().filter(|request| !is_signed_only_with(request, &known[number_of(request)].secrets)).count(),
         0
     );
-    (run.sums.messages, run.sums.duplicates) = (accepted.len(), received.len() - accepted.len());
+    run.sums.messages = accepted.len();
+    run.sums.duplicates = received.len() - accepted.len();
 }
 
 /// Responds as the URL says, after a short time so that kills meet calls in flight.

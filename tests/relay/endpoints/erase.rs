@@ -63,7 +63,8 @@ fn erasing_the_head_of_an_ordered_key_lets_the_key_continue(stage: Stage) {
     .unwrap();
     std::fs::write(stage.plugins().join("verbs.toml"), "ordered = true\nretry.max = '1h'").unwrap();
     let publish = |key: &str, buyer: &str, verb: &str| {
-        let (header, payload) = (format!("buyer={buyer}"), format!(r#"{{"do": "{verb}", "ms": 3600000}}"#));
+        let header = format!("buyer={buyer}");
+        let payload = format!(r#"{{"do": "{verb}", "ms": 3600000}}"#);
         stage.outboxd(&["publish", "verbs", "--key", key, "--header", &header, "--payload", &payload]).ok()
     };
     for (key, head) in [("blocked", "cancel"), ("waiting", "retry-after")] {

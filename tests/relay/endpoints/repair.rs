@@ -71,7 +71,8 @@ fn what_an_endpoint_missed_includes_its_waiting_retries(stage: Stage) {
 #[test]
 fn a_failing_endpoint_is_listed_with_its_latest_error_and_named_in_the_dead_letter_event() {
     let shop = Shop::open(Stage::sqlite(), "retry = { max_attempts = 1, dead_letter_topic = \"dead\" }");
-    let (failing, _) = (shop.add("acme", "/failing", "*"), shop.add("acme", "/fine", "*"));
+    let failing = shop.add("acme", "/failing", "*");
+    shop.add("acme", "/fine", "*");
 
     let ids = [500, 404].map(|status| {
         shop.receiver.answer(move |request| Answer::status(if request.path == "/fine" { 204 } else { status }));
@@ -120,7 +121,8 @@ fn a_handlers_own_api_is_neither_shown_to_customers_nor_reachable_by_their_urls(
     let api = outboxd_test_support::receiver::Receiver::start();
     api.answer(|_| Answer::status(201).body("internal"));
     shop.receiver.answer(|_| Answer::status(202).body("thanks"));
-    let (own, customers) = (api.url("").replace("127.0.0.1", "localhost"), shop.receiver.url(""));
+    let own = api.url("").replace("127.0.0.1", "localhost");
+    let customers = shop.receiver.url("");
     shop.write(
         "hooks.ts",
         &format!(
@@ -135,7 +137,8 @@ fn a_handlers_own_api_is_neither_shown_to_customers_nor_reachable_by_their_urls(
              endpoints.hosts = ['{customers}', 'http://localhost:*']"
         ),
     );
-    let (fine, prying) = (shop.add("acme", "/", "*"), shop.add_with("acme", &format!("{own}/pried"), "*", &[]));
+    let fine = shop.add("acme", "/", "*");
+    let prying = shop.add_with("acme", &format!("{own}/pried"), "*", &[]);
     shop.publish("users", "acme", &[]);
 
     shop.run_once();

@@ -32,7 +32,8 @@ fn a_dead_letter_publishes_one_redacted_event_that_causes_no_other() {
 
 #[test]
 fn an_event_reaches_no_customer_endpoint() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     use_defaults(&stage, "");
     install(&stage, &receiver, "orders", EVENTS, "throw cancel('no');");
     let hooks = "component = \"builtin:webhook\"\ntopics = [\"dead\"]\ngrants.hosts = [\"http://127.0.0.1:*\"]\n";
@@ -53,7 +54,8 @@ fn an_event_reaches_no_customer_endpoint() {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn an_event_that_the_database_rejects_does_not_keep_its_message_alive() {
-    let (stage, receiver) = (Stage::postgres(), Receiver::start());
+    let stage = Stage::postgres();
+    let receiver = Receiver::start();
     use_defaults(&stage, "");
     install(&stage, &receiver, "orders", EVENTS, "throw cancel('no');");
     Application::connect(&stage).execute("alter table outbox add check (topic <> 'dead')");
@@ -68,7 +70,8 @@ fn an_event_that_the_database_rejects_does_not_keep_its_message_alive() {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn a_plugin_with_a_dead_letter_topic_needs_the_insert_privilege_to_load() {
-    let (mut stage, receiver) = (Stage::postgres(), Receiver::start());
+    let mut stage = Stage::postgres();
+    let receiver = Receiver::start();
     let role = format!("relay_{}", uuid::Uuid::new_v4().simple());
     Application::connect(&stage).execute(&format!(
         "create role {role} login; grant all on all tables in schema public to {role};

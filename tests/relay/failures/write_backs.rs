@@ -18,8 +18,8 @@ enum Connection {
 
 impl Application {
     pub fn connect(stage: &Stage) -> Application {
-        let (runtime, url) =
-            (tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap(), &stage.database);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let url = &stage.database;
         let connection = match url.starts_with("mysql") {
             true => Connection::MySql(runtime.block_on(MySqlConnection::connect(url)).unwrap()),
             false => Connection::Postgres(runtime.block_on(PgConnection::connect(url)).unwrap()),
@@ -56,7 +56,8 @@ fn a_locked_row_stops_no_other_topic_and_repeats_no_call_on_mysql() {
 
 /// The result buffer holds 32 results, and the lock outlasts a lease and its grace period.
 fn a_locked_row_stops_no_other_topic_and_repeats_no_call(stage: Stage, trigger: &str) {
-    let (receiver, mut application) = (Receiver::start(), Application::connect(&stage));
+    let receiver = Receiver::start();
+    let mut application = Application::connect(&stage);
     application.execute("create table orders (payments integer); insert into orders values (0)");
     application.execute(trigger);
     use_defaults(&stage, "[relay]\nconcurrency = 2\nlease = \"6s\"");

@@ -34,7 +34,8 @@ fn outboxes_that_come_and_go_on_failing_servers_lose_nothing_and_keep_their_orde
     let mut dice = fastrand::Rng::with_seed(seed);
     let mut run = ChaosRun::begin("several outboxes");
     run.seeds = seed.to_string();
-    let (postgres, mysql) = ([TestPostgres::start(), TestPostgres::start()], TestMySql::start());
+    let postgres = [TestPostgres::start(), TestPostgres::start()];
+    let mysql = TestMySql::start();
     let fleet = Fleet::new("");
     // Each server numbers its databases alike, so a tenant has an outbox on each. The first tenant always stays, since
     // an empty list is ignored.
@@ -47,7 +48,8 @@ fn outboxes_that_come_and_go_on_failing_servers_lose_nothing_and_keep_their_orde
     names.into_iter().for_each(|name| fleet.add_tenant(name));
     let mut relays = [fleet.relay().0, fleet.relay().0];
 
-    let (mut published, mut round) = (BTreeMap::new(), 0);
+    let mut published = BTreeMap::new();
+    let mut round = 0;
     while round < FAULTS || run.continues() {
         let (leaves, stays) = if round % 2 == 0 { (names[1], names[2]) } else { (names[2], names[1]) };
         fleet.add_tenant(stays);

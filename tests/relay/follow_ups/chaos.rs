@@ -76,7 +76,8 @@ fn run_chaos(stage: &Stage, extra_fault: impl Fn(&RelayProcess, &mut Sums)) {
     wait_for(PATIENCE * 2, || counts(stage) == ends);
     assert_eq!(counts(stage), ends);
     assert_each_came_under_one_id(&receiver.received(), orders);
-    (run.sums.messages, run.sums.duplicates) = (4 * orders, receiver.count() - 4 * orders);
+    run.sums.messages = 4 * orders;
+    run.sums.duplicates = receiver.count() - 4 * orders;
 }
 
 fn install(stage: &Stage, receiver: &Receiver) {
@@ -104,7 +105,8 @@ fn counts(stage: &Stage) -> BTreeMap<String, Value> {
 fn assert_each_came_under_one_id(received: &[Received], orders: usize) {
     let mut ids = BTreeMap::new();
     for sent in received {
-        let (path, order) = (&*sent.path, sent.json()["order"].as_u64().unwrap() as usize);
+        let path = &*sent.path;
+        let order = sent.json()["order"].as_u64().unwrap() as usize;
         let before = match path {
             "/lake" if !order.is_multiple_of(ORDERS) => Some(("/lake", order - 1)),
             "/2" => Some(("/1", order)),

@@ -9,7 +9,8 @@ use outboxd_test_support::stage::{Stage, cache};
 
 /// Runs the first block of a guide, and returns the paths that the target received.
 fn paths_of(guide: &str) -> Vec<String> {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let commands = guide.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
     let programs = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap().display();
 

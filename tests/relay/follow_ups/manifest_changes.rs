@@ -26,7 +26,8 @@ fn advice(stage: &Stage) -> Vec<String> {
 }
 
 fn overview(address: &str) -> String {
-    let (mut stream, mut page) = (std::net::TcpStream::connect(address).unwrap(), String::new());
+    let mut stream = std::net::TcpStream::connect(address).unwrap();
+    let mut page = String::new();
     write!(stream, "GET / HTTP/1.0\r\nHost: {address}\r\n\r\n").unwrap();
     stream.read_to_string(&mut page).unwrap();
     page
@@ -34,7 +35,8 @@ fn overview(address: &str) -> String {
 
 #[test]
 fn a_misspelt_subscriber_gets_its_events_after_the_fix_and_the_printed_command_discards_the_surplus() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install_webhook(&stage, "lake", "subscribe = [\"*\"]", &receiver);
     install_webhook(&stage, "crm", "subscribes = [\"orders\"]", &receiver);
     stage.publish("orders", "1");
@@ -72,7 +74,8 @@ fn doctor_reports_a_subscribe_key_that_is_inside_the_settings_table() {
 
 #[test]
 fn copies_of_a_former_name_are_shown_and_reach_the_plugin_that_takes_them_over_with_their_original_topic() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install_webhook(&stage, "crm", ORDERS, &receiver);
     stage.outboxd(&["pause", "crm/orders"]).ok();
     stage.publish("orders", r#"{"do": "echo"}"#);
@@ -95,7 +98,8 @@ fn copies_of_a_former_name_are_shown_and_reach_the_plugin_that_takes_them_over_w
 
 #[test]
 fn a_message_that_its_owner_has_tried_often_survives_the_switch_to_subscribers_and_back() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200));
     let id = stage.publish("orders", "7");
     execute(&stage.database, "update outbox set attempts = 500, lapses = 2");

@@ -42,7 +42,8 @@ fn a_wrong_follow_up_or_checkpoint_ends_the_call_and_names_the_fix() {
 
 #[test]
 fn invoke_begins_at_a_checkpoint_and_prints_what_would_be_written() {
-    let (stage, receiver) = (stage(""), Receiver::start());
+    let stage = stage("");
+    let receiver = Receiver::start();
 
     let said = invoke(&stage, &json!({ "do": "steps", "url": receiver.url("") }), &["--saved", "charged"]).ok();
 

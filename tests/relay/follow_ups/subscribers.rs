@@ -69,7 +69,8 @@ fn a_subscriber_sees_the_original_topic_and_owns_nothing_else() {
 
 #[test]
 fn the_copies_of_a_subscriber_that_does_not_load_wait_for_it() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install_webhook(&stage, "lake", ORDERS, &receiver);
     let broken = [
         ("lone", format!("\u{feff}{ORDERS}\r\n")),
@@ -91,7 +92,8 @@ fn the_copies_of_a_subscriber_that_does_not_load_wait_for_it() {
 
 #[test]
 fn a_subscriber_waits_until_the_owner_subscribes_too() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install_webhook(&stage, "mail", "topics = [\"orders.paid\"]", &receiver);
     let relay = stage.relay();
     relay.wait_for_log("serves orders.paid");
@@ -109,7 +111,8 @@ fn a_subscriber_waits_until_the_owner_subscribes_too() {
 
 #[test]
 fn no_subscriber_misses_a_copy_while_last_good_versions_replace_invalid_manifests() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     let run_with = |manifests: &[(&str, &str)]| {
         manifests.iter().for_each(|(name, head)| install_webhook(&stage, name, head, &receiver));
         stage.outboxd(&["run", "--once"]).ok();

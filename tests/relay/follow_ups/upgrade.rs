@@ -12,7 +12,8 @@ const BACK_TO_VERSION_4: &str = "alter table outbox drop column checkpoint; drop
 
 #[tokio::main(flavor = "current_thread")]
 async fn execute(stage: &Stage, sql: &str) {
-    let (url, sql) = (&stage.database, sqlx::raw_sql(AssertSqlSafe(sql.to_owned())));
+    let url = &stage.database;
+    let sql = sqlx::raw_sql(AssertSqlSafe(sql.to_owned()));
     match url.starts_with("sqlite") {
         true => sql.execute(&mut SqliteConnection::connect(url).await.unwrap()).await.map(drop),
         false => sql.execute(&mut PgConnection::connect(url).await.unwrap()).await.map(drop),
@@ -127,7 +128,8 @@ fn a_role_on_postgres_works_on_version_4_and_its_changes_are_kept_after_the_migr
     let stage = Stage::postgres();
     execute(&stage, BACK_TO_VERSION_4);
     stage.install_verbs("");
-    let (url, id) = (role(&stage, "on_call"), stage.publish("verbs", r#"{"do": "cancel"}"#));
+    let url = role(&stage, "on_call");
+    let id = stage.publish("verbs", r#"{"do": "cancel"}"#);
     let as_role = |args: &[&str]| stage.outboxd(&[args, &["--database", &url]].concat());
     assert!(!as_role(&["run", "--once"]).stderr.contains("tallies"));
     assert_says(as_role(&["failures"]).ok(), "cancelled: asked to cancel");

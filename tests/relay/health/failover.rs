@@ -40,7 +40,8 @@ struct Pair<'a> {
 }
 
 fn fail_over(pair: Pair) {
-    let (stage, receiver) = (Stage::on(pair.url), Receiver::start());
+    let stage = Stage::on(pair.url);
+    let receiver = Receiver::start();
     stage.install_webhook(&receiver.url("/"));
     stage.lease("3s");
     let on_replica = |args: &[&str]| stage.outboxd(&[args, &["--database", &pair.replica_url]].concat());
@@ -115,7 +116,8 @@ fn fail_over_mariadb(old: OldPrimary, scenario: fn(Pair)) {
     }
     let primary = TestMySql::start_with(&["server-id=1", "log-bin=binlog"]);
     let replica = TestMySql::start_with(&["server-id=2", "read-only=1"]);
-    let (name, replication) = (Proxy::for_socket(primary.socket()), Proxy::for_socket(primary.socket()));
+    let name = Proxy::for_socket(primary.socket());
+    let replication = Proxy::for_socket(primary.socket());
     let source = format!("master_host = '127.0.0.1', master_port = {}, master_user = 'root'", replication.port());
     replica.execute(&format!("change master to {source}; start slave")).unwrap();
     let url = primary.database();
@@ -161,7 +163,9 @@ fn mariadb_replica_takes_over_from_a_demoted_primary() {
 #[test]
 #[ignore = "needs MariaDB"]
 fn mysql_password_in_a_url_file_is_rotated_without_a_restart() {
-    let (server, stage, receiver) = (TestMySql::shared(), Stage::mysql(), Receiver::start());
+    let server = TestMySql::shared();
+    let stage = Stage::mysql();
+    let receiver = Receiver::start();
     stage.install_webhook(&receiver.url("/"));
     server
         .execute("create user rotated@localhost identified by 'first-canary'; grant all on *.* to rotated@localhost")

@@ -73,7 +73,8 @@ fn a_truncated_response_is_never_reported_as_the_same() {
 #[test]
 fn two_different_redacted_values_are_reported_as_a_difference() {
     let old = "o.post(url + '/use', {}, { 'x-user': o.post(url, {}).json().access_token });";
-    let (stage, _target) = deliver_orders_with(old, json!({ "access_token": "first-value-1", "refresh_token": "other-value-2" }));
+    let (stage, _target) =
+        deliver_orders_with(old, json!({ "access_token": "first-value-1", "refresh_token": "other-value-2" }));
 
     compare(&stage, old, 0);
     assert_contains(&compare(&stage, &old.replace("access_", "refresh_"), 1), &["header.x-user` differs in 3 of 3"]);
@@ -101,7 +102,8 @@ fn a_summary_has_the_headers_that_a_later_request_depends_on() {
 
 #[test]
 fn a_summary_keeps_no_header_with_a_query() {
-    let (stage, target) = (Stage::any(), Receiver::start());
+    let stage = Stage::any();
+    let target = Receiver::start();
     target.answer(|_| Answer::status(201).header("location", "/jobs/1?ticket=opensesame"));
     manifest(&stage, "plugins/billing", &target, MANIFEST);
     handler(&stage, "plugins/billing", "o.post(url, {}); o.post(url + '/next', {});");
@@ -175,7 +177,8 @@ const CHANGES: [&str; 16] = [
 #[test]
 fn every_changed_request_is_reported_and_no_unchanged_one() {
     let mut rng = Rng::with_seed(1);
-    let (stage, target) = (Stage::any(), Receiver::start());
+    let stage = Stage::any();
+    let target = Receiver::start();
     for name in ["OLD_KEY", "NEW_KEY"] {
         write(&stage, name, &name.to_lowercase().repeat(8));
     }
@@ -187,7 +190,8 @@ fn every_changed_request_is_reported_and_no_unchanged_one() {
         let [order, customer] = [(); 2].map(|()| random_value(&mut rng));
         json!({ "change": change, "logs_in": logs_in, "signs": signs, "order": order, "customer": customer })
     }));
-    let (orders, rng) = (payloads.clone(), std::sync::Mutex::new(rng));
+    let orders = payloads.clone();
+    let rng = std::sync::Mutex::new(rng);
     target.answer(move |request| {
         let [session, refresh] = [(); 2].map(|()| random_value(&mut rng.lock().unwrap()));
         let order = orders.iter().find(|order| request.path.ends_with(order["order"].as_str().unwrap()));

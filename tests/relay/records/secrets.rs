@@ -69,8 +69,11 @@ pub fn random_value(rng: &mut Rng) -> String {
 #[test]
 fn no_fetched_credential_is_kept_and_every_id_of_the_payload_is_readable() {
     let mut rng = Rng::with_seed(1);
-    let (stage, target) = (Stage::any(), Receiver::start());
-    let (mut credentials, mut responses, mut payloads) = (Vec::new(), Vec::new(), Vec::new());
+    let stage = Stage::any();
+    let target = Receiver::start();
+    let mut credentials = Vec::new();
+    let mut responses = Vec::new();
+    let mut payloads = Vec::new();
     for n in 0..SOURCES.len() * USES {
         let source = SOURCES[n / USES];
         let credential = match rng.usize(..6) {
@@ -123,7 +126,8 @@ fn no_fetched_credential_is_kept_and_every_id_of_the_payload_is_readable() {
 
 #[test]
 fn a_password_is_masked_in_a_body_that_equals_the_payload() {
-    let (stage, target) = (Stage::any(), Receiver::start());
+    let stage = Stage::any();
+    let target = Receiver::start();
     manifest(&stage, "plugins/orders", &target, &format!("{WEBHOOK}record = 'full'"));
     let id = stage.publish("orders", r#"{"order":7,"password":"Xk3vQ9mZp2Lw"}"#);
 
@@ -134,7 +138,8 @@ fn a_password_is_masked_in_a_body_that_equals_the_payload() {
 
 #[test]
 fn a_compressed_response_is_decoded_and_redacted() {
-    let (stage, target) = (Stage::any(), Receiver::start());
+    let stage = Stage::any();
+    let target = Receiver::start();
     let gzip = "H4sIAAAAAAACA6tWSi0qyi9SslIqyS9JzFHILS0uUUhKVSjIL84sySxLVdJRKkgsLi7PL0oBqskozStJLTKCUkq1AF/OuEc+AAAA";
     target.script([Answer::status(422).header("content-encoding", "gzip").body(STANDARD.decode(gzip).unwrap())]);
     manifest(&stage, "plugins/orders", &target, &format!("{WEBHOOK}retry.max_attempts = 1"));

@@ -27,7 +27,8 @@ fn add(stage: &Stage, url: &str, pattern: &str) -> String {
 
 #[test]
 fn a_replay_makes_and_requeues_only_copies_of_the_subscribed_types() {
-    let (stage, receiver) = (Stage::any(), Receiver::start());
+    let stage = Stage::any();
+    let receiver = Receiver::start();
     install(&stage, "lake", TYPED, Some(receiver.url("/lake")));
     let [created, _] = publish(&stage);
     install(&stage, "crm", &only("orders.paid"), Some(receiver.url("/crm")));
@@ -50,7 +51,8 @@ fn a_replay_makes_and_requeues_only_copies_of_the_subscribed_types() {
 
 #[test]
 fn a_replay_matches_an_endpoints_patterns_against_the_type() {
-    let (stage, receiver) = (Stage::any(), Receiver::start());
+    let stage = Stage::any();
+    let receiver = Receiver::start();
     install(&stage, "hooks", TYPED, None);
     publish(&stage);
     let by_type = add(&stage, &receiver.url("/type"), "orders.paid");
@@ -71,7 +73,8 @@ fn a_replay_matches_an_endpoints_patterns_against_the_type() {
 #[test]
 fn a_resend_follows_the_type_with_and_without_the_manifest() {
     for has_manifest in [true, false] {
-        let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+        let stage = Stage::sqlite();
+        let receiver = Receiver::start();
         install(&stage, "hooks", TYPED, None);
         let endpoint = add(&stage, &receiver.url("/"), "orders.*");
         run(&stage, &format!("endpoints disable {endpoint}"));
@@ -92,7 +95,8 @@ fn a_resend_follows_the_type_with_and_without_the_manifest() {
 
 #[test]
 fn lists_and_pages_show_the_type_as_text() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, "hooks", TYPED, None);
     install(&stage, "plain", "", Some(receiver.url("/")));
     let endpoint = add(&stage, &receiver.url("/"), "*");
@@ -122,7 +126,8 @@ fn lists_and_pages_show_the_type_as_text() {
 
 #[test]
 fn the_plugin_commands_say_which_messages_a_relay_would_not_pass() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
     install(&stage, "crm", TYPED, Some(receiver.url("/")));
     publish(&stage);
     std::fs::create_dir(stage.path().join("old")).unwrap();

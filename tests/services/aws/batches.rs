@@ -28,7 +28,8 @@ fn receive_all(moto: &Moto, queue: &str) -> BTreeMap<String, Value> {
 #[test]
 fn a_batch_above_the_limits_of_a_request_arrives_with_each_messages_own_fifo_ids() {
     let moto = Moto::shared();
-    let (for_a_queue, endpoint) = (manifest(moto, "batches.fifo"), &moto.account.endpoint);
+    let for_a_queue = manifest(moto, "batches.fifo");
+    let endpoint = &moto.account.endpoint;
     let (grants, _) = for_a_queue.split_once("[settings]").expect("settings");
     let for_a_topic = format!(
         "{grants}[settings]\nendpoint = {endpoint:?}\ntopic_arn = \"arn:aws:sns:eu-west-1:123456789012:batches.fifo\"\n{NUMBER}"
@@ -68,7 +69,8 @@ fn only_the_message_that_a_queue_rejects_is_dead_lettered() {
 
 #[test]
 fn a_failure_inside_a_successful_response_fails_only_its_own_message() {
-    let (stage, sqs) = (Stage::sqlite(), Receiver::start());
+    let stage = Stage::sqlite();
+    let sqs = Receiver::start();
     let receipt = |id| json!({ "Id": id, "MessageId": "m", "MD5OfMessageBody": "99914b932bd37a50b983c5e7c90ae93b" });
     let failed = |id, code| json!({ "Id": id, "Code": code, "SenderFault": code != "InternalError" });
     let first = json!({ "Successful": [receipt("2")], "Failed": [failed("1", "InternalError"), failed("0", "InvalidMessageContents")] });

@@ -16,7 +16,8 @@ fn oauth2(services: &Services, client: &str, more: &str) -> String {
 
 /// Checks that each credential gets a token which the API of the same name accepts.
 fn assert_accepted(services: &Services, credentials: &str, names: &[&str]) {
-    let (stage, origin) = (stage(credentials), &services.origin);
+    let stage = stage(credentials);
+    let origin = &services.origin;
     let grants: Vec<String> = names.iter().map(|name| format!("{name} = ['{origin}/api/{name}']")).collect();
     webhook(&stage, "orders", &grants.join("\n"), &format!("{origin}/api/{{key}}"));
     for name in names {
@@ -51,7 +52,8 @@ fn authlib_accepts_a_secret_in_the_header_or_the_form_and_each_kind_of_assertion
 #[test]
 fn google_auth_accepts_the_assertions_of_a_service_account() {
     let services = Services::shared();
-    let (key, metadata) = (services.file("google.json"), &services.metadata);
+    let key = services.file("google.json");
+    let metadata = &services.metadata;
     let credentials = format!(
         "pubsub = {{ google = {key}, scope = 'pubsub' }}\n\
          ada = {{ google = {key}, scope = 'mail', subject = 'ada' }}\n\
@@ -66,7 +68,8 @@ fn google_auth_accepts_the_assertions_of_a_service_account() {
 #[test]
 fn a_wrong_secret_loses_no_message_and_a_corrected_file_resumes_delivery() {
     let services = Services::shared();
-    let (stage, origin) = (stage(&oauth2(services, "typo", "client_secret = $")), &services.origin);
+    let stage = stage(&oauth2(services, "typo", "client_secret = $"));
+    let origin = &services.origin;
     webhook(
         &stage,
         "orders",
@@ -96,7 +99,8 @@ fn deliver_with_brief_tokens(client: &str, count: usize, seconds: u64) {
     let relay = stage.relay();
     relay.wait_for_log("delivering from");
 
-    let (start, payloads) = (Instant::now(), payloads(count));
+    let start = Instant::now();
+    let payloads = payloads(count);
     for (number, batch) in payloads.chunks(10).enumerate() {
         let due = start + Duration::from_secs(seconds).mul_f64((number * 10) as f64 / count as f64);
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
@@ -133,7 +137,8 @@ fn a_thousand_messages_arrive_on_their_first_attempt() {
 #[test]
 fn botocore_accepts_the_new_signature_of_each_kind_of_upload_through_a_role() {
     let services = Services::shared();
-    let (origin, metadata) = (&services.origin, &services.metadata);
+    let origin = &services.origin;
+    let metadata = &services.metadata;
     let stage = stage(&format!(
         "pod = {{ aws = 'container', endpoint = '{metadata}/container' }}\nvm = {{ aws = 'instance', endpoint = '{metadata}' }}"
     ));
@@ -209,7 +214,8 @@ fn a_certificate_is_presented_only_within_its_grant_and_is_renewed_in_place() {
 #[test]
 fn messages_wait_for_an_expired_certificate_which_also_authenticates_at_the_token_endpoint() {
     let services = Services::shared();
-    let (stage, endpoint) = (stage(""), Receiver::start());
+    let stage = stage("");
+    let endpoint = Receiver::start();
     endpoint.answer(|_| Answer::status(200).body(r#"{"access_token": "bound"}"#));
     let (_nginx, origin) = bank(services, &stage, "expired", &endpoint.url(""));
     with_certificate(services, &stage, &format!(", oauth2 = '{origin}/token', client_id = 'shop'"));

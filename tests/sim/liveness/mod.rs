@@ -13,7 +13,7 @@ use std::time::Duration;
 use outboxd_core::{OnDead, Order};
 use outboxd_relay::delivery::RelayOptions;
 
-use self::plan::{Kind, Plan, Restart, Incident};
+use self::plan::{Incident, Kind, Plan, Restart};
 use self::rules::Totals;
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{BatchLimits, Blame, Claim, Health, Outcome, Reason, Target};
 use tokio::time::{Instant, sleep};
 
-use super::plan::{INCIDENT_START, Kind, Incident};
+use super::plan::{INCIDENT_START, Incident, Kind};
 use super::rules::{Call, Journal};
 use crate::assembly::Routes;
 
@@ -45,7 +45,9 @@ impl VersionedPlugin {
     fn current(&self) -> &Arc<Version> {
         let now = self.journal.now();
         match self.journal.plan.incident {
-            Incident::BadDeploy(lasts) if now >= INCIDENT_START => &self.versions[if now < INCIDENT_START + lasts { 1 } else { 2 }],
+            Incident::BadDeploy(lasts) if now >= INCIDENT_START => {
+                &self.versions[if now < INCIDENT_START + lasts { 1 } else { 2 }]
+            }
             _ => &self.versions[0],
         }
     }
@@ -53,7 +55,8 @@ impl VersionedPlugin {
 
 impl Routes for VersionedPlugin {
     fn route(&self, _: &str) -> Option<Route> {
-        let (plan, version) = (&self.journal.plan, self.current());
+        let plan = &self.journal.plan;
+        let version = self.current();
         Some(Route {
             plugin: "shop".into(),
             handler: version.clone(),
@@ -84,7 +87,8 @@ impl Handler for Version {
     }
 
     async fn attempt(&self, claim: &Arc<Claim>, Previous { past, .. }: &Previous, control: CallControl) -> CallResult {
-        let (at, (kind, partner)) = (self.journal.now(), self.journal.message(claim.message.id));
+        let at = self.journal.now();
+        let (kind, partner) = self.journal.message(claim.message.id);
         let kind = if kind == Kind::HangsWhenRetried && past.is_retry { Kind::Hangs } else { kind };
         let incident = if partner == 0 { self.journal.plan.incident.at(at) } else { Incident::None };
         let thrown = Fault { is_new_message: past.is_new_to(&self.digest), ..Fault::on(claim.message.id) };
@@ -102,7 +106,8 @@ impl Handler for Version {
         if handled.outcome == Outcome::Success {
             self.health.lock().expect("not poisoned").succeeded();
         }
-        let (succeeded, retry_after) = (handled.outcome == Outcome::Success, handled.retry_after);
+        let succeeded = handled.outcome == Outcome::Success;
+        let retry_after = handled.retry_after;
         let reply = handled.http_status.map_or(Reply::Other, |status| Reply::of_http(status, retry_after.is_some()));
         let paced = paced_request
             .inspect(|(pacing, request)| pacing.end(*request, reply))

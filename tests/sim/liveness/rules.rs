@@ -9,7 +9,7 @@ use outboxd_core::{Attempt, Jitter, MessageId, Order};
 use tokio::time::Instant;
 
 use super::MINUTE;
-use super::plan::{INCIDENT_START, Kind, Plan, Incident};
+use super::plan::{INCIDENT_START, Incident, Kind, Plan};
 
 const FIRST_ATTEMPT_WITHIN: Duration = Duration::from_secs(5);
 const PROBE_EVERY: Duration = Duration::from_secs(15);
@@ -81,7 +81,8 @@ impl Journal {
 
     /// Checks the rules at the end of a run. `dead` lists its dead letters.
     pub fn check(&self, dead: &[MessageId]) -> Totals {
-        let (plan, messages) = (&self.plan, self.messages.lock().expect("not poisoned"));
+        let plan = &self.plan;
+        let messages = self.messages.lock().expect("not poisoned");
         let mut totals = Totals { dead: dead.len(), ..Totals::default() };
         // In an ordered topic, a message may start once the one before it was delivered.
         let mut key_free_at: BTreeMap<&str, Option<Duration>> = BTreeMap::new();

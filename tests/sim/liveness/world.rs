@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::HOUR;
-use super::plan::{INCIDENT_START, Kind, Plan, Restart, Incident};
+use super::plan::{INCIDENT_START, Incident, Kind, Plan, Restart};
 use super::plugin::VersionedPlugin;
 use super::rules::{Journal, Totals};
 use crate::assembly::{MEMORY_BUDGET, Routed, simulate};
@@ -55,7 +55,8 @@ impl World {
     }
 
     fn start(&self) -> CancellationToken {
-        let (random, jitter) = (self.random.clone(), self.journal.plan.jitter);
+        let random = self.random.clone();
+        let jitter = self.journal.plan.jitter;
         let jitter = Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| random.draw(|rng| rng.f64()))));
         let options = RelayOptions { concurrency: self.journal.plan.concurrency, ..RelayOptions::default() };
         let plugins = Arc::new(Routed(VersionedPlugin::new(self.journal.clone())));
@@ -68,8 +69,8 @@ impl World {
 
     async fn publish(&self) -> Vec<outboxd_core::MessageId> {
         let plan = &self.journal.plan;
-        let (mut ids, mut burst) =
-            (Vec::new(), if let Incident::Burst(kind) = plan.incident { Some(kind) } else { None });
+        let mut ids = Vec::new();
+        let mut burst = if let Incident::Burst(kind) = plan.incident { Some(kind) } else { None };
         while self.journal.now() < INCIDENT_START + plan.traffic {
             if let Some(kind) = burst.take_if(|_| self.journal.now() >= INCIDENT_START) {
                 ids.extend((0..BURST).map(|_| self.put(kind, 0)));
@@ -86,7 +87,8 @@ impl World {
         let keys = if let Order::ByKey { .. } = self.journal.plan.order { 100 } else { 2 };
         let key = format!("{partner}/{}", self.random.draw(|rng| rng.u8(..keys)));
         let topic = format!("orders.{}", self.random.draw(|rng| rng.u8(..self.journal.plan.topics)));
-        let (payload, expires) = (b"{}".to_vec(), Some(100 * HOUR));
+        let payload = b"{}".to_vec();
+        let expires = Some(100 * HOUR);
         let id =
             self.store.put(MemoryMessage { topic, key: Some(key.clone()), payload, expires, ..Default::default() });
         self.journal.published(id, kind, partner, key);

@@ -10,7 +10,7 @@ use outboxd_core::{Attempt, Backoff, Jitter};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cell::{BATCH, Cell, Shape};
-use super::target::{Figures, FAST_RESPONSE, Target};
+use super::target::{FAST_RESPONSE, Figures, Target};
 
 const CLAIM: Duration = Duration::from_millis(2);
 

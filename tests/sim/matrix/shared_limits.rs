@@ -163,7 +163,9 @@ fn drain(limit: SharedLimit, cell: Cell) -> f64 {
     let used = simulate(async {
         let vendor = Vendor::new(limit);
         let target = vendor.publish("shop", cell);
-        for process in Vec::from_iter((0..cell.relays).map(|_| vendor.start(vec![route_with_shared_limit("shop", &target)], true))) {
+        for process in
+            Vec::from_iter((0..cell.relays).map(|_| vendor.start(vec![route_with_shared_limit("shop", &target)], true)))
+        {
             process.task.await.unwrap();
         }
         assert_eq!(target.state().lateness.len(), cell.messages, "{what}");
@@ -243,7 +245,8 @@ fn a_single_message_waits_for_at_most_one_call_of_another_plugins_backlog() {
                 let news = vendor.publish("news", backlog(call, 300));
                 let resets = Arc::new(Target::new(backlog(call, 1)));
                 for relay in 0..3 {
-                    let mut routes = vec![route_with_shared_limit("news", &news), route_with_shared_limit("resets", &resets)];
+                    let mut routes =
+                        vec![route_with_shared_limit("news", &news), route_with_shared_limit("resets", &resets)];
                     routes.retain(|route| !has_own_relay || (relay == 2) == (&*route.plugin == "resets"));
                     vendor.start(routes, false);
                 }

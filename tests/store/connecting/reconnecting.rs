@@ -102,8 +102,8 @@ async fn postgres_connections_stay_in_use_while_no_new_one_can_be_opened() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_hosts_in_a_list_are_skipped_if_silent_down_or_read_only() {
-    let (read_only, primary) =
-        (TestPostgres::start_with(&["default_transaction_read_only=on"]), TestPostgres::shared());
+    let read_only = TestPostgres::start_with(&["default_transaction_read_only=on"]);
+    let primary = TestPostgres::shared();
     let [silent, to_read_only, to_primary] =
         [primary, &read_only, primary].map(|server| Proxy::for_postgres(server.socket_folder()));
     silent.behave(Behavior::Blackhole);

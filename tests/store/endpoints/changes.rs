@@ -93,7 +93,8 @@ async fn only_an_attempt_reads_secrets_and_header_values(store: TestStore) {
 
 async fn the_previous_secret_signs_until_its_grace_period_ends(store: TestStore) {
     for by in By::all(&store) {
-        let (new, [second, third, fourth]) = (new_endpoint("acme"), [(); 3].map(|()| new_endpoint_secret()));
+        let new = new_endpoint("acme");
+        let [second, third, fourth] = [(); 3].map(|()| new_endpoint_secret());
         let id = by.add(&store, &new).await.unwrap();
         for (secret, grace, signing) in [
             (&second, HOUR, vec![&second, &new.secret]),
@@ -274,8 +275,10 @@ async fn a_test_event_names_its_endpoint(store: TestStore) {
 }
 
 async fn a_rollback_undoes_every_change(store: TestStore) {
-    let (outbox, id) = (Outbox::of(store.options.table.clone()), add(&store, "Äcme").await);
-    let (tenant, before) = (outbox.endpoints("Äcme"), target(&store, &id).await);
+    let outbox = Outbox::of(store.options.table.clone());
+    let id = add(&store, "Äcme").await;
+    let tenant = outbox.endpoints("Äcme");
+    let before = target(&store, &id).await;
 
     let seen = with_client!(store, false, |open| {
         let settings = Settings::new().url(URL).topics(["ü.*"]).headers([("a", "b")]);
@@ -298,7 +301,8 @@ async fn a_rollback_undoes_every_change(store: TestStore) {
 }
 
 async fn an_application_cannot_reach_another_tenants_endpoint(store: TestStore) {
-    let (outbox, id) = (Outbox::of(store.options.table.clone()), add(&store, "acme").await);
+    let outbox = Outbox::of(store.options.table.clone());
+    let id = add(&store, "acme").await;
     let before = target(&store, &id).await.endpoint;
     let rotate = EndpointChange::Rotate { secret: new_endpoint_secret(), grace: HOUR };
 

@@ -17,8 +17,8 @@ macro_rules! statement {
 #[ignore = "needs PostgreSQL"]
 async fn postgres_reads_only_the_rows_that_it_returns() {
     let store = TestStore::postgres().await;
-    let (tenants, targets) =
-        (statement!("postgres", "endpoints_of_tenants"), statement!("postgres", "endpoints_with_secrets"));
+    let tenants = statement!("postgres", "endpoints_of_tenants");
+    let targets = statement!("postgres", "endpoints_with_secrets");
     let explain = "explain (analyze, costs off, timing off, summary off)";
     let script = format!(
         "set plan_cache_mode = force_generic_plan; set enable_seqscan = off;

@@ -21,7 +21,8 @@ async fn copy(store: &TestStore, endpoint: &str, original: &str) -> MessageId {
 
 async fn attempt(store: &TestStore, transition: Transition, status: u16, response: &str) {
     let claim = store.outbox.claim(&[lane(COPIES, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.remove(0);
-    let (http_status, response_excerpt) = (Some(status), Some(response.into()));
+    let http_status = Some(status);
+    let response_excerpt = Some(response.into());
     let record = AttemptRecord { http_status, response_excerpt, ..AttemptRecord::of(claim.attempt) };
     store.outbox.settle(&[Settlement { record, ..settlement(&claim, transition) }]).await.unwrap();
 }

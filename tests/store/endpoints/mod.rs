@@ -99,7 +99,8 @@ fn refusal(error: StoreError) -> String {
 }
 
 fn new_endpoint(tenant: &str) -> NewEndpoint {
-    let (topics, headers) = (vec!["*".to_owned()], BTreeMap::new());
+    let topics = vec!["*".to_owned()];
+    let headers = BTreeMap::new();
     NewEndpoint { tenant: tenant.into(), url: URL.into(), topics, headers, secret: new_endpoint_secret() }
 }
 

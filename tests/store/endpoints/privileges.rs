@@ -55,7 +55,8 @@ impl Role {
 }
 
 async fn a_plain_producer_sees_no_secret_and_changes_no_endpoint(store: TestStore) {
-    let (id, producer) = (add(&store, "acme").await, Role::producer(&store).await.store);
+    let id = add(&store, "acme").await;
+    let producer = Role::producer(&store).await.store;
 
     lines(&producer.options.url, "select secret from outbox_endpoints").await.unwrap_err();
     By::Application.add(&producer, &new_endpoint("acme")).await.unwrap_err();
@@ -65,7 +66,8 @@ async fn a_plain_producer_sees_no_secret_and_changes_no_endpoint(store: TestStor
 }
 
 async fn the_documented_grants_let_a_manager_and_a_relay_work(store: TestStore) {
-    let (manager, relay) = (Role::producer(&store).await, Role::new(&store, "relay").await);
+    let manager = Role::producer(&store).await;
+    let relay = Role::new(&store, "relay").await;
     manager.grant(&store, PAGE, "manager").await;
     relay.grant(&store, SQL_PAGE, "relay").await;
     let missing = relay.store.admin.missing_endpoint_grant().await.unwrap().expect("no migration grants it");

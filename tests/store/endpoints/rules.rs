@@ -141,7 +141,8 @@ async fn the_routines_accept_and_reject_what_the_store_does(store: TestStore) {
     for (at, (name, valid, invalid)) in cases().into_iter().enumerate() {
         for (values, is_valid) in [(valid, true), (invalid, false)] {
             for value in values.as_array().unwrap() {
-                let (mut new, given) = (new_endpoint("acme"), value.clone());
+                let mut new = new_endpoint("acme");
+                let given = value.clone();
                 match name {
                     "tenant" => new.tenant = serde_json::from_value(given).unwrap(),
                     "URL" => new.url = serde_json::from_value(given).unwrap(),

@@ -75,7 +75,8 @@ async fn producers_continue_during_the_upgrade_and_an_interrupted_index_build_is
     let store = TestStore::postgres().await;
     store.execute("drop table outbox_endpoints; drop index outbox_by_endpoint").await.unwrap();
     store.execute("delete from outbox_versions where version >= 7").await.unwrap();
-    let (mut slow, mut watcher) = (store.postgres_connection().await, store.postgres_connection().await);
+    let mut slow = store.postgres_connection().await;
+    let mut watcher = store.postgres_connection().await;
     let mut slow = slow.begin().await.unwrap();
     sqlx::query("insert into shop.outbox (topic, payload) values ('a', '1')").execute(&mut *slow).await.unwrap();
 

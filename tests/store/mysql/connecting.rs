@@ -7,7 +7,7 @@ use outboxd_store::{Store, StoreError, StoreOptions, check_version, migrate};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::repository;
 
-use super::{doctor_problems, database, failures, assert_round_trip, run, texts, until, user_with_documented_grants};
+use super::{assert_round_trip, database, doctor_problems, failures, run, texts, until, user_with_documented_grants};
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, settlement};
 use crate::keys::BLOCK;
 
@@ -15,7 +15,8 @@ use crate::keys::BLOCK;
 #[ignore = "needs MariaDB"]
 async fn the_documented_privileges_are_enough_and_a_missing_one_is_named() {
     let store = TestStore::mysql().await;
-    let (owner, relay) = (user_with_documented_grants(&store, "owner").await, user_with_documented_grants(&store, "relay").await);
+    let owner = user_with_documented_grants(&store, "owner").await;
+    let relay = user_with_documented_grants(&store, "relay").await;
     store.execute(&format!("drop database {0}; create database {0}; use {0}", database(&store))).await.unwrap();
     assert_eq!(migrate(&owner).await.unwrap().from, 0);
     store.publish_keyed(&["a", "a"]).await;

@@ -29,7 +29,8 @@ pub fn database(store: &TestStore) -> &str {
 /// Creates a user with the grants that docs/reference/sql.md lists for `name`, and returns options
 /// that connect as that user.
 async fn user_with_documented_grants(store: &TestStore, name: &str) -> StoreOptions {
-    let (page, database) = (include_str!("../../../docs/reference/sql.md"), database(store));
+    let page = include_str!("../../../docs/reference/sql.md");
+    let database = database(store);
     let user = format!("{name}_{database}");
     store.execute(&format!("create user {user}@localhost identified by 'p@ss/word'")).await.unwrap();
     let grants = page.lines().filter_map(|line| line.strip_suffix(&format!(" to '{name}'@'%';")));

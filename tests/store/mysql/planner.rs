@@ -16,7 +16,12 @@ use crate::large::numbers;
 const MANY: u64 = 10_000;
 
 /// Runs an operation, and fails if the server reads more than `rows_max` rows for it.
-async fn assert_reads_at_most<T>(store: &TestStore, rows_max: u64, what: &str, operation: impl Future<Output = T>) -> T {
+async fn assert_reads_at_most<T>(
+    store: &TestStore,
+    rows_max: u64,
+    what: &str,
+    operation: impl Future<Output = T>,
+) -> T {
     let mut connection = store.mysql_connection().await;
     let mut read = async || -> u64 {
         let sql =
@@ -24,7 +29,8 @@ async fn assert_reads_at_most<T>(store: &TestStore, rows_max: u64, what: &str, o
         texts(&mut connection, sql).await.iter().map(|count| count.parse::<u64>().unwrap()).sum()
     };
     // Reading the counters also reads rows, so measure that first and subtract it.
-    let (first, before) = (read().await, read().await);
+    let first = read().await;
+    let before = read().await;
     let done = operation.await;
     let rows = (read().await - before).saturating_sub(before - first);
     println!("{what}: {rows} rows");
@@ -61,7 +67,10 @@ async fn no_operation_of_a_relay_grows_with_the_table_whatever_its_statistics_sa
     for statistics in ["do 1", "analyze table outbox, outbox_keys"] {
         store.execute(statistics).await.unwrap();
         assert_eq!(assert_reads_at_most(&store, 500, "due topics", outbox.due_topics()).await.unwrap().topics.len(), 3);
-        assert_reads_at_most(&store, 2000, "the probe", async { store.another_relay().await.outbox.wait_for_work(LEASE).await }).await;
+        assert_reads_at_most(&store, 2000, "the probe", async {
+            store.another_relay().await.outbox.wait_for_work(LEASE).await
+        })
+        .await;
         for (topic, order, rows_max) in
             [("plain", Order::None, 500), ("ordered", BLOCK, 8000), ("limited", Order::Limited { per_key: 2 }, 1000)]
         {
@@ -71,7 +80,10 @@ async fn no_operation_of_a_relay_grows_with_the_table_whatever_its_statistics_sa
             for _ in 0..100 {
                 if claims.len() < 2 {
                     claims.extend(
-                        assert_reads_at_most(&store, rows_max, topic, outbox.claim(&lanes, LEASE, LAPSES_MAX)).await.unwrap().claims,
+                        assert_reads_at_most(&store, rows_max, topic, outbox.claim(&lanes, LEASE, LAPSES_MAX))
+                            .await
+                            .unwrap()
+                            .claims,
                     );
                 }
             }

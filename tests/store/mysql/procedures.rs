@@ -6,7 +6,7 @@ use outboxd_store::{Printed, StoreOptions, TableName, check_version, migrate, mi
 use outboxd_test_support::mysql::TestMySql;
 use sqlx::{Connection, MySqlConnection};
 
-use super::{doctor_problems, database, run, run_in_client, texts, user_with_documented_grants};
+use super::{database, doctor_problems, run, run_in_client, texts, user_with_documented_grants};
 use crate::backend::TestStore;
 
 const ALL: &[&str] = &[
@@ -36,7 +36,8 @@ struct OldOutbox {
 impl OldOutbox {
     async fn new() -> Self {
         let store = TestStore::mysql().await;
-        let (owner, relay) = (user_with_documented_grants(&store, "owner").await, user_with_documented_grants(&store, "relay").await);
+        let owner = user_with_documented_grants(&store, "owner").await;
+        let relay = user_with_documented_grants(&store, "relay").await;
         let file = include_str!("../../../migrations/mysql/0005_outbox.sql");
         let procedures = file[file.find("drop procedure").unwrap()..].replace("{table}", "outbox");
         let procedures =
@@ -44,7 +45,8 @@ impl OldOutbox {
         store.execute("drop procedure outbox_publish; drop procedure outbox_publish_with").await.unwrap();
         run(&mut MySqlConnection::connect(&owner.url).await.unwrap(), &procedures).await;
         let producer = format!("producer_{}", database(&store));
-        let (user, odd) = (format!("{producer}@localhost"), format!("`{producer}'s`@`%`"));
+        let user = format!("{producer}@localhost");
+        let odd = format!("`{producer}'s`@`%`");
         let grants = format!(
             "delete from outbox_versions where version in (-29, -18); create user {user}, {odd}; grant select, insert on outbox to {user};
              grant execute on procedure outbox_publish to {user}; grant execute on procedure outbox_publish_with to {user};
@@ -220,7 +222,8 @@ async fn a_newer_procedure_is_left_alone() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn procedures_with_odd_names_in_another_database_are_replaced_with_their_grants() {
-    let (old, elsewhere) = (OldOutbox::new().await, TestStore::mysql().await);
+    let old = OldOutbox::new().await;
+    let elsewhere = TestStore::mysql().await;
     let table = TableName::parse(&format!("{}.\"it's -- ?1 `é\\\"", database(&old.store))).unwrap();
     let procedure = table.in_mysql(&table.derived("publish_with"));
     let options = StoreOptions { table, ..elsewhere.options.clone() };
@@ -279,7 +282,8 @@ async fn a_changed_body_is_reported_and_only_the_command_restores_it() {
 #[ignore = "needs MariaDB"]
 async fn an_account_that_may_only_run_procedures_is_told_that_their_bodies_were_not_checked() {
     let store = TestStore::mysql().await;
-    let (relay, name) = (user_with_documented_grants(&store, "relay").await, database(&store));
+    let relay = user_with_documented_grants(&store, "relay").await;
+    let name = database(&store);
     store.execute(&format!("grant execute on {name}.* to relay_{name}@localhost")).await.unwrap();
 
     let findings = outboxd_store::examine(&relay, Duration::MAX).await.unwrap();

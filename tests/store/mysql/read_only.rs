@@ -22,7 +22,9 @@ fn assert_read_only_error<T: Debug>(result: Result<T, StoreError>) {
 async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     let server = TestMySql::start();
     let store = TestStore::mysql_on(&server).await;
-    let (outbox, admin, lanes) = (&store.outbox, &store.admin, [lane(TOPIC, 9)]);
+    let outbox = &store.outbox;
+    let admin = &store.admin;
+    let lanes = [lane(TOPIC, 9)];
     store.publish(vec![draft(TOPIC); 2]).await;
     let claim = store.claim_one().await;
     let delivered = [settlement(&claim, Transition::Delivered)];
@@ -41,7 +43,9 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     assert_read_only_error(admin.purge(Finished::Delivered, Duration::ZERO, 10).await);
     assert_read_only_error(admin.pause(TOPIC).await);
     assert_read_only_error(admin.ping().await);
-    assert_read_only_error(migrate(&StoreOptions { table: TableName::parse("new").unwrap(), ..store.options.clone() }).await);
+    assert_read_only_error(
+        migrate(&StoreOptions { table: TableName::parse("new").unwrap(), ..store.options.clone() }).await,
+    );
     let by_hand = standalone::publish(&store.options.url, "outbox", 100, vec![NewMessage::from_json(TOPIC, "1")]).await;
     assert!(by_hand.unwrap_err().to_string().starts_with("the server is read-only"));
     migrate(&store.options).await.expect("a relay starts, and waits");

@@ -2,7 +2,7 @@
 
 use outboxd_store::{Printed, StoreOptions, TableName, check_version, migrate, print_migrations};
 
-use super::{database, assert_round_trip, run_in_client, texts};
+use super::{assert_round_trip, database, run_in_client, texts};
 use crate::backend::{TOPIC, TestStore};
 
 /// Opens a store on a table that was not migrated yet.

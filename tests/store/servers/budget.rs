@@ -45,7 +45,9 @@ impl Connections {
 async fn more_databases_than_connections_all_deliver_within_the_budget(database: fn() -> String) {
     const BUDGET: usize = 5;
     let urls: Vec<String> = (0..BUDGET + 3).map(|_| database()).collect();
-    let (servers, mut connections, mut most) = (servers(BUDGET), Connections::to(&urls, &database()).await, 0);
+    let servers = servers(BUDGET);
+    let mut connections = Connections::to(&urls, &database()).await;
+    let mut most = 0;
     let work = async {
         // Connections are replaced often, which must stay within the budget too.
         let options = |url: &String| StoreOptions { connection_age_max: 5 * POLL, ..options(url, "outbox") };
@@ -71,14 +73,16 @@ async fn more_databases_than_connections_all_deliver_within_the_budget(database:
 
 /// Options whose timeouts outlast the test, so a statement that waits for a lock never ends.
 fn with_long_timeouts(url: &str, number: usize) -> StoreOptions {
-    let (statement_timeout, lock_timeout) = (10 * PATIENCE, 10 * PATIENCE);
+    let statement_timeout = 10 * PATIENCE;
+    let lock_timeout = 10 * PATIENCE;
     StoreOptions { statement_timeout, lock_timeout, ..options(url, &format!("outbox{number}")) }
 }
 
 /// Starts more statements on a locked outbox than there are connections, and returns once one waits for the lock.
 async fn get_stuck(tenant: &Tenant) {
     for _ in 0..4 {
-        let (outbox, admin) = (tenant.store.outbox.clone(), tenant.store.admin.clone());
+        let outbox = tenant.store.outbox.clone();
+        let admin = tenant.store.admin.clone();
         tokio::spawn(async move { outbox.due_topics().await });
         tokio::spawn(async move { admin.stats().await });
     }
@@ -98,7 +102,8 @@ async fn get_stuck(tenant: &Tenant) {
 }
 
 async fn locked_outboxes_leave_a_connection_for_renewals_and_settles(database: fn() -> String) {
-    let (servers, url) = (servers(4), database());
+    let servers = servers(4);
+    let url = database();
     let all = join_all((0..4).map(|number| Tenant::open(&servers, with_long_timeouts(&url, number)))).await;
     let (healthy, locked) = all.split_first().unwrap();
     healthy.publish().await;
@@ -115,9 +120,10 @@ async fn locked_outboxes_leave_a_connection_for_renewals_and_settles(database: f
 }
 
 async fn one_locked_outbox_leaves_connections_for_claims(database: fn() -> String) {
-    let (servers, url) = (servers(4), database());
-    let (healthy, locked) =
-        (Tenant::open(&servers, with_long_timeouts(&url, 0)).await, Tenant::open(&servers, with_long_timeouts(&url, 1)).await);
+    let servers = servers(4);
+    let url = database();
+    let healthy = Tenant::open(&servers, with_long_timeouts(&url, 0)).await;
+    let locked = Tenant::open(&servers, with_long_timeouts(&url, 1)).await;
     healthy.publish().await;
     let _lock = locked.lock().await;
     get_stuck(&locked).await;
@@ -152,7 +158,8 @@ async fn a_connection_has_the_settings_of_its_current_purpose() {
 #[ignore = "needs PostgreSQL"]
 async fn the_outboxes_of_a_dropped_database_do_not_each_try_to_connect() {
     let proxy = Proxy::for_socket(TestPostgres::shared().socket());
-    let (servers, url) = (servers(20), proxy.postgres_url("dropped"));
+    let servers = servers(20);
+    let url = proxy.postgres_url("dropped");
     let each = (0..300).map(|number| options(&url, &format!("outbox{number}"))).collect::<Vec<_>>();
     let stores = join_all(each.iter().map(|options| servers.connect(options))).await;
 

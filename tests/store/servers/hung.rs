@@ -49,18 +49,22 @@ async fn assert_opens_behind(servers: &Servers, stuck: &[StoreOptions], healthy:
 
 async fn an_outbox_opens_behind_more_hung_databases_than_there_are_connections(database: fn() -> String) {
     let url = database();
-    let (pooler, hung) = (pausing(&url), Vec::from_iter((0..21).map(|number| format!("east{number}"))));
+    let pooler = pausing(&url);
+    let hung = Vec::from_iter((0..21).map(|number| format!("east{number}")));
     pooler.pause(&hung);
-    let hung: Vec<StoreOptions> = hung.iter().map(|name| with_long_timeouts(&pooler.url(&url, name), "outbox")).collect();
+    let hung: Vec<StoreOptions> =
+        hung.iter().map(|name| with_long_timeouts(&pooler.url(&url, name), "outbox")).collect();
 
     assert_opens_behind(&servers(20), &hung, with_long_timeouts(&pooler.url(&url, &name(&url)), "outbox")).await;
 }
 
 async fn databases_that_start_to_hang_leave_the_connections_to_others_and_can_return(database: fn() -> String) {
     let urls: Vec<String> = (0..5).map(|_| database()).collect();
-    let (servers, pooler) = (servers(6), pausing(&urls[0]));
+    let servers = servers(6);
+    let pooler = pausing(&urls[0]);
     let names: Vec<String> = urls.iter().map(|url| name(url)).collect();
-    let all = names.iter().map(|name| Tenant::open(&servers, with_long_timeouts(&pooler.url(&urls[0], name), "outbox")));
+    let all =
+        names.iter().map(|name| Tenant::open(&servers, with_long_timeouts(&pooler.url(&urls[0], name), "outbox")));
     let mut all = join_all(all).await;
     let healthy = all.remove(0);
     let others: Vec<_> = all.into_iter().map(|tenant| tenant.store).collect();
@@ -88,11 +92,14 @@ async fn databases_that_start_to_hang_leave_the_connections_to_others_and_can_re
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn an_outbox_opens_behind_databases_that_hang_after_the_login() {
-    let (pooler, url, paused) =
-        (Pausing::before(TestPostgres::shared().socket(), Hang::AfterLogin), postgres(), postgres());
+    let pooler = Pausing::before(TestPostgres::shared().socket(), Hang::AfterLogin);
+    let url = postgres();
+    let paused = postgres();
     pooler.pause(&[name(&paused)]);
     // Each URL counts as a database of its own.
-    let hung = |number| with_long_timeouts(&format!("{}&application_name={number}", pooler.url(&url, &name(&paused))), "outbox");
+    let hung = |number| {
+        with_long_timeouts(&format!("{}&application_name={number}", pooler.url(&url, &name(&paused))), "outbox")
+    };
     let hung: Vec<StoreOptions> = (0..21).map(hung).collect();
 
     assert_opens_behind(&servers(20), &hung, with_long_timeouts(&pooler.url(&url, &name(&url)), "outbox")).await;
@@ -101,7 +108,9 @@ async fn an_outbox_opens_behind_databases_that_hang_after_the_login() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn databases_that_are_only_slow_all_respond() {
-    let (proxy, url, servers) = (Proxy::for_socket(TestPostgres::shared().socket()), postgres(), servers(20));
+    let proxy = Proxy::for_socket(TestPostgres::shared().socket());
+    let url = postgres();
+    let servers = servers(20);
     proxy.behave(Behavior::Delay(2 * POLL));
     // Each URL counts as a database of its own.
     let url = |number| format!("{}&application_name={number}", proxy.postgres_url(&name(&url)));
@@ -117,7 +126,8 @@ async fn databases_that_are_only_slow_all_respond() {
 #[ignore = "needs PostgreSQL"]
 async fn an_outbox_opens_behind_locked_tables() {
     for pooler in [Pooler::None, Pooler::Transaction] {
-        let (servers, url) = (servers(20), postgres());
+        let servers = servers(20);
+        let url = postgres();
         let of = |table: &str| StoreOptions { pooler, ..with_long_timeouts(&url, table) };
         let mut session = Session::open(&url).await;
         session.execute("create table a_versions (version integer, works_with integer)").await;

@@ -12,7 +12,8 @@ on_both_servers! {
 }
 
 async fn a_check_refuses_an_unmigrated_outbox_and_accepts_it_after_a_migration(database: fn() -> String) {
-    let (servers, options) = (servers(4), options(&database(), "outbox"));
+    let servers = servers(4);
+    let options = options(&database(), "outbox");
 
     let Err(StoreError::Broken(error)) = servers.open("a", &options, Prepare::Check).await else { panic!("it opens") };
     let (_, created) = servers.open("a", &options, Prepare::Migrate).await.unwrap();
@@ -39,7 +40,8 @@ async fn assert_one_name_per_table(first: StoreOptions, same: StoreOptions, othe
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_detects_that_two_urls_lead_to_one_table() {
-    let (url, proxy) = (postgres(), Proxy::for_socket(TestPostgres::shared().socket()));
+    let url = postgres();
+    let proxy = Proxy::for_socket(TestPostgres::shared().socket());
     let same = options(&proxy.postgres_url(url.split(['/', '?']).nth(3).unwrap()), "public.outbox");
 
     assert_one_name_per_table(options(&url, "outbox"), same, options(&postgres(), "outbox")).await;
@@ -48,7 +50,8 @@ async fn postgres_detects_that_two_urls_lead_to_one_table() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_second_name_stays_rejected_after_the_server_restarts() {
-    let (server, servers) = (TestPostgres::start(), servers(20));
+    let server = TestPostgres::start();
+    let servers = servers(20);
     let options = options(&server.url(), "outbox");
     let _first = servers.connect_as("first", &options).await.unwrap();
     assert!(servers.connect_as("second", &options).await.is_err());
@@ -65,7 +68,8 @@ async fn a_second_name_stays_rejected_after_the_server_restarts() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn mysql_detects_that_two_urls_lead_to_one_table() {
-    let (url, other) = (mysql(), mysql());
+    let url = mysql();
+    let other = mysql();
     let same = options(&other, &format!("{}.outbox", url.split(['/', '?']).nth(3).unwrap()));
 
     assert_one_name_per_table(options(&url, "outbox"), same, options(&other, "outbox")).await;
@@ -76,7 +80,8 @@ async fn a_link_to_an_sqlite_file_is_the_same_table() {
     let folder = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(folder.path(), folder.path().join("link")).unwrap();
     let url = |path| format!("sqlite:{}/{path}", folder.path().display());
-    let (first, same) = (options(&url("a.db"), "outbox"), options(&url("link/a.db"), "main.OUTBOX"));
+    let first = options(&url("a.db"), "outbox");
+    let same = options(&url("link/a.db"), "main.OUTBOX");
 
     assert_one_name_per_table(first, same, options(&url("b.db"), "outbox")).await;
 }
@@ -84,7 +89,8 @@ async fn a_link_to_an_sqlite_file_is_the_same_table() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_foreign_table_leaves_the_shared_connection_usable() {
-    let (servers, url) = (servers(4), postgres());
+    let servers = servers(4);
+    let url = postgres();
     let tenant = Tenant::open(&servers, options(&url, "outbox")).await;
     let mut session = Session::open(&url).await;
     session.execute("create table other_versions (name text)").await;
@@ -101,7 +107,8 @@ async fn a_foreign_table_leaves_the_shared_connection_usable() {
 #[ignore = "needs PostgreSQL and PgBouncer"]
 async fn outboxes_deliver_behind_a_pooler_whether_or_not_it_is_declared() {
     let pooler = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap();
-    let (servers, direct) = (servers(20), postgres());
+    let servers = servers(20);
+    let direct = postgres();
     let url = pooler.url_of(&direct);
 
     for (table, pooler, listen_url) in [

@@ -27,11 +27,13 @@ pub struct Pausing {
 impl Pausing {
     pub fn before(socket: PathBuf, hang: Hang) -> Pausing {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let (port, paused) = (listener.local_addr().expect("an address").port(), Names::default());
+        let port = listener.local_addr().expect("an address").port();
+        let paused = Names::default();
         let names = paused.clone();
         spawn(move || {
             for client in listener.incoming().flatten() {
-                let (server, names) = (UnixStream::connect(&socket).expect("the server"), names.clone());
+                let server = UnixStream::connect(&socket).expect("the server");
+                let names = names.clone();
                 spawn(move || forward(client, server, &names, hang));
             }
         });
@@ -54,10 +56,12 @@ impl Pausing {
 
 fn forward(mut client: TcpStream, mut server: UnixStream, paused: &Names, hang: Hang) -> std::io::Result<()> {
     client.set_nodelay(true)?;
-    let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+    let mut from = server.try_clone()?;
+    let mut to = client.try_clone()?;
     spawn(move || copy(&mut from, &mut to));
     // Without a password, both protocols name the database between zero bytes in the client's first packet.
-    let (mut login, mut bytes) = (None, [0; 16 << 10]);
+    let mut login = None;
+    let mut bytes = [0; 16 << 10];
     while let Ok(count @ 1..) = client.read(&mut bytes) {
         let is_let_in = login.is_none() && hang == Hang::AfterLogin;
         let login = login.get_or_insert_with(|| String::from_utf8_lossy(&bytes[..count]).into_owned());

@@ -67,7 +67,8 @@ async fn the_poll_finds_work_that_no_publish_announces(database: fn() -> String)
 }
 
 async fn a_dropped_or_locked_outbox_is_woken_and_the_others_are_still_polled(database: fn() -> String) {
-    let (servers, url) = (servers(20), database());
+    let servers = servers(20);
+    let url = database();
     let all = join_all((0..4).map(|number| Tenant::open(&servers, unnotified(&url, number)))).await;
     let [dropped, locked, healthy, idle] = &all[..] else { unreachable!() };
     join_all(all.iter().map(Tenant::fall_asleep)).await;
@@ -104,7 +105,8 @@ async fn a_due_message_behind_many_delayed_ones_is_found() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn one_listener_wakes_each_outbox_without_a_poll() {
-    let (servers, url) = (Servers::new(ServerOptions { connections_max: 20, poll_interval: FOREVER }), postgres());
+    let servers = Servers::new(ServerOptions { connections_max: 20, poll_interval: FOREVER });
+    let url = postgres();
     let all = tenants(&servers, &url, 3).await;
     join_all(all.iter().map(Tenant::fall_asleep)).await;
     let mut session = Session::open(&url).await;
@@ -130,9 +132,12 @@ async fn one_listener_wakes_each_outbox_without_a_poll() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_lost_connection_wakes_nobody_and_a_lost_database_everybody() {
-    let (server, url) = (TestPostgres::shared(), postgres());
-    let (proxy, name) = (Proxy::for_socket(server.socket()), url.split(['/', '?']).nth(3).unwrap());
-    let (servers, through) = (servers(20), proxy.postgres_url(name));
+    let server = TestPostgres::shared();
+    let url = postgres();
+    let proxy = Proxy::for_socket(server.socket());
+    let name = url.split(['/', '?']).nth(3).unwrap();
+    let servers = servers(20);
+    let through = proxy.postgres_url(name);
     let all = join_all((0..2).map(|number| Tenant::open(&servers, unnotified(&through, number)))).await;
     join_all(all.iter().map(Tenant::fall_asleep)).await;
 

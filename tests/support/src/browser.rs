@@ -36,7 +36,8 @@ impl Browser {
     pub fn start() -> Browser {
         let program = PROGRAMS.into_iter().find_map(find).unwrap_or_else(|| program("chromium", "chromium"));
         let profile = TempDir::new().expect("a folder for the browser");
-        let (starter, mut command) = (Starter::new(), Command::new(program));
+        let starter = Starter::new();
+        let mut command = Command::new(program);
         command
             .args(["--headless=new", "--remote-debugging-port=0", "--disable-gpu", "--disable-dev-shm-usage"])
             .args(["--no-first-run", "--disable-background-networking", "--hide-scrollbars"])

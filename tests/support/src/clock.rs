@@ -23,7 +23,8 @@ impl FakeClock {
 
     /// Sets the clock ahead of the machine's by this many seconds; a negative number sets it behind.
     pub fn set(&self, ahead_s: i64) {
-        let (offset, aside) = (self.offset(), self.folder.join("new"));
+        let offset = self.offset();
+        let aside = self.folder.join("new");
         // The file is replaced atomically, since processes read it whenever they read the clock.
         // The server's user must be able to read it.
         fs::write(&aside, format!("{ahead_s:+}s"))

@@ -36,7 +36,8 @@ impl Daemon {
     pub fn new(program: impl Into<PathBuf>, arguments: &str) -> Daemon {
         let folder = TempDir::new().expect("a temporary folder");
         give_to_server_user(folder.path());
-        let (program, arguments) = (program.into(), arguments.into());
+        let program = program.into();
+        let arguments = arguments.into();
         let daemon =
             Daemon { port: reserve_port(), folder, program, arguments, environment: vec![], child: Mutex::default() };
         let files = ["ca.pem", "good.pem", "expired.pem", "elsewhere.pem", "loopback.key"].into_iter();
@@ -75,7 +76,8 @@ impl Daemon {
 
     /// Starts the server, also after a kill, and waits until its port is open.
     pub fn start(&self) {
-        let (folder, mut command) = (self.folder.path(), Command::new(&self.program));
+        let folder = self.folder.path();
+        let mut command = Command::new(&self.program);
         let log = fs::File::create(folder.join("output")).expect("a log");
         command.args(self.arguments.split_whitespace().map(|argument| self.fill_in(argument)));
         command.envs(self.environment.clone()).env("HOME", folder).current_dir(folder);

@@ -20,8 +20,8 @@ pub fn plugin(name: &str) -> PathBuf {
 /// An example plugin in another language, which `plugins/build` builds on first use.
 pub fn example(name: &str) -> PathBuf {
     static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let (mut built, folder) =
-        (BUILT.lock().unwrap_or_else(PoisonError::into_inner), binary().with_file_name("example-plugins"));
+    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
+    let folder = binary().with_file_name("example-plugins");
     if !built.contains(name) {
         let mut command = Command::new(repository().join("plugins/build"));
         let output = command.env("OUTBOXD", binary()).arg("--into").arg(&folder).arg(name).output().expect("it runs");

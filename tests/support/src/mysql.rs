@@ -71,7 +71,8 @@ impl TestMySql {
 
     /// Runs statements as `root`.
     pub fn execute(&self, statements: &str) -> sqlx::Result<()> {
-        let (url, statements) = (self.url_of("mysql"), AssertSqlSafe(statements.to_owned()));
+        let url = self.url_of("mysql");
+        let statements = AssertSqlSafe(statements.to_owned());
         block_on(async move {
             let mut connection = MySqlConnection::connect(&url).await?;
             sqlx::raw_sql(statements).execute(&mut connection).await?;
@@ -139,7 +140,8 @@ impl TestMySql {
     }
 
     fn with(settings: &[&str], port: Option<u16>) -> Self {
-        let (template, folder) = (template(), new_folder(&std::env::temp_dir()));
+        let template = template();
+        let folder = new_folder(&std::env::temp_dir());
         run(Command::new("cp").arg("-a").arg(template).arg(folder.join("data")));
         let settings = settings.iter().map(|setting| format!("--{setting}")).collect();
         let (starter, child, databases) = Default::default();
@@ -198,7 +200,8 @@ fn command_in(program: &Path, folder: &Path) -> Command {
 fn template() -> &'static Path {
     static TEMPLATE: OnceLock<PathBuf> = OnceLock::new();
     TEMPLATE.get_or_init(|| {
-        let (is_mariadb, folder) = (TestMySql::is_mariadb(), new_folder(&std::env::temp_dir()));
+        let is_mariadb = TestMySql::is_mariadb();
+        let folder = new_folder(&std::env::temp_dir());
         if is_mariadb {
             let install = program().with_file_name("../bin/mariadb-install-db");
             run(command_in(&install, &folder).args(["--auth-root-authentication-method=normal", "--skip-test-db"]));

@@ -24,7 +24,8 @@ impl Nginx {
 
     /// The same with `options` for the `listen` directive, such as `ssl`.
     pub fn listening(stage: &Stage, options: &str, locations: &str) -> Nginx {
-        let (program, port) = (program("nginx", "nginx-light"), reserve_port());
+        let program = program("nginx", "nginx-light");
+        let port = reserve_port();
         let folders =
             ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path temp;"));
         let config = format!(
@@ -33,7 +34,8 @@ impl Nginx {
             folders.join(" ")
         );
         std::fs::write(stage.path().join("nginx.conf"), config).expect("written");
-        let (starter, mut command) = (Starter::new(), Command::new(program));
+        let starter = Starter::new();
+        let mut command = Command::new(program);
         command.arg("-p").arg(stage.path()).args(["-c", "nginx.conf"]).stdin(Stdio::null());
         let child = starter.start(command).expect("nginx starts");
         let nginx = Nginx { child, port, _starter: starter };

@@ -53,7 +53,8 @@ impl TestPgBouncer {
     }
 
     fn start(mode: &str) -> Self {
-        let (program, server) = (program("pgbouncer", "pgbouncer"), TestPostgres::shared());
+        let program = program("pgbouncer", "pgbouncer");
+        let server = TestPostgres::shared();
         let folder = new_folder(&std::env::temp_dir());
         let settings = format!(
             "[databases]\n* = host={} user=postgres\n[pgbouncer]\nlisten_addr =\nunix_socket_dir = {}\nlisten_port = {PORT}\nauth_type = any\n\

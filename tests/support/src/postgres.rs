@@ -76,7 +76,8 @@ impl TestPostgres {
 
     /// Starts a streaming standby of this server.
     pub fn standby(&self) -> Self {
-        let (programs, folder) = (Self::programs(), new_folder(&std::env::temp_dir()));
+        let programs = Self::programs();
+        let folder = new_folder(&std::env::temp_dir());
         let mut backup = Command::new(programs.join("pg_basebackup"));
         backup.args(["--username=postgres", "--checkpoint=fast", "--no-sync", "--write-recovery-conf", "--host"]);
         backup.arg(&self.folder).arg("--pgdata").arg(folder.join("data")).current_dir(&folder).env("HOME", &folder);
@@ -143,7 +144,8 @@ impl TestPostgres {
 
     /// Runs statements as `postgres` in the first database.
     pub fn execute(&self, statements: &str) {
-        let (url, statements) = (self.url(), statements.to_owned());
+        let url = self.url();
+        let statements = statements.to_owned();
         block_on(async move {
             let mut connection = PgConnection::connect(&url).await.expect("connect to the test server");
             sqlx::raw_sql(AssertSqlSafe(statements.clone())).execute(&mut connection).await.expect(&statements);
@@ -218,7 +220,8 @@ impl TestPostgres {
     }
 
     fn with(sync: Sync, settings: &[&str], parent: &Path, environment: Vec<(&'static str, String)>) -> Self {
-        let (template, folder) = (template(), new_folder(parent));
+        let template = template();
+        let folder = new_folder(parent);
         run(Command::new("cp").arg("-a").arg(template).arg(folder.join("data")));
         Self::start_on_data(Self::programs(), folder, sync, settings, environment)
     }
@@ -233,7 +236,9 @@ impl TestPostgres {
     ) -> Self {
         let port = settings.iter().find_map(|setting| setting.strip_prefix("port=")?.parse().ok()).unwrap_or(PORT);
         let settings = settings.iter().map(|setting| setting.to_string()).collect();
-        let (starter, child, databases) = (Starter::ending_with(libc::SIGQUIT), Mutex::default(), AtomicU32::new(0));
+        let starter = Starter::ending_with(libc::SIGQUIT);
+        let child = Mutex::default();
+        let databases = AtomicU32::new(0);
         let postgres = TestPostgres { programs, folder, sync, settings, environment, starter, child, databases, port };
         postgres.restart();
         postgres

@@ -189,7 +189,12 @@ async fn join(mut client: TcpStream, server: impl AsyncRead + AsyncWrite, mut fa
     }
 }
 
-async fn pass(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, mut faults: ConnectionFaults, direction: Direction) {
+async fn pass(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    mut faults: ConnectionFaults,
+    direction: Direction,
+) {
     let mut buffer = vec![0; 16 << 10];
     let mut passed_bytes = 0;
     loop {

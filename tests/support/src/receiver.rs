@@ -210,8 +210,9 @@ impl Received {
     /// The same for a request of any age.
     pub fn verify_signature(&self, secret: &str) -> Result<(), String> {
         let header = |name| self.header(name).ok_or_else(|| format!("header {name} is missing"));
-        let (id, timestamp, signatures) =
-            (header("webhook-id")?, header("webhook-timestamp")?, header("webhook-signature")?);
+        let id = header("webhook-id")?;
+        let timestamp = header("webhook-timestamp")?;
+        let signatures = header("webhook-signature")?;
         let key = match secret.strip_prefix("whsec_") {
             Some(encoded) => STANDARD.decode(encoded).map_err(|error| format!("the secret is no base64: {error}"))?,
             None => secret.as_bytes().to_vec(),

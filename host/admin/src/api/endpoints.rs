@@ -48,7 +48,8 @@ impl FromRequestParts<Admin> for RequestedEndpoint {
 
     async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, RequestError> {
         let path: Result<Path<EndpointId>, PathRejection> = Path::from_request_parts(parts, admin).await;
-        let (Path(EndpointId { id }), Query(TenantCheck { tenant })) = (path?, Query::<TenantCheck>::try_from_uri(&parts.uri)?);
+        let Path(EndpointId { id }) = path?;
+        let Query(TenantCheck { tenant }) = Query::<TenantCheck>::try_from_uri(&parts.uri)?;
         Ok(RequestedEndpoint(endpoints::find(&*admin.store, &id, tenant.as_deref()).await?))
     }
 }
@@ -89,7 +90,8 @@ pub async fn list_endpoints(
     filter: Result<Query<ListFilter>, QueryRejection>,
     paging: Result<Query<Paging>, QueryRejection>,
 ) -> Result<Json<EndpointPage>, RequestError> {
-    let (Query(ListFilter { tenant, state }), Query(paging)) = (filter?, paging?);
+    let Query(ListFilter { tenant, state }) = filter?;
+    let Query(paging) = paging?;
     let filter = (tenant.as_deref(), state.as_deref());
     Ok(Json(endpoints::list_by_state(&*admin.store, filter, paging.after.as_deref(), paging.limit()).await?))
 }
@@ -247,7 +249,8 @@ pub async fn enable_endpoint(
     request: Body<EnableEndpointRequest>,
 ) -> Result<Json<EnabledEndpoint>, RequestError> {
     let Json(EnableEndpointRequest { resend, rate }) = request?;
-    let (store, spacing) = (&*admin.store, parse_rate(rate.as_deref())?);
+    let store = &*admin.store;
+    let spacing = parse_rate(rate.as_deref())?;
     let resent = if resend {
         endpoints::resend(store, &operator, &endpoint, spacing, admin.event_types()).await?
     } else {

@@ -59,7 +59,8 @@ pub fn router() -> Router<FleetAdmin> {
         ("/keys", get(list_keys)),
         ("/openapi.json", get(super::get_openapi)),
     ];
-    let (documented_paths, mut router) = (super::api().into_openapi().paths, Router::new());
+    let documented_paths = super::api().into_openapi().paths;
+    let mut router = Router::new();
     for (path, route) in routes {
         // Each route accepts the query parameters that its single-outbox version documents.
         let mut only_this_path = documented_paths.clone();
@@ -69,7 +70,10 @@ pub fn router() -> Router<FleetAdmin> {
     }
     let outbox_required =
         || async { RequestError::BadRequest("this request applies to one outbox; add ?outbox=NAME to its URL".into()) };
-    router.fallback(outbox_required).method_not_allowed_fallback(outbox_required).layer(map_response(super::escape_control_characters))
+    router
+        .fallback(outbox_required)
+        .method_not_allowed_fallback(outbox_required)
+        .layer(map_response(super::escape_control_characters))
 }
 
 /// Builds a JSON response, with a header that counts the outboxes that are missing from it.
@@ -82,7 +86,8 @@ async fn list_outboxes(
     fields: QueryResult<Fields>,
     limit: QueryResult<Limit>,
 ) -> Result<Json<OutboxList>, RequestError> {
-    let (Query(fields), limit) = (fields?, limit?.get().max(1) as usize);
+    let Query(fields) = fields?;
+    let limit = limit?.get().max(1) as usize;
     let after = fields.get("after").unwrap_or_default();
     let page_start = selection.outboxes.partition_point(|outbox| outbox.name.as_str() <= after);
     let remaining = &selection.outboxes[page_start..];
@@ -108,7 +113,10 @@ async fn list_topics(Extension(selection): Extension<SelectedOutboxes>) -> Respo
     partial_response(&selection.across(), collect_from_each(&selection, topics::by_name))
 }
 
-async fn list_problems(State(fleet): State<FleetAdmin>, Extension(selection): Extension<SelectedOutboxes>) -> Json<Vec<RelayProblem>> {
+async fn list_problems(
+    State(fleet): State<FleetAdmin>,
+    Extension(selection): Extension<SelectedOutboxes>,
+) -> Json<Vec<RelayProblem>> {
     Json(fleet.problems(&selection))
 }
 
@@ -135,7 +143,9 @@ async fn list_messages(
     fields: QueryResult<Fields>,
     limit: QueryResult<Limit>,
 ) -> Result<Response, RequestError> {
-    let (Query(fields), limit, mut across) = (fields?, limit?.get() as usize, selection.across());
+    let Query(fields) = fields?;
+    let limit = limit?.get() as usize;
+    let mut across = selection.across();
     let filter = &fields.filter(&selection.routing())?;
     let after = fields.after()?;
     let load_page = |admin: Admin| async move {
@@ -153,7 +163,9 @@ async fn search_messages(
     fields: QueryResult<Fields>,
     limit: QueryResult<Limit>,
 ) -> Result<Response, RequestError> {
-    let (Query(fields), limit, mut across) = (fields?, limit?.get().max(1) as usize, selection.across());
+    let Query(fields) = fields?;
+    let limit = limit?.get().max(1) as usize;
+    let mut across = selection.across();
     let filter = &fields.filter(&selection.routing())?;
     let after = fields.after()?;
     let found = across
@@ -188,31 +200,49 @@ async fn get_message(
     let outbox = selection.outbox_of(id).await?;
     let admin = &outbox.handle;
     let id = row_id(&*admin.store, id).await?;
-    let message = admin.load_message(id).await?.ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))?;
+    let message =
+        admin.load_message(id).await?.ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))?;
     Ok(Json(Named { outbox: outbox.name, item: message }).into_response())
 }
 
-async fn get_activity(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> Result<Response, RequestError> {
-    let (Query(fields), mut across) = (fields?, selection.across());
-    let (period, topic_names) = (fields.period()?, &fields.get_all("topic"));
+async fn get_activity(
+    Extension(selection): Extension<SelectedOutboxes>,
+    fields: QueryResult<Fields>,
+) -> Result<Response, RequestError> {
+    let Query(fields) = fields?;
+    let mut across = selection.across();
+    let period = fields.period()?;
+    let topic_names = &fields.get_all("topic");
     let mut sum = Traffic::empty(period);
-    let load_traffic = |admin: Admin| async move { Ok::<_, StoreError>(topics::traffic(&admin, period, topic_names).await) };
+    let load_traffic =
+        |admin: Admin| async move { Ok::<_, StoreError>(topics::traffic(&admin, period, topic_names).await) };
     across.each(load_traffic, |_outbox, traffic| sum.add(traffic)).await?;
     Ok(partial_response(&across, sum))
 }
 
-async fn list_causes(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> Result<Response, RequestError> {
-    let (Query(fields), mut across) = (fields?, selection.across());
+async fn list_causes(
+    Extension(selection): Extension<SelectedOutboxes>,
+    fields: QueryResult<Fields>,
+) -> Result<Response, RequestError> {
+    let Query(fields) = fields?;
+    let mut across = selection.across();
     let period = fields.period()?;
     let filter = &fields.filter(&selection.routing())?;
-    let found = across
-        .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _activity)| causes) })
-        .await?;
+    let found =
+        across
+            .causes(|admin: Admin| async move {
+                topics::causes(&admin, period, filter).await.map(|(causes, _activity)| causes)
+            })
+            .await?;
     Ok(partial_response(&across, found))
 }
 
-async fn list_changes(Extension(selection): Extension<SelectedOutboxes>, limit: QueryResult<Limit>) -> Result<Response, RequestError> {
-    let (limit, mut across) = (limit?.get(), selection.across());
+async fn list_changes(
+    Extension(selection): Extension<SelectedOutboxes>,
+    limit: QueryResult<Limit>,
+) -> Result<Response, RequestError> {
+    let limit = limit?.get();
+    let mut across = selection.across();
     let found = across.changes(limit).await?;
     Ok(partial_response(&across, found))
 }
@@ -222,7 +252,9 @@ async fn list_keys(
     query: QueryResult<KeysQuery>,
     limit: QueryResult<Limit>,
 ) -> Result<Response, RequestError> {
-    let (filter, limit, mut across) = (query?.filter()?, limit?.get(), selection.across());
+    let filter = query?.filter()?;
+    let limit = limit?.get();
+    let mut across = selection.across();
     let found = across.keys(&filter, limit).await?;
     Ok(partial_response(&across, found))
 }

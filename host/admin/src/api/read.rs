@@ -128,7 +128,8 @@ pub async fn list_messages(
     fields: Result<Query<Fields>, QueryRejection>,
     limit: Result<Query<Limit>, QueryRejection>,
 ) -> Result<Json<Vec<Event>>, RequestError> {
-    let (Query(fields), limit) = (fields?, limit?.get());
+    let Query(fields) = fields?;
+    let limit = limit?.get();
     let filter = fields.filter(&admin.handlers.routing())?;
     let after = fields.after()?;
     let listed: Vec<Listed> = if let Some(list_filter) = as_list_filter(&filter) {
@@ -190,11 +191,13 @@ pub async fn search_messages(
     fields: Result<Query<Fields>, QueryRejection>,
     limit: Result<Query<Limit>, QueryRejection>,
 ) -> Result<Json<SearchResult>, RequestError> {
-    let (Query(fields), limit) = (fields?, limit?.get().max(1));
+    let Query(fields) = fields?;
+    let limit = limit?.get().max(1);
     let filter = fields.filter(&admin.handlers.routing())?;
     let time_to_fill_page = Duration::ZERO;
     let found =
-        find::page_of(Rows::Messages, &*admin.store, &filter, fields.after()?, limit as usize, time_to_fill_page).await?;
+        find::page_of(Rows::Messages, &*admin.store, &filter, fields.after()?, limit as usize, time_to_fill_page)
+            .await?;
     Ok(Json(SearchResult {
         messages: Event::all(&*admin.store, found.messages, &admin.event_types()).await?,
         count: found.count.count,
@@ -297,6 +300,7 @@ pub async fn list_keys(
     query: Result<Query<KeysQuery>, QueryRejection>,
     limit: Result<Query<Limit>, QueryRejection>,
 ) -> Result<Json<Vec<KeySummary>>, RequestError> {
-    let (filter, limit) = (query?.filter()?, limit?.get());
+    let filter = query?.filter()?;
+    let limit = limit?.get();
     Ok(Json(admin.store.keys(&filter, limit).await?))
 }

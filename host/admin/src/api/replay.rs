@@ -56,7 +56,8 @@ pub async fn replay_messages(
     request: Result<Json<ReplayRequest>, JsonRejection>,
 ) -> Result<Json<ReplayResult>, RequestError> {
     let Json(request) = request?;
-    let (dry_run, with_selection) = (request.dry_run, request.with_selection);
+    let dry_run = request.dry_run;
+    let with_selection = request.with_selection;
     let prepared = request.prepare(&admin).await?;
     let oldest_delivery_ms = oldest_delivery(&*admin.store).await?;
     let changed = if dry_run { 0 } else { prepared.carry_out(&admin, &operator).await?.changed };

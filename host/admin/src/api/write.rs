@@ -64,7 +64,8 @@ pub async fn act_on_messages(
     action: Result<Path<Action>, PathRejection>,
     request: Result<Json<ActionRequest>, JsonRejection>,
 ) -> Result<Json<ActionResponse>, RequestError> {
-    let (Path(action), Json(request)) = (action?, request?);
+    let Path(action) = action?;
+    let Json(request) = request?;
     let prepared = request.prepare(&admin, action).await?;
     if !request.dry_run {
         return Ok(Json(ActionResponse::Changed(prepared.carry_out(&admin, &operator).await?)));
@@ -102,7 +103,8 @@ pub async fn act_on_topic(
     action: Result<Path<TopicAction>, PathRejection>,
     request: Result<Json<TopicRequest>, JsonRejection>,
 ) -> Result<Json<Done>, RequestError> {
-    let (Path(action), Json(request)) = (action?, request?);
+    let Path(action) = action?;
+    let Json(request) = request?;
     actions::act_on_topic(&admin, &operator, action, &request.topic).await.map(Json)
 }
 
@@ -130,7 +132,8 @@ pub async fn act_on_plugin(
     action: Result<Path<TopicAction>, PathRejection>,
     request: Result<Json<PluginRequest>, JsonRejection>,
 ) -> Result<Json<Done>, RequestError> {
-    let (Path(action), Json(request)) = (action?, request?);
+    let Path(action) = action?;
+    let Json(request) = request?;
     actions::act_on_plugin(&admin, &operator, action, &request.plugin).await.map(Json)
 }
 
@@ -158,6 +161,7 @@ pub async fn act_on_key(
     action: Result<Path<KeyAction>, PathRejection>,
     request: Result<Json<KeyRequest>, JsonRejection>,
 ) -> Result<Json<Done>, RequestError> {
-    let (Path(action), Json(request)) = (action?, request?);
+    let Path(action) = action?;
+    let Json(request) = request?;
     actions::act_on_key(&admin, &operator, action, &request.topic, &request.key).await.map(Json)
 }

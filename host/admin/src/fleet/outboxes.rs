@@ -128,7 +128,8 @@ impl SelectedOutboxes {
 
     /// Finds the one outbox that has a message.
     pub async fn outbox_of(&self, id: MessageId) -> Result<Target<Admin>, RequestError> {
-        let (mut across, id_filter) = (self.across(), id.to_string().parse::<IdPart>().map_err(RequestError::BadRequest)?);
+        let mut across = self.across();
+        let id_filter = id.to_string().parse::<IdPart>().map_err(RequestError::BadRequest)?;
         let outboxes_with_id = across.locate(&id_filter).await?;
         match (&outboxes_with_id[..], across.unavailable.first()) {
             ([(outbox, _)], _) => Ok(outbox.clone()),

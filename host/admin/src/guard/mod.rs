@@ -83,7 +83,8 @@ impl Guard {
     async fn admit(&self, request: Request, via: Via) -> Result<Request, Refusal> {
         let peer = request.extensions().get().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |Peer(peer)| *peer);
         let (mut head, body) = request.into_parts();
-        let (admin_token, credentials) = (self.token.load_full(), Credentials::from_headers(&head.headers));
+        let admin_token = self.token.load_full();
+        let credentials = Credentials::from_headers(&head.headers);
         let requires_token = admin_token.is_some();
         let site = site::check(&head.method, &head.headers, requires_token)?;
         let session = match &admin_token {

@@ -6,11 +6,11 @@ use outboxd_base::times::span;
 use outboxd_core::HISTORY_ENTRIES_MAX;
 use outboxd_store::MessageDetail;
 
-use super::layout::{timestamp, optional_fact, state_tag, text};
+use super::layout::{optional_fact, state_tag, text, timestamp};
 use crate::operations::attempts::{AttemptRecord, RecordedExchange};
 use crate::operations::format::{describe_reason, pretty_json, short_digest, shown_reason, trace_id};
-use crate::operations::shown_once::{ShownOnce, without_quoted_response};
 use crate::operations::message_context::{is_redriven_before, is_replayed_before};
+use crate::operations::shown_once::{ShownOnce, without_quoted_response};
 
 /// A pretty-printed body is truncated at this size.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -54,7 +54,8 @@ pub fn attempt(message: &MessageDetail, index: usize, record: &AttemptRecord, sh
         None => entry.response.clone(),
     };
     // The history may have a truncated error, so the message's own is preferred if it is the same.
-    let error = if is_latest && latest_attempt_has_last_error(message) { &message.summary.last_error } else { &entry.error };
+    let error =
+        if is_latest && latest_attempt_has_last_error(message) { &message.summary.last_error } else { &entry.error };
     let error = error.as_deref().map(|error| without_quoted_response(error, entry.response.as_deref()));
     let reason = shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason);
     let version = entry.digest.as_deref().map(short_digest);

@@ -6,7 +6,7 @@ use outboxd_store::{Intervention, StoreError};
 
 use super::context::url;
 use super::frame::{Page, PageResult};
-use super::layout::{timestamp, text};
+use super::layout::{text, timestamp};
 use crate::Admin;
 use crate::operations::format::number;
 

@@ -19,7 +19,8 @@ use crate::operations::format::{counted, number};
 pub fn sparkline(values: &[i64], class: &str) -> Markup {
     // The image is 20 units high. With a margin of 1, zero is at y = 19 and the peak at y = 1.
     let points = scaled_heights(values, 18).enumerate().map(|(x, height)| format!("{x},{} ", 19 - height));
-    let (points, last_x) = (points.collect::<String>(), values.len().saturating_sub(1));
+    let points = points.collect::<String>();
+    let last_x = values.len().saturating_sub(1);
     html! {
         @if values.iter().any(|value| *value > 0) {
             svg class={ "curve " (class) } aria-hidden="true" viewBox={ "0 0 " (last_x) " 20" } preserveAspectRatio="none" {
@@ -81,7 +82,14 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
 
 /// Draws one chart with its legend. Each slot is 10 units wide and 60 high. `noun` names what
 /// `values` counts, and `link_to` returns the link for a slot.
-fn bars(activity: &Activity, period: Period, values: &[i64], class: &str, noun: &str, link_to: &dyn Fn(usize) -> String) -> Markup {
+fn bars(
+    activity: &Activity,
+    period: Period,
+    values: &[i64],
+    class: &str,
+    noun: &str,
+    link_to: &dyn Fn(usize) -> String,
+) -> Markup {
     html! {
         p.legend {
             b class=(class) { (counted(values.iter().sum::<i64>(), noun)) }

@@ -29,9 +29,11 @@ pub async fn show(
     action: Result<Path<Action>, PathRejection>,
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
-    let (Path(action), Query(fields)) = (action?, fields?);
+    let Path(action) = action?;
+    let Query(fields) = fields?;
     fields.reject_unknown(&[&Terms::ALL_NAMES, &["include_expired"]])?;
-    let (terms, include_expired) = (fields.terms(), fields.get("include_expired") == Some("true"));
+    let terms = fields.terms();
+    let include_expired = fields.get("include_expired") == Some("true");
     let filters = terms.pairs().map(|(name, value)| (name.to_owned(), FilterValue::One(value.into()))).collect();
     // `all` only permits a request without filters. Any filters still apply.
     let request =
@@ -39,7 +41,8 @@ pub async fn show(
     let PreparedAction { plan, selected, in_doubt_skipped, .. } = request.prepare(&admin, action).await?;
     // The parsed filters, narrowed to the states that the action applies to.
     let search = plan.query().map(|query| query.search.clone()).unwrap_or_default();
-    let (question, count) = (sentence(&plan.describe(&selected)), selected.ids.len() as u64);
+    let question = sentence(&plan.describe(&selected));
+    let count = selected.ids.len() as u64;
     let consequence = match action {
         Action::Redrive => "Each starts again with all its attempts. You can stop those that are still waiting.",
         Action::StopRedrive => "They become dead letters again. A message at the head of its key continues.",

@@ -52,7 +52,8 @@ pub fn url(url: impl AsRef<str>) -> String {
         return relative(url);
     }
     let Some(outbox) = outbox() else { return relative(url) };
-    let (separator, parameter) = (if address.contains('?') { '&' } else { '?' }, link("", &[("outbox", Some(&outbox))]));
+    let separator = if address.contains('?') { '&' } else { '?' };
+    let parameter = link("", &[("outbox", Some(&outbox))]);
     // `link` starts the parameter with `?`, which the separator replaces.
     relative(&format!("{address}{separator}{}{fragment}", &parameter[1..]))
 }

@@ -8,7 +8,7 @@ use outboxd_store::{Endpoint, EndpointDelivery, EndpointState, MessageDetail};
 
 use super::attempts::{attempt, preformatted_fact};
 use super::context::{csrf_field, outbox_field, relative, url};
-use super::layout::{hidden, link_with, timestamp, state_tag, text};
+use super::layout::{hidden, link_with, state_tag, text, timestamp};
 use crate::Admin;
 use crate::error::RequestError;
 use crate::operations::attempts::AttemptRecord;
@@ -33,7 +33,12 @@ const SUCCESS_RATE_SAMPLE: u32 = 1000;
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Renders the success rate and the log. `path` is that of the page, for its links and forms.
-pub async fn success_rate_and_log(admin: &Admin, endpoint: &Endpoint, path: &str, fields: &Fields) -> Result<(Markup, Markup), RequestError> {
+pub async fn success_rate_and_log(
+    admin: &Admin,
+    endpoint: &Endpoint,
+    path: &str,
+    fields: &Fields,
+) -> Result<(Markup, Markup), RequestError> {
     let store = &*admin.store;
     let terms = fields.terms();
     let after = fields.after()?;
@@ -87,7 +92,12 @@ struct LogPage {
 }
 
 /// Lists the endpoint's webhooks directly, or searches among the messages if there are filters.
-async fn find_page(admin: &Admin, endpoint: &Endpoint, terms: &Terms, after: Option<MessageId>) -> Result<LogPage, RequestError> {
+async fn find_page(
+    admin: &Admin,
+    endpoint: &Endpoint,
+    terms: &Terms,
+    after: Option<MessageId>,
+) -> Result<LogPage, RequestError> {
     let store = &*admin.store;
     if terms.is_empty() {
         let page = endpoints::deliveries(store, endpoint, after, PAGE_SIZE as u32).await?;

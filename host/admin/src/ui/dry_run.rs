@@ -17,7 +17,7 @@ use super::frame::{Page, PageResult};
 use super::layout::{hidden, link_with, text};
 use crate::Admin;
 use crate::error::RequestError;
-use crate::operations::dry_run::{ResponseSource, DryRun, choose_by, summary, try_with_record};
+use crate::operations::dry_run::{DryRun, ResponseSource, choose_by, summary, try_with_record};
 use crate::operations::filter::Terms;
 use crate::operations::format::short_id;
 use crate::operations::responses::{Body, Sample, Simulated};
@@ -49,11 +49,13 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
 }
 
 pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: SubmittedForm) -> PageResult {
-    let (filter, file) = (fields.filter(&admin.handlers.routing())?, fields.get("file").unwrap_or_default());
+    let filter = fields.filter(&admin.handlers.routing())?;
+    let file = fields.get("file").unwrap_or_default();
     let mut responses = parse_responses(&fields).map_err(RequestError::BadRequest)?;
     // The file is loaded into a separate sandbox, whose lock allows one dry run at a time.
     let loaded = admin.candidates.load(file).await;
-    let (_sandbox_lock, plugin) = loaded.map_err(|why| RequestError::BadRequest(format!("cannot try {file:?}: {why}")))?;
+    let (_sandbox_lock, plugin) =
+        loaded.map_err(|why| RequestError::BadRequest(format!("cannot try {file:?}: {why}")))?;
     // Select the dead letters to try. The extra ID only shows whether more messages match.
     let ids = choose_by(&*admin.store, &plugin, filter, MESSAGES_MAX + 1).await?;
     let started = Instant::now();
@@ -119,7 +121,8 @@ fn parse_responses(fields: &Fields) -> Result<ResponseSource, String> {
         (_, Some(body)) => Body::Given(vec![body.replace("\r\n", "\n")]),
         (_, None) => Body::Empty,
     };
-    let status = fields.get(STATUS_FIELD).map(|text| text.parse().map_err(|_| format!("{text:?} is not an HTTP status")));
+    let status =
+        fields.get(STATUS_FIELD).map(|text| text.parse().map_err(|_| format!("{text:?} is not an HTTP status")));
     let lines = fields.get(HEADERS_FIELD).unwrap_or_default().lines().filter(|line| !line.trim().is_empty());
     let headers = lines.map(|line| match line.split_once(':') {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
@@ -145,7 +148,8 @@ fn sample_response_offer(sample: Option<Sample>) -> Markup {
 }
 
 async fn render_page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
-    let (files, terms) = (admin.candidates.files().await, fields.terms());
+    let files = admin.candidates.files().await;
+    let terms = fields.terms();
     let body = html! {
         h1 { "Try a plugin" }
         p { "Messages: " @if terms.is_empty() { "the dead letters of the plugin's topics" } @else { (text(&terms.to_string(), 1000)) } }

@@ -7,7 +7,7 @@ use outboxd_store::{Endpoint, EndpointState};
 
 use super::context::{csrf_field, url};
 use super::frame::{Page, PageResult};
-use super::layout::{hidden, link, timestamp, escape_path_segment, text};
+use super::layout::{escape_path_segment, hidden, link, text, timestamp};
 use super::{deliveries, notice};
 use crate::Admin;
 use crate::operations::endpoints;
@@ -18,7 +18,8 @@ pub async fn show(
     id: Result<Path<String>, PathRejection>,
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
-    let (Path(id), Query(fields)) = (id?, fields?);
+    let Path(id) = id?;
+    let Query(fields) = fields?;
     fields.reject_unknown(&[&["after"], &deliveries::FILTERS, notice::PARAMETERS])?;
     let endpoint = endpoints::find(&*admin.store, &id, None).await?;
     let page_path = path(&endpoint.id);
@@ -63,7 +64,8 @@ pub fn health_tag(endpoint: &Endpoint) -> Markup {
 }
 
 fn facts(endpoint: &Endpoint, success_rate: Markup) -> Markup {
-    let time_fact = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
+    let time_fact =
+        |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
     html! {
         dl.facts {
             dt { "state" } dd { (health_tag(endpoint)) @if let Some(reason) = &endpoint.disabled_reason { " " (text(reason, 300)) } }

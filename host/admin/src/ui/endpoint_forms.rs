@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::context::url;
 use super::endpoint::path;
 use super::forms::SubmittedForm;
-use super::frame::{Page, ErrorPage};
+use super::frame::{ErrorPage, Page};
 use super::layout::text;
 use crate::Admin;
 use crate::error::RequestError;
@@ -47,7 +47,8 @@ pub async fn add(
 ) -> Result<Page, ErrorPage> {
     let fields = &form.fields;
     fields.reject_unknown(&[&["tenant", "url", "topics", "headers", "secret"]])?;
-    let (tenant, secret) = (fields.get("tenant").unwrap_or_default(), fields.get("secret").map(Into::into));
+    let tenant = fields.get("tenant").unwrap_or_default();
+    let secret = fields.get("secret").map(Into::into);
     let (id, secret) = endpoints::add(&*admin.store, &operator, tenant, parse_update(fields)?, secret).await?;
     Ok(secret_page("The endpoint was added", &id, &secret))
 }
@@ -58,8 +59,20 @@ pub async fn act(
     action: Result<Path<Action>, PathRejection>,
     form: SubmittedForm,
 ) -> Result<Response, ErrorPage> {
-    let (Path(action), fields, store) = (action?, &form.fields, &*admin.store);
-    fields.reject_unknown(&[&["id", "back", "url", "topics", "headers", "no_headers", "grace", "secret", "message"]])?;
+    let Path(action) = action?;
+    let fields = &form.fields;
+    let store = &*admin.store;
+    fields.reject_unknown(&[&[
+        "id",
+        "back",
+        "url",
+        "topics",
+        "headers",
+        "no_headers",
+        "grace",
+        "secret",
+        "message",
+    ]])?;
     let endpoint = endpoints::find(store, fields.get("id").unwrap_or_default(), None).await?;
     // The counts for the notice. Most actions change one endpoint, and resends count messages.
     let mut changed = 1;
@@ -67,7 +80,8 @@ pub async fn act(
     match action {
         Action::Update => endpoints::update(store, &operator, &endpoint, parse_update(fields)?).await?,
         Action::Rotate => {
-            let (secret, grace) = (fields.get("secret").map(Into::into), parse_grace(fields.get("grace"))?);
+            let secret = fields.get("secret").map(Into::into);
+            let grace = parse_grace(fields.get("grace"))?;
             let secret = endpoints::rotate(store, &operator, &endpoint, secret, grace).await?;
             return Ok(secret_page("The secret was rotated", &endpoint.id, &secret).into_response());
         }

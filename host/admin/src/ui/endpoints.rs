@@ -8,7 +8,7 @@ use outboxd_store::Endpoint;
 use super::context::{csrf_field, outbox_field, relative, url};
 use super::endpoint::{health_tag, path};
 use super::frame::{Page, PageResult};
-use super::layout::{link, timestamp, text};
+use super::layout::{link, text, timestamp};
 use super::notice;
 use crate::Admin;
 use crate::operations::format::sentence;
@@ -24,7 +24,9 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     if let Err(OperationError::Invalid(why)) = endpoints::require_enabled(&*admin.store).await {
         return Ok(Page::new("Endpoints", html! { h1 { "Endpoints" } p.panel.empty { (sentence(&why)) "." } }));
     }
-    let (tenant, state, after) = (fields.get("tenant"), fields.get("state"), fields.get("after"));
+    let tenant = fields.get("tenant");
+    let state = fields.get("state");
+    let after = fields.get("after");
     let found = endpoints::list_by_state(&*admin.store, (tenant, state), after, PAGE_SIZE).await?;
     let page_link = |after: Option<&str>| link("/endpoints", &[("tenant", tenant), ("state", state), ("after", after)]);
     let body = html! {

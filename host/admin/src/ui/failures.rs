@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use outboxd_base::times::{minute, now_ms, parse_moment};
 use outboxd_core::CopyTopic;
 
-use super::chart::{sparkline, source_note};
+use super::chart::{source_note, sparkline};
 use super::context::url;
 use super::frame::{Page, PageResult};
 use super::layout::{link_with, period_switch, text};

@@ -74,7 +74,8 @@ pub async fn act_on_messages(
     action: Result<Path<Action>, PathRejection>,
     form: SubmittedForm,
 ) -> Result<Redirect, ErrorPage> {
-    let (Path(action), fields) = (action?, &form.fields);
+    let Path(action) = action?;
+    let fields = &form.fields;
     let field = |name: &str| fields.get(name).map(str::to_owned);
     let filter_names = Terms::ALL_NAMES.map(|name| format!("{FILTER_PREFIX}{name}"));
     let option_names = ["id", "topic", "reason", "all", "rate", "include_expired", "selection", "back"];
@@ -120,7 +121,8 @@ pub async fn act_on_topic(
     action: Result<Path<TopicAction>, PathRejection>,
     form: SubmittedForm,
 ) -> Result<Redirect, ErrorPage> {
-    let done = actions::act_on_topic(&admin, &operator, action?.0, form.fields.get("topic").unwrap_or_default()).await?;
+    let done =
+        actions::act_on_topic(&admin, &operator, action?.0, form.fields.get("topic").unwrap_or_default()).await?;
     Ok(Redirect::to(&form.redirect_url(done)))
 }
 
@@ -145,7 +147,8 @@ pub async fn act_on_key(
     action: Result<Path<KeyAction>, PathRejection>,
     form: SubmittedForm,
 ) -> Result<Redirect, ErrorPage> {
-    let (Path(action), fields) = (action?, &form.fields);
+    let Path(action) = action?;
+    let fields = &form.fields;
     let mut keys: Vec<(String, String)> =
         fields.get_all("chosen").iter().filter_map(|pair| serde_json::from_str(pair).ok()).collect();
     if let Some(topic) = fields.get("topic") {

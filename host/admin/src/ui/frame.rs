@@ -93,7 +93,8 @@ pub async fn render_in_frame(State(relay): State<RelayInfo>, request: Request, n
             *location = relative_location;
         }
         let Some(page) = response.extensions_mut().remove::<Page>() else { return response };
-        (response.status(), Html(document(&relay, outbox_scope.as_ref(), access, notice, page).into_string())).into_response()
+        (response.status(), Html(document(&relay, outbox_scope.as_ref(), access, notice, page).into_string()))
+            .into_response()
     };
     context.scope(respond).await
 }

@@ -8,7 +8,7 @@ use outboxd_store::{KeyState, KeySummary};
 
 use super::context::{csrf_field, outbox_field, relative, url};
 use super::frame::{Page, PageResult};
-use super::layout::{hidden, link, timestamp, text};
+use super::layout::{hidden, link, text, timestamp};
 use super::notice;
 use crate::Admin;
 use crate::operations::endpoints::tenants_of_keys;

@@ -17,8 +17,8 @@ use outboxd_core::{MessageId, binary};
 use outboxd_store::{EndpointState, MessageSummary};
 
 use super::context::{csrf_field, url};
-use super::frame::{Page, ErrorPage};
-use super::layout::{hidden, link, timestamp, optional_fact, state_tag, text};
+use super::frame::{ErrorPage, Page};
+use super::layout::{hidden, link, optional_fact, state_tag, text, timestamp};
 use super::{attempts, endpoint, plugins, recipients, related, waits};
 use crate::Admin;
 use crate::error::RequestError;
@@ -26,9 +26,9 @@ use crate::operations::attempts::FullStory;
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::events::Recipients;
 use crate::operations::format::{describe_reason, number, pretty_json, sentence, shown_reason};
+use crate::operations::message_context::{Children, Story};
 use crate::operations::shown_once::ShownOnce;
 use crate::operations::stable_ids::row_id;
-use crate::operations::message_context::{Children, Story};
 use crate::query::parse_id;
 
 /// A pretty-printed payload or checkpoint is truncated at this size.
@@ -36,15 +36,13 @@ const JSON_BYTES_MAX: usize = 256 << 10;
 /// Most bytes of a binary payload in its hex dump.
 const HEX_DUMP_BYTES_MAX: usize = 4 << 10;
 
-pub async fn show(
-    State(admin): State<Admin>,
-    id: Result<Path<String>, PathRejection>,
-) -> Result<Response, ErrorPage> {
+pub async fn show(State(admin): State<Admin>, id: Result<Path<String>, PathRejection>) -> Result<Response, ErrorPage> {
     // The ID that a target saw for a copy may differ from the ID of the copy's row.
     let id = row_id(&*admin.store, parse_id(&id?.0)?).await?;
     let Some(full_story) = admin.load_message(id).await? else { return deleted_message_page(&admin, id).await };
     let story = &full_story.story;
-    let (message, summary) = (&story.message, &story.message.summary);
+    let message = &story.message;
+    let summary = &story.message.summary;
     let is_event = full_story.recipients.is_some();
     // Each refresh searches for related messages, so the page only refreshes while it may change.
     let needs_refresh = shows_undelivered_message(&full_story);
@@ -172,13 +170,15 @@ fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_e
 }
 
 fn facts(story: &Story, event_type: Option<&str>, copy_info: Option<&CopyInfo>, is_event: bool) -> Markup {
-    let (message, summary) = (&story.message, &story.message.summary);
+    let message = &story.message;
+    let summary = &story.message.summary;
     let key = copy_info.map_or(&summary.key, |info| &info.key);
     let reason = shown_reason(summary.reason.as_deref(), summary.last_error.as_deref()).and_then(describe_reason);
     // An error that the list of attempts shows is not repeated here.
     let error = if attempts::latest_attempt_has_last_error(message) { None } else { summary.last_error.as_deref() };
     let delivered_label = if is_event { "routed" } else { "delivered" };
-    let time_fact = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
+    let time_fact =
+        |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
     html! {
         dl.facts {
             (optional_fact("ID", Some(&summary.id)))

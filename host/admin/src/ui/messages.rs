@@ -12,7 +12,7 @@ use outboxd_core::{MessageId, Reason, Routing, State as MessageState};
 
 use super::context::{csrf_field, outbox_field, relative, url};
 use super::frame::{Page, PageResult};
-use super::layout::{hidden, last_error, link, link_with, timestamp, state_tag, text};
+use super::layout::{hidden, last_error, link, link_with, state_tag, text, timestamp};
 use super::{endpoints, notice, related};
 use crate::Admin;
 use crate::error::RequestError;

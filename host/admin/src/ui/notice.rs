@@ -82,7 +82,8 @@ impl Notice {
                 "Nothing was discarded: the messages were already delivered or discarded.".to_owned()
             }
             (DoneAction::Redrive, count) => {
-                let spread_over = |ms: u64| format!("spread over {}", outboxd_base::times::span(ms.saturating_mul(count)));
+                let spread_over =
+                    |ms: u64| format!("spread over {}", outboxd_base::times::span(ms.saturating_mul(count)));
                 format!(
                     "Redriven: {count}. They will be delivered again, {}.",
                     self.spacing_ms.map_or("100 per second".into(), spread_over)

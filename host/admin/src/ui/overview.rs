@@ -26,9 +26,11 @@ const CAUSES_MAX: usize = 3;
 
 pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
     let Query(fields) = fields?;
-    let (period, sort) = (fields.period()?, fields.get("sort"));
+    let period = fields.period()?;
+    let sort = fields.get("sort");
     // In this activity, making a message's copies doesn't count as a delivery.
-    let (activity, paused_plugins) = tokio::join!(activity_without_fan_out(&admin, period), plugins::paused_names(&admin));
+    let (activity, paused_plugins) =
+        tokio::join!(activity_without_fan_out(&admin, period), plugins::paused_names(&admin));
     let loaded_plugins = (admin.plugins)();
     let brokers = admin.brokers.list();
     let schedule_statuses = crate::schedules::list(&admin).await;

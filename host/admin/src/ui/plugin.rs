@@ -10,7 +10,7 @@ use outboxd_plugin::PluginInfo;
 
 use super::context::url;
 use super::frame::{Page, PageResult};
-use super::layout::{link, timestamp, period_switch, text};
+use super::layout::{link, period_switch, text, timestamp};
 use super::plugin_table::{PluginGroup, Table, pause_button};
 use super::plugins;
 use crate::Admin;
@@ -24,7 +24,8 @@ pub async fn show(
     name: Result<Path<String>, PathRejection>,
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
-    let (Path(name), Query(fields)) = (name?, fields?);
+    let Path(name) = name?;
+    let Query(fields) = fields?;
     let plugin = (admin.plugins)().into_iter().find(|plugin| plugin.name == name);
     let plugin = &plugin.ok_or_else(|| RequestError::NotFound(format!("this relay has no plugin {name:?}")))?;
     let period = fields.period()?;
@@ -126,7 +127,9 @@ fn limits(plugin: &PluginInfo, status: Option<&PluginStatus>) -> Markup {
 
 /// Describes a plugin's current concurrency and what limits it. Returns `None` if the limit is
 /// fixed and high enough.
-fn describe_concurrency(PluginConcurrency { limit, is_automatic, restraint, .. }: &PluginConcurrency) -> Option<String> {
+fn describe_concurrency(
+    PluginConcurrency { limit, is_automatic, restraint, .. }: &PluginConcurrency,
+) -> Option<String> {
     let why = match restraint {
         Restraint::Demand if !is_automatic => return None,
         Restraint::Demand => "it grows when more are needed",

@@ -203,11 +203,12 @@ impl Table<'_> {
         let is_plugin_paused = plugin.is_some_and(|(_, is_paused)| is_paused);
         let plugin = plugin.map(|(plugin, _)| plugin);
         let stats = &topic.stats;
-        let page_link = |path: &str, state: &str| url(link(path, &[("topic", Some(&stats.topic)), ("state", Some(state))]));
+        let page_link =
+            |path: &str, state: &str| url(link(path, &[("topic", Some(&stats.topic)), ("state", Some(state))]));
         let error = if is_standalone { last_error(topic) } else { None };
         // The topic of a plugin's copies starts with the plugin's name, which needn't be repeated.
-        let own_copies = CopyTopic::parse(&stats.topic)
-            .filter(|copies| plugin.is_some_and(|plugin| plugin.name == copies.plugin()));
+        let own_copies =
+            CopyTopic::parse(&stats.topic).filter(|copies| plugin.is_some_and(|plugin| plugin.name == copies.plugin()));
         let name = match own_copies {
             Some(CopyTopic::Endpoints { .. }) => "Customer endpoints",
             Some(CopyTopic::Subscriber { original, .. }) => original,
@@ -236,7 +237,8 @@ impl Table<'_> {
     /// Shows the numeric cells of a row. Each links to a page that is filtered by the row's topic or
     /// plugin. `kind` is `topic` or `plugin`, and `row_name` is its name.
     fn cells(&self, kind: &str, row_name: &str, topics: &[Topic]) -> Markup {
-        let page_link = |path: &str, parameter: &str, value: &str| link(path, &[(kind, Some(row_name)), (parameter, Some(value))]);
+        let page_link =
+            |path: &str, parameter: &str, value: &str| link(path, &[(kind, Some(row_name)), (parameter, Some(value))]);
         // The link and the sparkline's colour, for each of `COLUMNS` after the name.
         let links = [
             (page_link("/messages", "state", "pending,processing,held"), ""),

@@ -9,7 +9,7 @@ use outboxd_plugin::PluginInfo;
 use tokio::time::timeout;
 
 use super::context::url;
-use super::layout::{link, escape_path_segment, text};
+use super::layout::{escape_path_segment, link, text};
 use crate::Admin;
 use crate::operations::pauses::paused_plugins;
 use crate::topics::READ_TIMEOUT;

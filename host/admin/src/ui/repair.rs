@@ -11,7 +11,7 @@ use outboxd_store::Changed;
 
 use super::context::{csrf_field, url};
 use super::forms::SubmittedForm;
-use super::frame::{Page, ErrorPage, PageResult};
+use super::frame::{ErrorPage, Page, PageResult};
 use super::layout::{hidden, text};
 use crate::Admin;
 use crate::error::RequestError;

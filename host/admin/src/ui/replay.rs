@@ -15,7 +15,7 @@ use outboxd_base::times::span;
 use super::confirm::{RATES, in_doubt_caveat};
 use super::context::{csrf_field, outbox_field, relative, url};
 use super::forms::SubmittedForm;
-use super::frame::{Page, ErrorPage, PageResult};
+use super::frame::{ErrorPage, Page, PageResult};
 use super::layout::{hidden, link, link_with, text};
 use crate::Admin;
 use crate::actions::FilterValue;
@@ -54,8 +54,10 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let Query(fields) = fields?;
     fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS])?;
     // `terms` are the search filters. `prepare` selects the messages, and changes nothing.
-    let (terms, prepared) = (fields.terms(), parse_request(&fields).prepare(&admin).await?);
-    let (count, breakdown) = (prepared.selection.count(), prepared.selection.counts());
+    let terms = fields.terms();
+    let prepared = parse_request(&fields).prepare(&admin).await?;
+    let count = prepared.selection.count();
+    let breakdown = prepared.selection.counts();
     let retention_note = describe_reach(oldest_delivery(&*admin.store).await?);
     let question = format!("Replay {}", prepared.replay.describe(count));
     let back = match fields.get("endpoint") {
@@ -122,7 +124,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
 /// Shows the form that changes the recipient and the time range, and then previews the replay
 /// again.
 fn options_form(admin: &Admin, fields: &Fields) -> Markup {
-    let (plugins, terms) = (admin.handlers.routing(), fields.terms());
+    let plugins = admin.handlers.routing();
+    let terms = fields.terms();
     let subscribers: Vec<&str> =
         plugins.iter().filter(|plugin| !plugin.subscriptions.is_empty()).map(|plugin| plugin.plugin.as_str()).collect();
     let any_plugin_has_endpoints = plugins.iter().any(|plugin| plugin.tenant.is_some());

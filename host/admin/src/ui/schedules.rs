@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use outboxd_store::StoreError;
 
 use super::context::url;
-use super::layout::{link, timestamp, text};
+use super::layout::{link, text, timestamp};
 use crate::schedules::ScheduleStatus;
 
 /// Shows nothing if no plugin has a schedule.

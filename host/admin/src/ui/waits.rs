@@ -8,11 +8,11 @@ use std::time::Duration;
 use maud::{Markup, html};
 use outboxd_base::handler::Route;
 use outboxd_base::times::span;
-use outboxd_core::{MessageId, Order, KeyPauseCause, State};
+use outboxd_core::{KeyPauseCause, MessageId, Order, State};
 use outboxd_store::{MessageDetail, StoreError};
 
 use super::context::url;
-use super::layout::{link, timestamp, text};
+use super::layout::{link, text, timestamp};
 use super::plugins;
 use crate::Admin;
 use crate::operations::message_context::{is_redriven_before, is_replayed_before};
@@ -62,12 +62,15 @@ pub async fn section(admin: &Admin, id: MessageId, message: &MessageDetail) -> R
 
 /// Explains why a message is not due yet.
 fn delay_reason(message: &MessageDetail) -> Markup {
-    let (summary, next_attempt) = (&message.summary, message.history.len());
+    let summary = &message.summary;
+    let next_attempt = message.history.len();
     let due = timestamp(summary.available_at_ms);
     // `next_attempt` is the index that the next attempt will have in the history, so this is true
     // if the message was redriven or replayed since its last attempt.
-    let is_redriven_or_replayed = is_redriven_before(message, next_attempt) || is_replayed_before(message, next_attempt);
-    let is_held_back = summary.last_error.as_ref().is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK));
+    let is_redriven_or_replayed =
+        is_redriven_before(message, next_attempt) || is_replayed_before(message, next_attempt);
+    let is_held_back =
+        summary.last_error.as_ref().is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK));
     html! {
         @if is_redriven_or_replayed {
             "Its place in a redrive or replay. It is due " (due) "."
@@ -90,7 +93,8 @@ async fn key_reasons(
     key: &str,
     route: Option<&Route>,
 ) -> Result<Vec<Markup>, StoreError> {
-    let (topic, is_held) = (&message.summary.topic, message.summary.state == "held");
+    let topic = &message.summary.topic;
+    let is_held = message.summary.state == "held";
     let wait = admin.store.key_wait(topic, key).await?;
     let mut reasons = Vec::new();
     if let Some((cause, remaining)) = wait.pause {

@@ -65,8 +65,9 @@ pub fn memory_bytes() -> Option<u64> {
     // With cgroups v2, the limits of this process's group and of all its ancestors apply.
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let own_group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
-    let v2_files =
-        std::path::Path::new(own_group).ancestors().map(|group| format!("/sys/fs/cgroup{}/memory.max", group.display()));
+    let v2_files = std::path::Path::new(own_group)
+        .ancestors()
+        .map(|group| format!("/sys/fs/cgroup{}/memory.max", group.display()));
     let v1_file = String::from("/sys/fs/cgroup/memory/memory.limit_in_bytes");
     let container_limits = v2_files.chain([v1_file]).filter_map(read_number);
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();

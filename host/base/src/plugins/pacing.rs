@@ -68,10 +68,7 @@ pub struct PacingRequest {
 #[derive(Clone, Copy, Debug)]
 pub enum PacingDecision {
     /// Send the request after `wait`, and report its reply with `ticket`.
-    SendAfter {
-        wait: Duration,
-        ticket: Ticket,
-    },
+    SendAfter { wait: Duration, ticket: Ticket },
     /// The destination is at its limit of calls in flight, and one of them should end soon.
     AskAgain,
     /// End the call. Its message waits in the table, in this line: the destination's queue of first
@@ -167,7 +164,13 @@ impl CallPacing {
     /// Asks the pacer once, and records its decision. The state stays locked meanwhile, so that a
     /// call is never held back while another of its requests is allowed. The returned ID is valid
     /// only with `SendAfter`.
-    fn decide(&self, to: Destination, is_write: bool, wait_max: Duration, waited: Duration) -> (PacingDecision, RequestId) {
+    fn decide(
+        &self,
+        to: Destination,
+        is_write: bool,
+        wait_max: Duration,
+        waited: Duration,
+    ) -> (PacingDecision, RequestId) {
         let mut state = self.state.lock();
         self.report_replies(&mut state);
         let id = RequestId(state.requests.len());

@@ -18,7 +18,8 @@ pub(super) struct Layer<'a> {
 
 /// Returns the text itself, then each further level of decoding that changes it.
 pub(super) fn layers(text: &str) -> impl Iterator<Item = Layer<'_>> {
-    std::iter::successors(Some(Layer { text: text.into(), offsets: Vec::new() }), Layer::decoded_once).take(DEPTH_MAX + 1)
+    std::iter::successors(Some(Layer { text: text.into(), offsets: Vec::new() }), Layer::decoded_once)
+        .take(DEPTH_MAX + 1)
 }
 
 /// Returns a text with its escapes decoded, also nested ones.
@@ -40,7 +41,8 @@ impl<'a> Layer<'a> {
     /// Decodes one more level. Returns `None` if the text has no escapes left.
     fn decoded_once(&self) -> Option<Layer<'a>> {
         self.text.match_indices(['%', '\\', '&']).find(|(at, _)| parse_escape(&self.text[*at..]).is_some())?;
-        let (mut text, mut offsets) = (String::with_capacity(self.text.len()), Vec::with_capacity(self.text.len() + 1));
+        let mut text = String::with_capacity(self.text.len());
+        let mut offsets = Vec::with_capacity(self.text.len() + 1);
         let mut at = 0;
         while let Some(plain) = self.text[at..].chars().next() {
             let (char, length) = parse_escape(&self.text[at..]).unwrap_or((plain, plain.len_utf8()));

@@ -112,8 +112,9 @@ pub(super) fn looks_generated(value: &str) -> bool {
 /// Returns the values of JSON fields and XML elements that hold credentials, such as an OAuth response's `access_token`. The text
 /// may be truncated.
 pub(super) fn all_credential_fields(text: &str) -> impl Iterator<Item = &str> {
-    let is_credential =
-        |(name, value): &(&str, &str)| is_credential_name(name) || (may_name_credential(name) && looks_generated(value));
+    let is_credential = |(name, value): &(&str, &str)| {
+        is_credential_name(name) || (may_name_credential(name) && looks_generated(value))
+    };
     fields(text).filter(is_credential).map(|(_, value)| without_scheme(value)).filter(|value| *value != "undefined")
 }
 

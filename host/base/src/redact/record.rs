@@ -55,7 +55,8 @@ impl<'a> RecordRedactor<'a> {
         let suspects =
             Values::of(patterns::credential_fields(text).chain(patterns::jwt_signatures(text)).chain(in_urls));
         let ranges = self.redactor.find(text, &suspects, &|value| self.is_in_message(value));
-        let numbers = ranges.iter().take(NUMBERED_MASKS_MAX).map_while(|range| self.mask_number(&text[range.clone()])).collect();
+        let numbers =
+            ranges.iter().take(NUMBERED_MASKS_MAX).map_while(|range| self.mask_number(&text[range.clone()])).collect();
         (apply_masks(text, &ranges).into_owned(), numbers)
     }
 

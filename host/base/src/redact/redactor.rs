@@ -131,12 +131,21 @@ impl Redactor {
     }
 
     /// Returns the ranges to mask. A suspect is left out if `is_readable` returns true for it.
-    pub(super) fn find(&self, text: &str, extra_suspects: &Values, is_readable: &dyn Fn(&str) -> bool) -> Vec<Range<usize>> {
+    pub(super) fn find(
+        &self,
+        text: &str,
+        extra_suspects: &Values,
+        is_readable: &dyn Fn(&str) -> bool,
+    ) -> Vec<Range<usize>> {
         let State { settings, watched, parameters, .. } = &mut *self.0.lock();
         // The lists are in the order of `Kind`'s variants.
         let [secrets, credentials, fields, suspects] = watched.each_mut().map(WatchList::index);
-        Search { credentials: &[&**settings, secrets, credentials, fields], suspects: &[suspects, extra_suspects], parameters }
-            .find(text, is_readable)
+        Search {
+            credentials: &[&**settings, secrets, credentials, fields],
+            suspects: &[suspects, extra_suspects],
+            parameters,
+        }
+        .find(text, is_readable)
     }
 }
 
@@ -165,8 +174,9 @@ impl State {
     /// Remembers a value, unless it is too short to search for. Except for a secret, it also skips a
     /// word such as `undefined`, and a value that starts with the message's ID.
     fn watch(&mut self, kind: Kind, value: &str) {
-        let is_harmless =
-            || uses::is_missing_credential(value) || self.message_id.is_some_and(|id| value.starts_with(&id.to_string()));
+        let is_harmless = || {
+            uses::is_missing_credential(value) || self.message_id.is_some_and(|id| value.starts_with(&id.to_string()))
+        };
         if value.len() >= BYTES_MIN && (kind == Kind::Secret || !is_harmless()) {
             self.watched[kind as usize].add(value);
         }
@@ -239,7 +249,8 @@ mod tests {
 
     #[test]
     fn the_message_id_is_not_taken_for_a_token() {
-        let (redactor, id) = (Redactor::default(), uuid::Uuid::now_v7());
+        let redactor = Redactor::default();
+        let id = uuid::Uuid::now_v7();
         redactor.begin(&Arc::default(), Some(MessageId(id)));
         redactor.watch_url(&format!("https://a.example/orders/_create/{id}"));
 

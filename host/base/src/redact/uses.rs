@@ -104,7 +104,8 @@ pub(super) fn find_in_url(url: &str, mut on_found: impl FnMut(Kind, &str)) {
     // `url_credentials` returns the values that may be credentials. One is certain if it is the
     // URL's password, or if its parameter has a name such as `token`.
     for value in url_credentials(url) {
-        let is_certain = url_password(url) == Some(value) || values_named(is_credential_name).any(|named| named == value);
+        let is_certain =
+            url_password(url) == Some(value) || values_named(is_credential_name).any(|named| named == value);
         on_found(if is_certain { Kind::Credential } else { Kind::Suspect }, value);
     }
     let suspects = values_named(patterns::may_name_credential).filter(|value| patterns::looks_generated(value));

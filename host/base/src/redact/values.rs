@@ -91,7 +91,8 @@ impl Values {
         if self.pieces.is_empty() {
             return Vec::new();
         }
-        let (bytes, mut found) = (normalize(text), Vec::new());
+        let bytes = normalize(text);
+        let mut found = Vec::new();
         for (start, first) in bytes.windows(BYTES_MIN).enumerate() {
             let (word, bit) = filter_bit(first);
             if self.filter[word] & bit == 0 {
@@ -118,7 +119,8 @@ impl Values {
 fn is_truncation(rest: &[u8]) -> bool {
     let is_escape_byte = |byte: &&u8| byte.is_ascii_alphanumeric() || b"%\\&#{".contains(byte);
     let starts_with_escape = matches!(rest, [b'%' | b'\\' | b'&', ..]);
-    let escape_length = if starts_with_escape { rest.iter().take(WINDOW).take_while(is_escape_byte).count() } else { 0 };
+    let escape_length =
+        if starts_with_escape { rest.iter().take(WINDOW).take_while(is_escape_byte).count() } else { 0 };
     let rest = &rest[escape_length..];
     rest.is_empty() || ["…", "...", "\u{fffd}"].iter().any(|mark| rest.starts_with(mark.as_bytes()))
 }

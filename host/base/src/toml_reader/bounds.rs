@@ -20,12 +20,17 @@ const DEPTH_MAX: usize = 100;
 /// On failure, returns the offset at which the text exceeds a limit, and the error.
 pub(super) fn check(text: &str) -> Result<(), (usize, String)> {
     // `open_brackets` has the depth inside each open bracket, at which its next item starts.
-    let (mut depth, mut dots, mut open_brackets) = (0, 0, Vec::new());
+    let mut depth = 0;
+    let mut dots = 0;
+    let mut open_brackets = Vec::new();
     let tokens =
         Source::new(text).lex().filter(|token| !matches!(token.kind(), TokenKind::Whitespace | TokenKind::Eof));
     for (index, token) in tokens.enumerate() {
         match token.kind() {
-            TokenKind::Dot => (depth, dots) = (depth + 1, dots + 1),
+            TokenKind::Dot => {
+                depth += 1;
+                dots += 1;
+            }
             TokenKind::LeftCurlyBracket | TokenKind::LeftSquareBracket => {
                 depth += 1;
                 open_brackets.push(depth);

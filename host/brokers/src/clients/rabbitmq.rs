@@ -111,16 +111,18 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapi
     let take_stream =
         async move |_, _| stream.lock().take().ok_or_else(|| std::io::Error::other("the connection ended").into());
     let properties = ConnectionProperties::default().with_connection_name("outboxd".into());
-    lapin::Connection::connector(uri, runtime, take_stream, properties).await.map_err(|error| match close_reason(&error) {
-        Some((AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED), why)) => {
-            SendError::Denied(format!("{LOGIN_REFUSED}: {why}"))
+    lapin::Connection::connector(uri, runtime, take_stream, properties).await.map_err(|error| {
+        match close_reason(&error) {
+            Some((AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED), why)) => {
+                SendError::Denied(format!("{LOGIN_REFUSED}: {why}"))
+            }
+            // The password was accepted. The virtual host is missing, forbidden or at its limit of connections.
+            Some((AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED), why)) => {
+                SendError::Denied(format!("the connection is not allowed: {why}"))
+            }
+            _ if matches!(error.kind(), ErrorKind::ParsingError(_)) => unavailable("the response is not AMQP"),
+            _ => unavailable(error),
         }
-        // The password was accepted. The virtual host is missing, forbidden or at its limit of connections.
-        Some((AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED), why)) => {
-            SendError::Denied(format!("the connection is not allowed: {why}"))
-        }
-        _ if matches!(error.kind(), ErrorKind::ParsingError(_)) => unavailable("the response is not AMQP"),
-        _ => unavailable(error),
     })
 }
 
@@ -139,7 +141,9 @@ impl RabbitMq {
     async fn publish(&self, channel: &Channel, message: &Outgoing) -> Result<Confirmation, SendError> {
         let destination = &message.destination;
         let (exchange, routing_key) = destination.split_once('/').unwrap_or(("", destination));
-        let (exchange, routing_key, properties) = (short_string(exchange)?, short_string(routing_key)?, properties(message)?);
+        let exchange = short_string(exchange)?;
+        let routing_key = short_string(routing_key)?;
+        let properties = properties(message)?;
         let options = BasicPublishOptions { mandatory: self.mandatory, immediate: false };
         let published = channel.basic_publish(exchange, routing_key, options, message.body(), properties).await;
         let pending_confirm = published.map_err(classify_error)?;
@@ -236,9 +240,12 @@ impl Connection for RabbitMq {
     /// to the default exchange with an empty routing key, which no queue can have as its name. A
     /// user who may not write there is blocked all the same, since the server checks the alarm first.
     async fn probe(&self) -> Result<(), SendError> {
-        let (channel, mut alarm) = (self.channel().await.map_err(unavailable)?, self.alarm.clone());
-        let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
-        let (exchange, routing_key) = (short_string("")?, short_string("")?);
+        let channel = self.channel().await.map_err(unavailable)?;
+        let mut alarm = self.alarm.clone();
+        let options = BasicPublishOptions::default();
+        let properties = BasicProperties::default();
+        let exchange = short_string("")?;
+        let routing_key = short_string("")?;
         let published = async { channel.basic_publish(exchange, routing_key, options, b"0", properties).await?.await };
         tokio::select! {
             _ = published => {}
@@ -258,7 +265,10 @@ impl Connection for RabbitMq {
 /// So all returns are known once all confirms have arrived. If there was a return and some confirms
 /// are missing, further returns may be missing too, and the other acknowledged messages count as
 /// unknown.
-fn classify_confirmations(messages: &[&Outgoing], confirmations: Vec<Result<Confirmation, SendError>>) -> Vec<Result<(), SendError>> {
+fn classify_confirmations(
+    messages: &[&Outgoing],
+    confirmations: Vec<Result<Confirmation, SendError>>,
+) -> Vec<Result<(), SendError>> {
     // The IDs of the returned messages. `None` stands for a return without an ID.
     let mut returned = HashSet::new();
     for confirmation in confirmations.iter().flatten() {
@@ -278,7 +288,9 @@ fn classify_confirmations(messages: &[&Outgoing], confirmations: Vec<Result<Conf
     let classify = |(message, confirmation): (&&Outgoing, Result<Confirmation, SendError>)| match confirmation {
         Ok(Confirmation::Ack(_)) if returned.is_empty() => Ok(()),
         Ok(Confirmation::Ack(_)) if returned.contains(&Some(message.id.clone())) => Err(unroutable(message)),
-        Ok(Confirmation::Ack(_)) if has_return_without_id || may_miss_returns => Err(SendError::Unknown(unroutable(message).to_string())),
+        Ok(Confirmation::Ack(_)) if has_return_without_id || may_miss_returns => {
+            Err(SendError::Unknown(unroutable(message).to_string()))
+        }
         Ok(Confirmation::Ack(_)) => Ok(()),
         Ok(Confirmation::Nack(_) | Confirmation::NotRequested) => Err(rejected(message)),
         Err(error @ SendError::Unknown(_)) => Err(denial.clone().unwrap_or(error)),
@@ -298,8 +310,10 @@ fn rejected(message: &Outgoing) -> SendError {
 }
 
 fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
-    let mut properties = BasicProperties::default().with_delivery_mode(PERSISTENT).with_message_id(short_string(&message.id)?);
-    let (mut headers, mut seen_properties) = (FieldTable::default(), vec![]);
+    let mut properties =
+        BasicProperties::default().with_delivery_mode(PERSISTENT).with_message_id(short_string(&message.id)?);
+    let mut headers = FieldTable::default();
+    let mut seen_properties = vec![];
     // A table has one value for each name. Go backwards, so that the last header of a name keeps it or
     // sets its property, and earlier ones become other headers.
     for (mut name, value) in Vec::from_iter(message.wire_headers(Protocol::Amqp)).into_iter().rev() {

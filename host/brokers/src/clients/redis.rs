@@ -92,7 +92,8 @@ impl Connection for Redis {
         let Nodes::Primary(_, connection) = &self.nodes else {
             return send_each(self, batch.iter_mut().collect()).await;
         };
-        let (mut pipeline, mut sent) = (redis::Pipeline::with_capacity(batch.len()), vec![]);
+        let mut pipeline = redis::Pipeline::with_capacity(batch.len());
+        let mut sent = vec![];
         for pending in batch {
             match self.add_command_for(pending.message) {
                 Ok(add) => {
@@ -138,7 +139,8 @@ impl Connection for Redis {
         // and then discards them. So ask the sentinels too, but don't fail if they are unavailable.
         if let Some(name) = &self.connector.route.options.redis.sentinel
             && let Ok(Ok(primary)) =
-                tokio::time::timeout(self.connector.route.response_limit() / 2, self.connector.ask_sentinels(name)).await
+                tokio::time::timeout(self.connector.route.response_limit() / 2, self.connector.ask_sentinels(name))
+                    .await
             && primary != *server
         {
             return Err(SendError::Unavailable(format!("the sentinels have replaced {server}")));
@@ -171,7 +173,8 @@ impl Redis {
 
     /// Builds the command that adds a message to its stream.
     fn add_command_for(&self, message: &Outgoing) -> Result<Cmd, SendError> {
-        let (RedisOptions { length: entries_max, remember: dedup_window, .. }, stream) = (&self.connector.route.options.redis, &message.destination);
+        let RedisOptions { length: entries_max, remember: dedup_window, .. } = &self.connector.route.options.redis;
+        let stream = &message.destination;
         let mut add = Cmd::new();
         match dedup_window.as_millis() as u64 {
             // Deduplication is turned off.
@@ -241,7 +244,8 @@ enum Role {
 impl Connector {
     /// Connects to a primary, or to the whole cluster if `server` is one of its nodes.
     async fn open(&self, server: Server) -> Result<Nodes, SendError> {
-        let (options, login) = (&self.route.options, self.route.options.current_login());
+        let options = &self.route.options;
+        let login = self.route.options.current_login();
         let settings = credentials(login.user.as_ref(), login.password.as_ref()).set_db(options.redis.database.into());
         let node = self.connection_info(&server, settings)?;
         let connection = self.connect_to(node.clone()).await?;
@@ -294,7 +298,8 @@ impl Connector {
             None => Client::open(node),
         };
         let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-        let (client, config) = (client.map_err(|error| self.classify_error(error))?, config.set_dns_resolver(self.clone()));
+        let client = client.map_err(|error| self.classify_error(error))?;
+        let config = config.set_dns_resolver(self.clone());
         client.get_multiplexed_async_connection_with_config(&config).await.map_err(|error| self.classify_error(error))
     }
 
@@ -322,7 +327,8 @@ impl Connector {
     ) -> Result<(), SendError> {
         let reply = cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
         let slot_ranges = reply.map_err(|error| self.classify_error(error))?;
-        let mut primaries: Vec<Server> = slot_ranges.iter().filter_map(|range| primary_of_range(range, asked)).collect();
+        let mut primaries: Vec<Server> =
+            slot_ranges.iter().filter_map(|range| primary_of_range(range, asked)).collect();
         primaries.sort_by_key(Server::to_string);
         primaries.dedup();
         if primaries.is_empty() {

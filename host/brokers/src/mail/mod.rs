@@ -47,7 +47,10 @@ impl Mail {
     fn from_sender(sender: Address, message: &Outgoing) -> Result<Mail, String> {
         let mut fields = Fields::parse(message.body())?;
         let mut list = |name: &str| mailboxes(fields.take(name)?).map_err(|why| format!("field {name:?}: {why}"));
-        let (to, cc, bcc, reply_to) = (list("to")?, list("cc")?, list("bcc")?, list("reply_to")?);
+        let to = list("to")?;
+        let cc = list("cc")?;
+        let bcc = list("bcc")?;
+        let reply_to = list("reply_to")?;
         let recipients = distinct_recipients(to.iter().chain(&cc).chain(&bcc))?;
         let from_name = fields.take::<String>("from_name")?.and_then(|name| address::display_name(&name));
         let message_id = format!("<{}@{}>", utf8_percent_encode(&message.id, ESCAPED_IN_ID), sender.domain());
@@ -171,7 +174,10 @@ fn custom_header(name: &str, value: &str) -> Result<String, String> {
     let is_printable = name.bytes().all(|byte| byte.is_ascii_graphic());
     match HeaderName::new_from_ascii(sent_name) {
         Ok(sent_name) if is_printable => Ok(format_header(HeaderValue::new(sent_name, single_line(value)))),
-        _ => Err(format!("header name {:?} must have at most 76 ASCII characters, and no space or colon", safe_text(name, 100))),
+        _ => Err(format!(
+            "header name {:?} must have at most 76 ASCII characters, and no space or colon",
+            safe_text(name, 100)
+        )),
     }
 }
 

@@ -234,7 +234,8 @@ impl Endpoints<'_> {
         }
         let rows = DB::select_endpoints(transaction, self.outbox, self.tenant).await;
         let rows = rows.map_err(|error| with_advice(error.into(), self.outbox, "endpoints"))?;
-        let mut endpoints = rows.iter().map(|row| parse_endpoint(row)).collect::<Result<Vec<_>, _>>().map_err(decode_error)?;
+        let mut endpoints =
+            rows.iter().map(|row| parse_endpoint(row)).collect::<Result<Vec<_>, _>>().map_err(decode_error)?;
         // An ID starts with the time of its creation.
         endpoints.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(endpoints)

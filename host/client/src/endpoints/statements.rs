@@ -61,8 +61,9 @@ impl CallsEndpoints for Postgres {
         let function = outbox.postgres_name(&format!("endpoint_{}", call.action));
         // `add` returns a record, of which only the ID is needed.
         let field = if call.action == "add" { ".id" } else { "" };
-        let mut query =
-            sqlx::query_scalar(AssertSqlSafe(format!("select ({function}({argument_list})){field}::text {IN_TRANSACTION}")));
+        let mut query = sqlx::query_scalar(AssertSqlSafe(format!(
+            "select ({function}({argument_list})){field}::text {IN_TRANSACTION}"
+        )));
         for (_, value) in call.arguments {
             query = query.bind(value);
         }
@@ -75,8 +76,8 @@ impl CallsEndpoints for Postgres {
         outbox: &Outbox,
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
-        let (fields, table) =
-            (json_fields(|time| format!("floor(extract(epoch from {time}) * 1000)")), outbox.postgres_name("endpoints"));
+        let fields = json_fields(|time| format!("floor(extract(epoch from {time}) * 1000)"));
+        let table = outbox.postgres_name("endpoints");
         let select = AssertSqlSafe(format!("select json_build_object({fields})::text from {table} where tenant = $1"));
         sqlx::query_scalar(select).bind(tenant).persistent(outbox.prepared).fetch_all(&mut **transaction).await
     }
@@ -89,7 +90,8 @@ impl CallsEndpoints for MySql {
         call: Call,
     ) -> Result<String, PublishError> {
         mysql::require_transaction(transaction).await?;
-        let (procedure, argument_list) = (outbox.mysql_name(&format!("endpoint_{}", call.action)), call.argument_list(|_, _| "?".into()));
+        let procedure = outbox.mysql_name(&format!("endpoint_{}", call.action));
+        let argument_list = call.argument_list(|_, _| "?".into());
         let mut query = sqlx::query(AssertSqlSafe(format!("call {procedure}({argument_list})")));
         for (_, value) in call.arguments {
             query = query.bind(value);
@@ -125,7 +127,8 @@ impl CallsEndpoints for Sqlite {
     ) -> Result<String, PublishError> {
         sqlite::require_transaction(transaction).await?;
         // On SQLite, a routine is called by inserting its arguments, which fires a trigger.
-        let (table, action) = (outbox.sqlite_name("endpoint_call"), call.action);
+        let table = outbox.sqlite_name("endpoint_call");
+        let action = call.action;
         let columns = call.argument_list(|name, _| name.into());
         let values = call.argument_list(|name, _| match name {
             "grace_ms" => "cast(? as integer)".into(),
@@ -148,7 +151,8 @@ impl CallsEndpoints for Sqlite {
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
         // SQLite already stores times as milliseconds.
-        let (fields, table) = (json_fields(str::to_owned), outbox.sqlite_name("endpoints"));
+        let fields = json_fields(str::to_owned);
+        let table = outbox.sqlite_name("endpoints");
         let select = AssertSqlSafe(format!("select json_object({fields}) from {table} where tenant = ?"));
         sqlx::query_scalar(select).bind(tenant.to_owned()).fetch_all(&mut **transaction).await
     }

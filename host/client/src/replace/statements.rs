@@ -89,8 +89,9 @@ impl Replaces for MySql {
             sqlx::raw_sql(AssertSqlSafe(allow)).execute(&mut **transaction).await?;
         }
         let call = format!("call {}(?, ?, ?, ?, ?, ?, ?, ?)", outbox.mysql_name("replace"));
-        let called =
-            bind_arguments!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message).execute(&mut **transaction).await;
+        let called = bind_arguments!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message)
+            .execute(&mut **transaction)
+            .await;
         if raised_limit.is_some() {
             sqlx::raw_sql("set @outboxd_payload_max = @outboxd_callers_max").execute(&mut **transaction).await?;
         }
@@ -112,10 +113,15 @@ impl Replaces for Sqlite {
         sqlite::require_transaction(transaction).await?;
         let columns = "topic, replace_key, payload, key, headers, delay_ms, max_wait_ms, expires_ms";
         // The insert fires a trigger, which publishes the message and notes its ID in `replacements`.
-        let insert = format!("insert into {} ({columns}) values (?, ?, ?, ?, ?, ?, ?, ?)", outbox.sqlite_name("replace"));
-        bind_arguments!(sqlx::query(AssertSqlSafe(insert)), replace_key, max_wait, message).execute(&mut **transaction).await?;
-        let select =
-            format!("select message_id from {} where topic = ? and replace_key = ?", outbox.sqlite_name("replacements"));
+        let insert =
+            format!("insert into {} ({columns}) values (?, ?, ?, ?, ?, ?, ?, ?)", outbox.sqlite_name("replace"));
+        bind_arguments!(sqlx::query(AssertSqlSafe(insert)), replace_key, max_wait, message)
+            .execute(&mut **transaction)
+            .await?;
+        let select = format!(
+            "select message_id from {} where topic = ? and replace_key = ?",
+            outbox.sqlite_name("replacements")
+        );
         let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(message.topic.clone()).bind(replace_key.to_owned());
         Ok(query.fetch_one(&mut **transaction).await?)
     }

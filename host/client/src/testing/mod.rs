@@ -77,7 +77,8 @@ pub async fn assert_not_published<C: TestConnection>(connection: &mut C, outbox:
 }
 
 async fn assert_count<C: TestConnection>(connection: &mut C, outbox: &Outbox, expected: Expected) -> Vec<Message> {
-    let messages = read_messages(connection, outbox).await.unwrap_or_else(|error| panic!("cannot read the outbox: {error}"));
+    let messages =
+        read_messages(connection, outbox).await.unwrap_or_else(|error| panic!("cannot read the outbox: {error}"));
     expected.check(messages).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
@@ -89,11 +90,13 @@ async fn create<C: TestConnection>(connection: &mut C, table: &TableName) -> Res
         let error = format!("table {table}: SQLite has no schema {schema:?}; write the table's name alone");
         return Err(PublishError::Invalid(error));
     }
-    let (messages, versions) = (table.table(), table.derived("versions"));
+    let messages = table.table();
+    let versions = table.derived("versions");
     let has_messages_table = exists(connection, table, messages).await?;
     let has_versions_table = exists(connection, table, &versions).await?;
     if has_messages_table != has_versions_table {
-        let (present, absent) = if has_messages_table { (messages, versions.as_str()) } else { (versions.as_str(), messages) };
+        let (present, absent) =
+            if has_messages_table { (messages, versions.as_str()) } else { (versions.as_str(), messages) };
         return Err(PublishError::Invalid(format!(
             "table {present:?} exists without {absent:?}; drop it, pass another table, or run \"outboxd migrate\""
         )));
@@ -130,7 +133,11 @@ async fn read_messages<C: TestConnection>(connection: &mut C, outbox: &Outbox) -
 }
 
 /// Runs a statement in which `{table}` stands for the outbox table.
-async fn query_table<C: TestConnection>(connection: &mut C, outbox: &Outbox, sql: &str) -> Result<Vec<Row>, PublishError> {
+async fn query_table<C: TestConnection>(
+    connection: &mut C,
+    outbox: &Outbox,
+    sql: &str,
+) -> Result<Vec<Row>, PublishError> {
     let sql = sql.replace("{table}", &qualified(C::KIND, &outbox.table, outbox.table.table()));
     query(connection, &sql).await.map_err(|error| with_advice(error.into(), &outbox.table))
 }

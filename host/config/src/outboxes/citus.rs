@@ -149,13 +149,18 @@ mod tests {
     #[test]
     fn a_moved_or_split_shard_is_removed_and_its_successors_are_added() {
         let list = |placed: &[(i64, &str)]| cluster(None).listing(shards(placed)).unwrap().outboxes;
-        let before =
-            list(&[(1, "w1"), (2, "w1"), (3, "w2")]).into_iter().map(|outbox| (outbox.name, outbox.placement)).collect();
+        let before = list(&[(1, "w1"), (2, "w1"), (3, "w2")])
+            .into_iter()
+            .map(|outbox| (outbox.name, outbox.placement))
+            .collect();
 
         let changes = Changes::between(&before, list(&[(1, "w1"), (2, "w2"), (4, "w2"), (5, "w2")]));
 
         assert_eq!(changes.removed, ["shop/2", "shop/3"]);
-        assert_eq!(Vec::from_iter(changes.added.iter().map(|outbox| outbox.name.as_str())), ["shop/2", "shop/4", "shop/5"]);
+        assert_eq!(
+            Vec::from_iter(changes.added.iter().map(|outbox| outbox.name.as_str())),
+            ["shop/2", "shop/4", "shop/5"]
+        );
     }
 
     #[test]

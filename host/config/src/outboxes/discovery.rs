@@ -56,7 +56,8 @@ impl Discovery {
                 "the query returned more than {DISCOVERY_ROWS_MAX} rows; split them among several relays"
             ));
         }
-        let (mut names, mut rejected) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut rejected = BTreeSet::new();
         for row in rows.iter().filter(|row| self.only.is_none() || **row == self.only) {
             let Some(name) = row.as_deref() else {
                 rejected.insert("a name is NULL; exclude it in the query".to_owned());

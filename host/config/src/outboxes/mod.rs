@@ -17,7 +17,7 @@ use outboxd_store::citus::Placement;
 pub use self::citus::Cluster;
 pub use self::discovery::{Changes, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Discovery, Listing};
 pub(crate) use self::read::{Context, outboxes, source};
-use crate::database_name::{path_of, canonical_name};
+use crate::database_name::{canonical_name, path_of};
 use crate::server_credentials::DatabaseCredential;
 use crate::source::Source;
 

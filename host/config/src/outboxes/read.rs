@@ -97,7 +97,8 @@ pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: 
         section.error(name, r#"must be a table; write NAME = { database = "postgres://HOST/NAME" }"#);
         return None;
     }
-    let (reader, top_level) = (section.table(name)?, context.top_level);
+    let reader = section.table(name)?;
+    let top_level = context.top_level;
     let is_citus = reader.has("citus");
     let is_discovered = reader.has("discover") && !is_citus;
     let outbox = OutboxConfig {
@@ -186,7 +187,12 @@ fn check_placeholders(reader: &Reader, outbox: &OutboxConfig, is_discovered: boo
 
 /// Reads the table `discover`. Its query runs in the *control* database, which is the entry's own
 /// unless `discover` has a `database`.
-fn read_discovery(entry: &Reader, template: OutboxConfig, only: Option<&str>, context: &Context<'_>) -> Option<Discovery> {
+fn read_discovery(
+    entry: &Reader,
+    template: OutboxConfig,
+    only: Option<&str>,
+    context: &Context<'_>,
+) -> Option<Discovery> {
     if !entry.is_table("discover") {
         entry.error(
             "discover",

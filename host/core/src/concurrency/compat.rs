@@ -110,7 +110,9 @@ impl Concurrency {
         if has_been_idle {
             self.set_level(CONCURRENCY_START, now);
             self.limit = CONCURRENCY_START as f64;
-            (self.restraint, self.window, self.counted_at) = (Restraint::Demand, Window::new(now), now);
+            self.restraint = Restraint::Demand;
+            self.window = Window::new(now);
+            self.counted_at = now;
         }
         self.limit as usize
     }
@@ -222,10 +224,12 @@ impl Concurrency {
         match end {
             CallEnd::Success => self.limit = (self.limit + 1.0 / SUCCESSES_PER_SLOT).min(self.level as f64),
             CallEnd::TimedOut if reflects_load && self.limit > CONCURRENCY_START as f64 => {
-                (self.limit, self.lowered_by) = ((self.limit - 1.0).max(CONCURRENCY_START as f64), Restraint::Failures);
+                self.limit = (self.limit - 1.0).max(CONCURRENCY_START as f64);
+                self.lowered_by = Restraint::Failures;
             }
             CallEnd::Refused if reflects_load && now >= self.ignores_refusals_until => {
-                (self.limit, self.lowered_by) = ((self.limit - 1.0).max(1.0), Restraint::Refusals);
+                self.limit = (self.limit - 1.0).max(1.0);
+                self.lowered_by = Restraint::Refusals;
                 if call.is_alone {
                     self.lone_refusals += 1;
                 }
@@ -236,7 +240,8 @@ impl Concurrency {
         // Hanging calls would otherwise block every other message, again and again.
         let has_hung = end == CallEnd::TimedOut || (end == CallEnd::Other && now >= call.at + SLOW_FAILURE);
         if self.lone_refusals >= LONE_REFUSALS_MAX || (call.is_alone && has_hung) {
-            (self.limit, self.ignores_refusals_until) = (self.level as f64, now + REFUSALS_IGNORED_FOR);
+            self.limit = self.level as f64;
+            self.ignores_refusals_until = now + REFUSALS_IGNORED_FOR;
         }
         let calls_run_alone = self.limit < 2.0;
         if !calls_run_alone {
@@ -249,7 +254,8 @@ impl Concurrency {
         if level != self.level {
             let added = level.saturating_sub(self.level);
             self.limit = (self.limit + added as f64).min(level as f64);
-            (self.level, self.level_changed_at) = (level, now);
+            self.level = level;
+            self.level_changed_at = now;
         }
     }
 

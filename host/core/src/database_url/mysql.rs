@@ -86,11 +86,15 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
         return Err("it names no database; write it as in mysql://user:password@host/shop".into());
     }
     let (user, password) = parts.userinfo.split_once(':').unwrap_or((parts.userinfo, ""));
-    let (mut user, mut password) = (user.to_owned(), password.to_owned());
+    let mut user = user.to_owned();
+    let mut password = password.to_owned();
     // `ssl-mode` sets the explicit TLS mode. The parameters of other drivers only imply one.
-    let (mut driver_parameters, mut explicit_mode, mut implied_mode) = (Vec::new(), None, None);
+    let mut driver_parameters = Vec::new();
+    let mut explicit_mode = None;
+    let mut implied_mode = None;
     for (index, &(raw_name, value)) in parts.parameters.iter().enumerate() {
-        let (name, normalized_value) = (normalized(raw_name), normalized(value));
+        let name = normalized(raw_name);
+        let normalized_value = normalized(value);
         match (name.as_str(), Tls::of(&name, &normalized_value)) {
             ("sslmode", Some(tls)) => explicit_mode = Some(tls),
             ("sslmode", None) => {

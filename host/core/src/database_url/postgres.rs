@@ -58,11 +58,15 @@ impl PostgresUrl {
             return Err("it does not begin with \"postgres://\"".into());
         }
         let parts = Parts::of(url)?;
-        let (mut parsed, mut driver_parameters) = (PostgresUrl::default(), Vec::new());
-        let (mut hosts, mut ports) = (Vec::new(), Vec::new());
+        let mut parsed = PostgresUrl::default();
+        let mut driver_parameters = Vec::new();
+        let mut hosts = Vec::new();
+        let mut ports = Vec::new();
         // `sslmode` sets the explicit TLS mode. The parameters of other drivers imply a mode, or
         // require that the server is verified.
-        let (mut explicit_mode, mut implied_modes, mut must_verify) = (None, Vec::new(), false);
+        let mut explicit_mode = None;
+        let mut implied_modes = Vec::new();
+        let mut must_verify = false;
         for (index, &(name, value)) in parts.parameters.iter().enumerate() {
             match (normalized(name).as_str(), normalized(value).as_str()) {
                 ("sslmode", "noverify") => explicit_mode = Some("require"),
@@ -174,7 +178,8 @@ fn server_urls(
     }
     let server_url = |index: usize| {
         let mut authority = if query_hosts.is_empty() { authorities[index] } else { authorities[0] };
-        let (mut userinfo, mut parameters) = (parts.userinfo, Vec::new());
+        let mut userinfo = parts.userinfo;
+        let mut parameters = Vec::new();
         // libpq accepts a user or a port without a host. Our driver takes them only as parameters then.
         if let ("", port) = split_port(authority) {
             let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
@@ -183,7 +188,8 @@ fn server_urls(
                 // A plus sign is literal before the host, but means a space in a parameter.
                 parameters.push(format!("{name}={}", value.replace('+', "%2B").replace('&', "%26")));
             }
-            (userinfo, authority) = ("", "");
+            userinfo = "";
+            authority = "";
         }
         // A single port applies to all hosts.
         let port = query_ports.get(index).or(query_ports.first()).filter(|port| !port.is_empty());

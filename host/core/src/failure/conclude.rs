@@ -312,7 +312,8 @@ mod tests {
 
     /// The fourth attempt of a limited key that has failed ten times. Its backoff is 8 s.
     fn claim() -> Claim {
-        let (id, payload) = (MessageId(Uuid::nil()), Payload::Bytes(vec![]));
+        let id = MessageId(Uuid::nil());
+        let payload = Payload::Bytes(vec![]);
         Claim {
             message: Message {
                 id,
@@ -375,7 +376,8 @@ mod tests {
 
     #[test]
     fn an_outage_lengthens_the_delay_up_to_the_policys_longest_and_half_the_time_to_expiry() {
-        let (new, expiring) = (Past::default(), Past { expires_in: Some(100 * SECOND), ..Past::default() });
+        let new = Past::default();
+        let expiring = Past { expires_in: Some(100 * SECOND), ..Past::default() };
 
         assert_eq!(delay_and_earliest(&retry(None), &new, None, |_| {}), (8, 0));
         assert_eq!(delay_and_earliest(&retry(None), &new, MINUTE, |_| {}), (600, 0));

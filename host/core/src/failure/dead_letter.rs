@@ -59,7 +59,8 @@ mod tests {
     use crate::{MessageId, Payload};
 
     fn publish(draft: Draft) -> Message {
-        let (id, payload) = (MessageId(Uuid::nil()), Payload::Bytes(draft.payload.into_bytes()));
+        let id = MessageId(Uuid::nil());
+        let payload = Payload::Bytes(draft.payload.into_bytes());
         let headers = draft.headers.into_iter().collect();
         Message { id, topic: draft.topic.into(), key: draft.key, payload, headers, created_at_ms: 0 }
     }

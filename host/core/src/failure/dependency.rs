@@ -112,7 +112,8 @@ mod tests {
 
     #[test]
     fn a_failure_is_attributed_to_the_last_contact_or_else_the_plugin() {
-        let (api, token) = (Dependency::origin(&"https://api.example.com"), Dependency::credential("api"));
+        let api = Dependency::origin(&"https://api.example.com");
+        let token = Dependency::credential("api");
         let mut contacts = Contacts::default();
         assert_eq!(contacts.cause(), Dependency::PLUGIN);
 

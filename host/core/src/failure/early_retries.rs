@@ -126,7 +126,9 @@ impl EarlyRetries {
     /// Sets the topic's current plugin and version. A new version starts a discovery scan.
     pub fn serve(&mut self, plugin: &Arc<str>, digest: Option<&Arc<str>>, now: Instant) {
         if self.digest.as_ref() != digest {
-            (self.digest, self.next_discovery, self.scan) = (digest.cloned(), now, None);
+            self.digest = digest.cloned();
+            self.next_discovery = now;
+            self.scan = None;
         }
         self.plugin.clone_from(plugin);
     }
@@ -231,7 +233,8 @@ impl EarlyRetries {
 
         let failed_on_other_version =
             self.digest.as_ref().zip(last.digest.as_ref()).is_some_and(|(current, called)| current != called);
-        let (decision, plugin) = (outages.wake_decision(&self.plugin, wait.cause, now), self.plugin.clone());
+        let decision = outages.wake_decision(&self.plugin, wait.cause, now);
+        let plugin = self.plugin.clone();
         // The times in `wait` count from the last attempt, so subtract its age.
         let remaining = Wait { delay_ms: wait.delay_ms.saturating_sub(last.age.as_millis() as u64), ..*wait };
         let too_early_by = Duration::from_millis(wait.earliest_ms).saturating_sub(last.age);
@@ -299,7 +302,8 @@ impl EarlyRetries {
             rescan_at: None,
         };
         let awaited = self.causes.entry(wait.cause).or_insert(new);
-        (awaited.last_due_at, awaited.seen_at) = (awaited.last_due_at.max(last_due_at), awaited.seen_at.max(seen_at));
+        awaited.last_due_at = awaited.last_due_at.max(last_due_at);
+        awaited.seen_at = awaited.seen_at.max(seen_at);
         awaited.has_probe_candidate |= wait.awaits_recovery();
         awaited
     }
@@ -336,7 +340,8 @@ mod tests {
 
     impl Relay {
         fn start(digest: &str) -> Relay {
-            let (plugin, started) = ("shop".into(), test_start());
+            let plugin = "shop".into();
+            let started = test_start();
             let mut early_retries = EarlyRetries::new(started);
             early_retries.serve(&plugin, Some(&digest.into()), started);
             Relay { early_retries, outages: Outages::default(), started }
@@ -345,7 +350,8 @@ mod tests {
         /// Returns the indexes of the messages that the relay wakes `second` seconds after its
         /// start. They all failed on version "v1", one second before the start.
         fn woken(&mut self, second: u32, waits: &[Wait]) -> Vec<u128> {
-            let (age, now) = (SECOND * (second + 1), self.started + SECOND * second);
+            let age = SECOND * (second + 1);
+            let now = self.started + SECOND * second;
             let message = |(number, wait): (u128, &Wait)| DelayedMessage {
                 position: Position { due_us: 0, id: MessageId(Uuid::from_u128(number)) },
                 last: Some(LastAttempt { age, digest: Some("v1".into()), wait: Some(*wait), ..LastAttempt::default() }),

@@ -212,7 +212,8 @@ mod tests {
 
     #[test]
     fn a_version_that_never_succeeded_is_parked_at_its_first_fault_and_still_gets_messages() {
-        let (mut health, now) = (Health::default(), test_start());
+        let mut health = Health::default();
+        let now = test_start();
 
         assert_eq!(health.record(first_fault(1), now), Blame::Plugin);
         assert_eq!(health.admission(now), Admission::Trial);
@@ -253,7 +254,8 @@ mod tests {
 
     #[test]
     fn a_fault_with_effects_always_uses_an_attempt_and_final_attempts_are_then_paced() {
-        let (mut health, now) = (Health::default(), test_start());
+        let mut health = Health::default();
+        let now = test_start();
 
         assert_eq!(health.record(after_a_send(1), now), Blame::Message);
 
@@ -274,7 +276,8 @@ mod tests {
 
     #[test]
     fn a_version_that_keeps_exhausting_its_cpu_pauses_as_long_as_it_ran() {
-        let (mut health, now) = (Health::default(), test_start());
+        let mut health = Health::default();
+        let now = test_start();
 
         health.record(Fault { exhausted: Some(SECOND), ..first_fault(1) }, now);
 

@@ -54,7 +54,8 @@ impl EndedAttempt<'_> {
     /// Returns `None` if the message has had too many repeats, or if the outcome is not one that is
     /// retried with backoff.
     pub fn conclude_throttled(&self, repeats: u8, draw_jitter: impl FnMut() -> Jitter) -> Option<Conclusion> {
-        let will_be_retried = matches!(self.outcome, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. });
+        let will_be_retried =
+            matches!(self.outcome, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. });
         if !will_be_retried || repeats >= THROTTLED_REPEATS_MAX {
             return None;
         }

@@ -91,7 +91,8 @@ impl Outages {
     /// outage, returns how long the outage lasted.
     pub fn succeeded(&mut self, plugin: &str, contacts: &Contacts, now: Instant) -> Option<Duration> {
         self.clean_up(now);
-        let (states, mut longest_outage) = (self.plugins.get_mut(plugin)?, None);
+        let states = self.plugins.get_mut(plugin)?;
+        let mut longest_outage = None;
         for dependency in contacts.all() {
             let Some(state) = states.get_mut(&dependency) else { continue };
             if state.is_down(now) {
@@ -224,7 +225,9 @@ mod tests {
 
     #[test]
     fn an_outage_needs_many_failed_first_attempts_over_several_seconds() {
-        let (plugin, cause, now) = ("shop".into(), Dependency::PLUGIN, test_start());
+        let plugin = "shop".into();
+        let cause = Dependency::PLUGIN;
+        let now = test_start();
         let after = |is_first, lasted| {
             let mut outages = Outages::default();
             (0..SLOWED_AFTER_MESSAGES).for_each(|_| _ = outages.failed(&plugin, cause, is_first, now));
@@ -239,8 +242,12 @@ mod tests {
 
     #[test]
     fn an_outage_ends_only_with_a_success_that_used_its_dependency() {
-        let (plugin, now, mut outages) = ("shop".into(), test_start(), Outages::default());
-        let (down, other, later) = (Dependency::origin(&"a"), Dependency::origin(&"b"), now + STREAK_DURATION_MIN);
+        let plugin = "shop".into();
+        let now = test_start();
+        let mut outages = Outages::default();
+        let down = Dependency::origin(&"a");
+        let other = Dependency::origin(&"b");
+        let later = now + STREAK_DURATION_MIN;
         (0..DOWN_AFTER_FAILURES).for_each(|_| _ = outages.failed(&plugin, down, true, now));
 
         outages.succeeded(&plugin, &using(other), later);
@@ -309,7 +316,9 @@ mod tests {
 
     #[test]
     fn isolated_failures_are_forgotten() {
-        let (plugin, now, mut outages) = ("shop".into(), test_start(), Outages::default());
+        let plugin = "shop".into();
+        let now = test_start();
+        let mut outages = Outages::default();
 
         outages.failed(&plugin, Dependency::PLUGIN, true, now);
         outages.failed(&plugin, Dependency::origin(&"never used again"), true, now);

@@ -26,7 +26,8 @@ pub async fn deliver_all_once(
     required: RequiredPlugins,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
-    let (single_store, admin_address) = (None, None);
+    let single_store = None;
+    let admin_address = None;
     let mut delivery = Delivery::prepare(config, single_store, admin_address, required)?;
     let tasks = Tasks::default();
     delivery.shared_limits(single_store, &tasks).apply(config, limits);
@@ -38,7 +39,9 @@ pub async fn deliver_all_once(
     tasks.stop().await;
     delivery.finish_traces().await;
 
-    let (total, mut stopped, mut failed) = (Recent::default(), Stopped::Drained, Vec::new());
+    let total = Recent::default();
+    let mut stopped = Stopped::Drained;
+    let mut failed = Vec::new();
     for OutboxRun { name, outbox, result } in entries.into_iter().flatten() {
         if let Some(outbox) = &outbox {
             total.add_totals(&outbox.recent);
@@ -89,7 +92,8 @@ async fn run_entry(shared: &Arc<Shared>, source: &OutboxSource, shutdown: &Cance
         let span = span(&outbox.name);
         tokio::spawn(run_outbox(shared.clone(), outbox, shutdown.clone()).instrument(span))
     });
-    let mut finished = Vec::from_iter(join_all(runs).await.into_iter().map(|run| run.unwrap_or_else(|_panic| failed_entry())));
+    let mut finished =
+        Vec::from_iter(join_all(runs).await.into_iter().map(|run| run.unwrap_or_else(|_panic| failed_entry())));
     if watcher.has_failed() || skips_shards {
         finished.push(failed_entry());
     }

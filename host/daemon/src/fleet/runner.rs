@@ -102,10 +102,12 @@ impl OutboxRunner {
 
     /// Tries until the outbox is open. Returns `None` if `stop` comes first.
     async fn open(&self, outbox: &OutboxConfig, stop: &CancellationToken) -> Option<OpenOutbox> {
-        let (mut delay, mut logged_kind) = (REOPEN_DELAY_MIN, None);
+        let mut delay = REOPEN_DELAY_MIN;
+        let mut logged_kind = None;
         loop {
             // Opening runs in its own task, so that `stop` cannot drop a migration halfway.
-            let (shared, settings) = (self.shared.clone(), outbox.clone());
+            let shared = self.shared.clone();
+            let settings = outbox.clone();
             let opening = tokio::spawn(async move { shared.open(&settings).await }.in_current_span());
             let error = match stop.run_until_cancelled(opening).await? {
                 Ok(Ok(open)) => return Some(open),
@@ -143,7 +145,8 @@ impl OutboxRunner {
         self.report_open(name, outbox, &open);
         info!("delivering from table {} in {}", outbox.table, without_password(&outbox.database));
 
-        let (tasks, mut relay) = (Tasks::default(), self.shared.relay(&open, name));
+        let tasks = Tasks::default();
+        let mut relay = self.shared.relay(&open, name);
         let is_shard = outbox.placement.is_some();
         // If a table or column turns out to be missing, claims stop until `prepare_schema`
         // succeeds. A Citus shard has neither that recheck nor schedules.
@@ -183,11 +186,13 @@ impl OutboxRunner {
         // The calls of a moved shard may run to their deadline. Their grace period only starts at
         // shutdown.
         let grace_starts = if is_shard { self.shutdown.clone() } else { stop.clone() };
-        let (stopped, maintenance_started, ()) = tokio::join!(relay.run_and_drain(stop.clone(), grace_starts), start_maintenance, locate_moved_shard);
+        let (stopped, maintenance_started, ()) =
+            tokio::join!(relay.run_and_drain(stop.clone(), grace_starts), start_maintenance, locate_moved_shard);
 
         // Maintenance writes the counts of attempts for the charts. If it never started, do that now.
         if !maintenance_started {
-            let (recent, store) = (open.recent.clone(), store.clone());
+            let recent = open.recent.clone();
+            let store = store.clone();
             tasks.start(|_| async move { recent.tallying.share(&*store).await });
         }
         tasks.stop().await;
@@ -212,7 +217,8 @@ impl OutboxRunner {
             is_watched: true,
             ..Snapshot::default()
         }));
-        let figures = Figures { snapshot: open.snapshot.clone(), recent: open.recent.clone(), store: open.store.admin.clone() };
+        let figures =
+            Figures { snapshot: open.snapshot.clone(), recent: open.recent.clone(), store: open.store.admin.clone() };
         self.shared.metrics.set(name.clone(), Some(figures));
         if let Some(admin) = &self.admin {
             self.update_admin(
@@ -224,7 +230,9 @@ impl OutboxRunner {
 
     /// Gives the admin UI and the API this outbox's state, or the reason why it is not open.
     fn update_admin(&self, outbox: &OutboxConfig, admin: Result<Admin, String>) {
-        let (name, database, table) = (outbox.name.clone(), canonical_name(&outbox.database), outbox.table.clone());
+        let name = outbox.name.clone();
+        let database = canonical_name(&outbox.database);
+        let table = outbox.table.clone();
         self.outboxes.set(Outbox { name, database, table, server: outbox.server(), admin });
     }
 }

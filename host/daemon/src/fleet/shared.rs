@@ -46,7 +46,8 @@ pub struct Shared {
 
 impl Shared {
     pub fn new(config: &Config, delivery: &Delivery) -> Arc<Self> {
-        let (connections_max, poll_interval) = (config.connections_per_server, config.relay.poll_interval);
+        let connections_max = config.connections_per_server;
+        let poll_interval = config.relay.poll_interval;
         Arc::new(Shared {
             config: config.clone(),
             handlers: delivery.handlers.clone(),
@@ -68,7 +69,11 @@ impl Shared {
     /// Keeps plugins from connecting to the database server of any entry of `[outboxes]`. Call it
     /// before any outbox delivers.
     pub async fn protect_all_servers(&self) {
-        let _ = timeout(DNS_LOOKUPS_TIMEOUT, join_all(self.config.outboxes.iter().map(|source| self.protect_server(source)))).await;
+        let _ = timeout(
+            DNS_LOOKUPS_TIMEOUT,
+            join_all(self.config.outboxes.iter().map(|source| self.protect_server(source))),
+        )
+        .await;
     }
 
     /// Keeps plugins from connecting to an entry's database server. It only resolves the server's

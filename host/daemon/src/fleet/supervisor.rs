@@ -53,12 +53,14 @@ impl Supervisor {
         tasks: &Tasks,
         shutdown: CancellationToken,
     ) -> Arc<Self> {
-        let (shared, handlers) = (Shared::new(config, delivery), &delivery.handlers);
+        let shared = Shared::new(config, delivery);
+        let handlers = &delivery.handlers;
         let (schedules_sender, schedules) = watch::channel(handlers.schedules());
         // One task keeps `schedules` up to date as plugins reload, and one exports the gauges.
         tasks.start(|end| scheduler::follow_until(handlers.clone(), schedules_sender, end));
         tasks.start(|end| shared.metrics.clone().export_until(handlers.clone(), end));
-        let (outboxes, names) = (Outboxes::default(), Mutex::default());
+        let outboxes = Outboxes::default();
+        let names = Mutex::default();
         Arc::new(Supervisor {
             runner: OutboxRunner { shared, retention, schedules, admin, outboxes, names, shutdown },
             sources: watch::Sender::new(config.outboxes.clone()),
@@ -82,8 +84,11 @@ impl Supervisor {
     /// Delivers until shutdown, and then waits for every outbox to stop.
     pub async fn run(self: Arc<Self>) -> Stopped {
         self.runner.shared.protect_all_servers().await;
-        let (mut sources, mut schedules) = (self.sources.subscribe(), self.runner.schedules.clone());
-        let (mut entry_guards, mut logged_lines, mut stopped_schedules) = (HashMap::new(), Vec::new(), StoppedSchedules::default());
+        let mut sources = self.sources.subscribe();
+        let mut schedules = self.runner.schedules.clone();
+        let mut entry_guards = HashMap::new();
+        let mut logged_lines = Vec::new();
+        let mut stopped_schedules = StoppedSchedules::default();
         loop {
             let current_sources = sources.borrow_and_update().clone();
             self.sync_entries(&current_sources, &mut entry_guards);
@@ -127,7 +132,9 @@ impl Supervisor {
 
     /// Keeps the outboxes of one entry running until `stop`.
     async fn run_entry(self: Arc<Self>, source: OutboxSource, stop: CancellationToken) {
-        let (entry, gauge, mut outbox_guards) = (source.name(), DiscoveryGauge::new(&source), HashMap::new());
+        let entry = source.name();
+        let gauge = DiscoveryGauge::new(&source);
+        let mut outbox_guards = HashMap::new();
         let mut watcher = match self.runner.shared.watcher(&source) {
             Ok(watcher) => watcher,
             Err(error) => {
@@ -154,7 +161,8 @@ impl Supervisor {
                 outbox_guards.remove(&name);
             }
             for outbox in changes.added {
-                let (stop, span) = (stop.child_token(), span(&outbox.name));
+                let stop = stop.child_token();
+                let span = span(&outbox.name);
                 outbox_guards.insert(outbox.name.clone(), stop.clone().drop_guard());
                 self.running.spawn(self.clone().run_outbox(outbox, stop).instrument(span));
             }

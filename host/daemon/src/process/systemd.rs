@@ -32,7 +32,8 @@ pub fn reloading() {
 
 /// Pings the watchdog twice per `WatchdogSec` until `end` is cancelled. The pings stop if the runtime hangs.
 pub async fn alive_until(end: CancellationToken) {
-    let Some(timeout) = watchdog_timeout(std::env::var("WATCHDOG_USEC").ok(), std::env::var("WATCHDOG_PID").ok()) else {
+    let Some(timeout) = watchdog_timeout(std::env::var("WATCHDOG_USEC").ok(), std::env::var("WATCHDOG_PID").ok())
+    else {
         return;
     };
     while end.run_until_cancelled(tokio::time::sleep(timeout / 2)).await.is_some() {

@@ -16,11 +16,11 @@ use outboxd_core::in_doubt::Arrival;
 use outboxd_core::pacing::Reply;
 use outboxd_core::{one_line, request_line};
 
-use super::state::CallEgress;
 use super::error::EgressError;
+use super::state::CallEgress;
 use super::target_health::HealthSignal;
 use crate::guard::destination::Destination;
-use crate::http::body::{RequestBody, full, buffer_body};
+use crate::http::body::{RequestBody, buffer_body, full};
 
 const LINE_BYTES_MAX: usize = 300;
 
@@ -75,7 +75,11 @@ impl CallEgress {
     }
 
     /// Starts tracking a request. Fails if it is a write that `retry.at_most_once` doesn't allow.
-    pub(crate) fn begin_request<B>(&self, request: &Request<B>, to: &Destination) -> Result<TrackedSend<'_>, EgressError> {
+    pub(crate) fn begin_request<B>(
+        &self,
+        request: &Request<B>,
+        to: &Destination,
+    ) -> Result<TrackedSend<'_>, EgressError> {
         let line = || request_line(request.method().as_str(), &format!("{to}{}", request.uri().path()));
         let content = request.extensions().get::<ContentHash>().map(|content| content.0);
         let describe_write = if request.method().is_safe() { None } else { Some(line) };

@@ -62,7 +62,8 @@ pub(crate) fn came_from_message(message: &Message, settings: &[String], asked: A
             // The message may supply only the host's first label, as in
             // `https://{header.tenant}.example.com`. A label of digits may be part of an IP
             // address.
-            let first_label = refused.split('.').next().filter(|label| !label.bytes().all(|byte| byte.is_ascii_digit()));
+            let first_label =
+                refused.split('.').next().filter(|label| !label.bytes().all(|byte| byte.is_ascii_digit()));
             values.any(|value| {
                 let value = value.to_ascii_lowercase();
                 contains_word(&value, &refused) || first_label.is_some_and(|label| contains_word(label, &value))

@@ -90,9 +90,12 @@ impl CapturedBody {
         // Decode one byte too many, so that a body that is too long shows as incomplete.
         let decoded = self.compression.map(|compression| compression.decode(&self.prefix, bytes_max + 1));
         let mut content = match decoded {
-            Some((prefix, is_valid)) if is_valid || !prefix.is_empty() => {
-                CapturedBody { total_bytes: prefix.len(), prefix, has_ended: is_valid && self.is_complete(), ..CapturedBody::default() }
-            }
+            Some((prefix, is_valid)) if is_valid || !prefix.is_empty() => CapturedBody {
+                total_bytes: prefix.len(),
+                prefix,
+                has_ended: is_valid && self.is_complete(),
+                ..CapturedBody::default()
+            },
             // The body is not compressed, or a server has declared a compression that it hasn't
             // applied. Use the bytes as they are.
             _ if self.prefix.len() <= bytes_max => return Cow::Borrowed(self),

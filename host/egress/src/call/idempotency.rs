@@ -276,9 +276,11 @@ mod tests {
 
     #[test]
     fn the_history_is_bounded_and_warns_rarely() {
-        let (mut history, start) = (KeyHistory::default(), Instant::now());
+        let mut history = KeyHistory::default();
+        let start = Instant::now();
         let id = |number: usize| format!("00000000-0000-0000-0000-{number:012}").parse().map(MessageId).unwrap();
-        let (first, second) = (sent(&["POST /charges a"]), sent(&["POST /charges b"]));
+        let first = sent(&["POST /charges a"]);
+        let second = sent(&["POST /charges b"]);
 
         for number in 0..2 * MESSAGES_MAX {
             assert_eq!(history.note(id(number), &first, true, start), None);

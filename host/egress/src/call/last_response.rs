@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn a_redirect_is_shown_without_credentials_until_the_next_request() {
-        let (last, redactor) = (LastResponse::default(), Redactor::default());
+        let last = LastResponse::default();
+        let redactor = Redactor::default();
         redactor.watch_secret(&"Canary-7".into());
         for (location, shown) in [
             ("/hook/", "/hook/"),
@@ -129,7 +130,10 @@ mod tests {
             let record = last.start_request(&Method::POST, "https://a.example/hook", &redactor);
             assert_eq!(last.redirect(), None);
 
-            record.capture_response_head(StatusCode::FOUND, &HeaderMap::from_iter([(LOCATION, location.parse().unwrap())]));
+            record.capture_response_head(
+                StatusCode::FOUND,
+                &HeaderMap::from_iter([(LOCATION, location.parse().unwrap())]),
+            );
 
             assert_eq!(last.redirect(), Some(format!("redirected to {shown}")));
         }
@@ -137,14 +141,18 @@ mod tests {
 
     #[test]
     fn a_response_is_only_shown_with_its_own_request() {
-        let (last, redactor) = (LastResponse::default(), Redactor::default());
+        let last = LastResponse::default();
+        let redactor = Redactor::default();
         let request = || last.clues(false).map(|clues| (clues.request.unwrap(), clues.unanswered));
         let first = last.start_request(&Method::GET, "https://a.example/1", &redactor);
         last.receive_head(&first, 200);
 
         let second = last.start_request(&Method::GET, "https://a.example/2", &redactor);
         first.capture_response_body(b"first");
-        assert_eq!((request(), last.status_and_excerpt()), (Some(("GET https://a.example/2".into(), true)), (None, None)));
+        assert_eq!(
+            (request(), last.status_and_excerpt()),
+            (Some(("GET https://a.example/2".into(), true)), (None, None))
+        );
 
         last.start_request(&Method::GET, "https://a.example/3", &redactor);
         last.receive_head(&second, 500);

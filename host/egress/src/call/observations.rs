@@ -16,9 +16,9 @@ use outboxd_core::failure::Contacts;
 use outboxd_core::{Clues, Message, Outcome, Target};
 
 use super::blame::{self, Asked, Culprit};
-use super::state::CallEgress;
 use super::error::EgressError;
 use super::exchanges::{BrokerSend, Exchanges};
+use super::state::CallEgress;
 use crate::mock::http::Script;
 
 /// For a failure that no particular part of the request caused. It matches no message.
@@ -124,7 +124,8 @@ impl CallEgress {
     /// don't count. Returns `None` if the call may have used raw TCP.
     #[doc(hidden)]
     pub fn writes(&self) -> Option<usize> {
-        let writes = self.effect_count.load(Ordering::Relaxed).saturating_sub(self.rejected_count.load(Ordering::Relaxed));
+        let writes =
+            self.effect_count.load(Ordering::Relaxed).saturating_sub(self.rejected_count.load(Ordering::Relaxed));
         if self.may_have_used_tcp() { None } else { Some(writes as usize) }
     }
 

@@ -36,7 +36,9 @@ impl CallEgress {
             writes.lock().report_throttled();
         }
         if let Some(after) = after.filter(|after| !after.is_zero()) {
-            self.target_status.lock().update(HealthSignal { target: Target::AsksForRest(after), retry_after: Some(after) });
+            self.target_status
+                .lock()
+                .update(HealthSignal { target: Target::AsksForRest(after), retry_after: Some(after) });
         }
     }
 

@@ -19,10 +19,10 @@ use outboxd_brokers::{Outgoing, Protocol};
 use outboxd_core::transcript::{Exchange, Transcript};
 use outboxd_core::{Claim, MessageId};
 
-use super::state::CallEgress;
 use super::idempotency::SentKeys;
 use super::request_record::{Position, RequestRecord, header_texts, split_origin};
 use super::send_record::{SendRecord, outbox_message_id};
+use super::state::CallEgress;
 
 /// The most exchanges that are recorded for a call, plus one for each of its messages.
 const EXCHANGES_MAX: usize = 100;
@@ -133,7 +133,8 @@ impl CallEgress {
         let with_plain_placeholders = |(name, value): (String, String)| (name, self.shown_url(&value).into_owned());
         let mut record = RequestRecord::new(method, url, &self.redactor, self.single_claim().cloned());
         if let Some(headers) = headers {
-            let recorded_headers = self.records_in_full().then(|| header_texts(headers).map(with_plain_placeholders).collect());
+            let recorded_headers =
+                self.records_in_full().then(|| header_texts(headers).map(with_plain_placeholders).collect());
             record.set_headers(headers, recorded_headers);
         }
         let record = Arc::new(record);

@@ -91,7 +91,8 @@ impl RequestRecord {
     /// Reads the idempotency key and the compression from the request's headers. Passing
     /// `recorded_headers` makes this a full record.
     pub(super) fn set_headers(&mut self, headers: &HeaderMap, recorded_headers: Option<Headers>) {
-        self.idempotency_key = KeyHash::of(self.method.as_str(), headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
+        self.idempotency_key =
+            KeyHash::of(self.method.as_str(), headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
         self.request_body.get_mut().compression = Compression::of(headers);
         self.request_headers = recorded_headers;
     }
@@ -214,8 +215,9 @@ impl RequestRecord {
     }
 
     fn excerpt(&self, response: &CapturedBody) -> &str {
-        self.excerpt
-            .get_or_init(|| self.redactor.redact(&String::from_utf8_lossy(&response.decompressed(EXCERPT_BYTES_MAX).prefix)))
+        self.excerpt.get_or_init(|| {
+            self.redactor.redact(&String::from_utf8_lossy(&response.decompressed(EXCERPT_BYTES_MAX).prefix))
+        })
     }
 
     /// Returns the request line for errors and failure causes. Their readers may not be allowed to

@@ -61,8 +61,9 @@ impl SendRecord {
 
     /// Returns the redacted form that the outbox message's history stores.
     pub(super) fn to_exchange(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Exchange {
-        let (result, took) =
-            self.completion.get_or_init(|| (Err(SendError::Unknown("the call ended first".into())), self.started.elapsed()));
+        let (result, took) = self
+            .completion
+            .get_or_init(|| (Err(SendError::Unknown("the call ended first".into())), self.started.elapsed()));
         let redact = |text: &str| content::redact_and_truncate(text, redactor);
         let failure =
             result.as_ref().err().map(|error| Failure { kind: error.kind().into(), error: redact(&error.to_string()) });

@@ -308,7 +308,8 @@ mod tests {
     fn a_target_counts_as_failed_until_its_response_arrives() {
         let status = Arc::<Mutex<TargetStatus>>::default();
         let target = || status.lock().target();
-        let (hangs, responds) = (PendingResponse::new(&status), PendingResponse::new(&status));
+        let hangs = PendingResponse::new(&status);
+        let responds = PendingResponse::new(&status);
 
         responds.end(Target::Answered);
         assert_eq!(target(), Target::Failed);
@@ -320,7 +321,8 @@ mod tests {
     #[test]
     fn a_target_stays_failed_if_a_request_is_abandoned() {
         let status = Arc::<Mutex<TargetStatus>>::default();
-        let (hangs, responds) = (PendingResponse::new(&status), PendingResponse::new(&status));
+        let hangs = PendingResponse::new(&status);
+        let responds = PendingResponse::new(&status);
 
         responds.end(Target::Answered);
         drop(hangs);
@@ -331,7 +333,8 @@ mod tests {
     #[test]
     fn a_refused_request_does_not_override_a_concurrent_response() {
         let status = Arc::<Mutex<TargetStatus>>::default();
-        let (responds, refused) = (PendingResponse::new(&status), PendingResponse::new(&status));
+        let responds = PendingResponse::new(&status);
+        let refused = PendingResponse::new(&status);
 
         responds.end(Target::Answered);
         status.lock().note(&EgressError::BodyLength);

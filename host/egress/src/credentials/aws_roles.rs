@@ -64,7 +64,8 @@ pub(super) fn parse_keys(endpoint: &Endpoint, body: &str, now: SystemTime) -> Re
         let text = json[name].as_str().map(str::to_owned).or_else(|| xml_text(body, name));
         text.filter(|text| !text.is_empty()).ok_or_else(|| describe_missing_field(endpoint, body, name))
     };
-    let (key_id, secret_key) = (field("AccessKeyId")?, field("SecretAccessKey")?);
+    let key_id = field("AccessKeyId")?;
+    let secret_key = field("SecretAccessKey")?;
     let session_token = field("Token").or_else(|_| field("SessionToken"))?;
     let expires = humantime::parse_rfc3339_weak(field("Expiration")?.trim_end_matches("+00:00"))
         .map_err(|_| format!("the Expiration in the response of {endpoint} is not a time in UTC"))?;

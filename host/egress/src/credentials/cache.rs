@@ -57,11 +57,7 @@ pub(super) enum TokenLookup {
 impl Cache {
     /// Looks for a usable token other than `except`, which is one that the caller wants replaced.
     /// If this also returns a sender, the caller must start a fetch and send its result there.
-    pub(super) fn look_up(
-        &mut self,
-        except: Option<&Arc<Token>>,
-        now: Instant,
-    ) -> (TokenLookup, Option<FetchSender>) {
+    pub(super) fn look_up(&mut self, except: Option<&Arc<Token>>, now: Instant) -> (TokenLookup, Option<FetchSender>) {
         let freshness = self.token.as_ref().map_or(Freshness::Expired, |token| token.freshness());
         let is_excepted = except.is_some_and(|token| self.is_current(token));
         let is_usable = freshness != Freshness::Expired && !is_excepted;
@@ -136,7 +132,8 @@ impl Cache {
     pub(super) fn note_possible_revocation(&mut self, token: &Arc<Token>, now: Instant) {
         let has_interval_passed = self.revocation_noted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN);
         if self.is_current(token) && has_interval_passed {
-            (self.needs_early_refresh, self.revocation_noted_at) = (true, Some(now));
+            self.needs_early_refresh = true;
+            self.revocation_noted_at = Some(now);
         }
     }
 
@@ -166,7 +163,9 @@ impl Cache {
 
     /// Allows a fetch immediately.
     pub(super) fn end_backoff(&mut self) {
-        (self.last_failure, self.failure_count, self.login_backoff) = (None, 0, LoginBackoff::default());
+        self.last_failure = None;
+        self.failure_count = 0;
+        self.login_backoff = LoginBackoff::default();
     }
 }
 
@@ -200,7 +199,8 @@ mod tests {
 
     #[test]
     fn requests_share_a_fetch_until_it_is_abandoned() {
-        let (mut cache, now) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let now = Instant::now();
         let (_, fetch) = cache.look_up(None, now);
 
         assert_eq!(look_up(&mut cache, now), ("wait", false));
@@ -210,7 +210,8 @@ mod tests {
 
     #[test]
     fn a_token_that_is_due_stays_in_use_while_its_refresh_fails() {
-        let (mut cache, now) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let now = Instant::now();
         cache.record(&Ok(token(70)), now);
         assert_eq!(look_up(&mut cache, now), ("token", true));
 
@@ -222,7 +223,8 @@ mod tests {
 
     #[test]
     fn failed_fetches_back_off_until_a_secret_changes() {
-        let (mut cache, now) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let now = Instant::now();
         (0..40).for_each(|_| cache.record(&Err("down".into()), now));
 
         assert_eq!(look_up(&mut cache, now + BACKOFF_MAX / 2), ("error", false));
@@ -233,7 +235,10 @@ mod tests {
 
     #[test]
     fn a_possibly_revoked_token_is_refreshed_in_the_background_once_per_interval() {
-        let (mut cache, now, first, second) = (Cache::default(), Instant::now(), token(0), token(0));
+        let mut cache = Cache::default();
+        let now = Instant::now();
+        let first = token(0);
+        let second = token(0);
         cache.record(&Ok(first.clone()), now);
 
         cache.note_possible_revocation(&first, now);
@@ -245,7 +250,10 @@ mod tests {
 
     #[test]
     fn rejections_replace_one_token_per_interval() {
-        let (mut cache, now, first, second) = (Cache::default(), Instant::now(), token(0), token(0));
+        let mut cache = Cache::default();
+        let now = Instant::now();
+        let first = token(0);
+        let second = token(0);
         let resource = Resource::of(&"api", "/");
         cache.record(&Ok(first.clone()), now);
         assert!(cache.reject(&first, resource, now));
@@ -260,7 +268,8 @@ mod tests {
 
     #[test]
     fn a_rejected_token_stays_in_use_for_other_requests_until_it_is_replaced() {
-        let (now, first) = (Instant::now(), token(0));
+        let now = Instant::now();
+        let first = token(0);
         for is_login in [false, true] {
             let mut cache = Cache::default();
             cache.record(&Ok(first.clone()), now);
@@ -280,7 +289,9 @@ mod tests {
     #[test]
     fn a_rejected_secret_is_tried_five_times_in_ten_minutes_and_retry_after_is_followed() {
         let fetches = |error: FetchError| {
-            let (mut cache, start, mut fetches) = (Cache::default(), Instant::now(), 0);
+            let mut cache = Cache::default();
+            let start = Instant::now();
+            let mut fetches = 0;
             for now in (0..600).map(|second| start + Duration::from_secs(second)) {
                 if look_up(&mut cache, now).1 {
                     cache.record(&Err(error.clone()), now);

@@ -36,7 +36,8 @@ impl ClientCertificate {
             );
         }
         let time = |time: ASN1Time| UNIX_EPOCH + Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or(0));
-        let (not_before, not_after) = (time(leaf.validity().not_before), time(leaf.validity().not_after));
+        let not_before = time(leaf.validity().not_before);
+        let not_after = time(leaf.validity().not_after);
         Ok(ClientCertificate { key: Arc::new(CertifiedKey::new(chain.clone(), key)), not_before, not_after })
     }
 

@@ -25,12 +25,12 @@ use crate::call::error::EgressError;
 use crate::call::target_health::parse_retry_after;
 use crate::guard::addresses::AddressGuard;
 use crate::http::body::full;
-use crate::http::socket::Socket;
 use crate::http::connection::{Connection, SendError, to_origin_form};
 use crate::http::connector::Connector;
 use crate::http::dns::{Lookups, SystemResolver};
 use crate::http::failure;
 use crate::http::proxy::Proxies;
+use crate::http::socket::Socket;
 use crate::http::tls::{TlsRoots, client_config};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -30,7 +30,7 @@ use super::client::{FetchError, LazyConnector, TokenClient};
 use super::google::AccountKey;
 use super::options::{AwsRole, ClientAuth, CredentialOptions, Endpoint, GoogleAccount, Method};
 use super::replacements::{Replacements, Resource};
-use super::token::{LIFETIME_MIN, AuthData, Token};
+use super::token::{AuthData, LIFETIME_MIN, Token};
 use super::{aws_roles, google, oauth2};
 use crate::guard::credentials::{CredentialGrant, may_route_to};
 use crate::guard::destination::Destination;
@@ -79,7 +79,8 @@ impl LoadedCredential {
         let auth_data = static_auth_data(&options)?;
         let endpoint = token_endpoint(&options)?;
         let unlimited_lifetime = Duration::MAX;
-        let static_token = auth_data.map(|auth_data| Arc::new(Token::new(auth_data, unlimited_lifetime, (Instant::now(), SystemTime::now()))));
+        let static_token = auth_data
+            .map(|auth_data| Arc::new(Token::new(auth_data, unlimited_lifetime, (Instant::now(), SystemTime::now()))));
         let certificate = options.identity.as_ref().map(ClientCertificate::parse).transpose()?.map(Arc::new);
         let revision = NEXT_REVISION.fetch_add(1, Ordering::Relaxed);
         Ok(LoadedCredential { options, revision, static_token, endpoint, certificate })
@@ -126,7 +127,11 @@ fn token_endpoint(options: &CredentialOptions) -> Result<Option<Endpoint>, Strin
 }
 
 impl Credential {
-    pub(super) fn new(name: &str, options: CredentialOptions, lazy_connector: Arc<LazyConnector>) -> Result<Credential, String> {
+    pub(super) fn new(
+        name: &str,
+        options: CredentialOptions,
+        lazy_connector: Arc<LazyConnector>,
+    ) -> Result<Credential, String> {
         Ok(Credential {
             name: name.into(),
             lazy_connector,
@@ -152,7 +157,8 @@ impl Credential {
 
     /// Checks that a grant suits this kind of credential.
     pub(crate) fn check_grant(&self, grant: &CredentialGrant) -> Result<(), String> {
-        let (name, loaded) = (&self.name, self.loaded.load());
+        let name = &self.name;
+        let loaded = self.loaded.load();
         let is_aws = loaded.options.is_aws();
         if is_aws && grant.services.is_empty() {
             return Err(format!(
@@ -292,7 +298,8 @@ impl Credential {
 
     /// Requests a token, bypassing the cache.
     pub(super) async fn fetch(&self) -> Result<Arc<Token>, FetchError> {
-        let (loaded, requested_at) = (self.loaded(), (Instant::now(), SystemTime::now()));
+        let loaded = self.loaded();
+        let requested_at = (Instant::now(), SystemTime::now());
         let mut connector = self.lazy_connector.connector()?;
         if let Some(certificate) = self.certificate()? {
             connector = certificate.connector(&connector);
@@ -344,7 +351,8 @@ impl Credential {
     /// Reads the credential's files again, which blocks. Invalid contents change nothing, because a
     /// certificate and its key are not replaced at the same instant.
     pub(super) fn reread(&self) {
-        let (mut last_read, mut has_changed) = (self.last_read.lock(), false);
+        let mut last_read = self.last_read.lock();
+        let mut has_changed = false;
         for value in last_read.values_mut() {
             if value.reread() {
                 // Keep the new secret out of logs and errors.

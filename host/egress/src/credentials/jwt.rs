@@ -39,8 +39,10 @@ impl JwtKey {
     /// If `pem` also contains the key's certificate, the header gets its thumbprint, as Microsoft Entra ID requires.
     pub(super) fn parse(pem: &str, algorithm: Option<&str>, key_id: Option<&str>) -> Result<JwtKey, String> {
         let key = pem::private_key("private_key", pem)?;
-        let mut candidates =
-            ALGORITHMS.into_iter().zip(SCHEMES).filter(|(name, _)| algorithm.is_none_or(|configured| configured == *name));
+        let mut candidates = ALGORITHMS
+            .into_iter()
+            .zip(SCHEMES)
+            .filter(|(name, _)| algorithm.is_none_or(|configured| configured == *name));
         let chosen = candidates.find_map(|(name, scheme)| Some((name, key.choose_scheme(&[scheme])?)));
         let (algorithm, signer) = chosen.ok_or("algorithm does not fit the type of private_key; remove it")?;
         let mut header = json!({ "alg": algorithm, "typ": "JWT" });
@@ -87,7 +89,8 @@ fn signature(signer: &dyn Signer, data: &[u8]) -> Option<Vec<u8>> {
 /// `width` bytes each (RFC 7518, 3.4).
 fn fixed_width(der: &[u8], width: usize) -> Option<Vec<u8>> {
     // After the sequence's tag and length, each integer is the tag 0x02, a length and its bytes.
-    let (mut remaining, mut fixed) = (der.get(2..)?, Vec::new());
+    let mut remaining = der.get(2..)?;
+    let mut fixed = Vec::new();
     while let [0x02, length, after @ ..] = remaining {
         let (integer, after) = after.split_at_checked(usize::from(*length))?;
         // DER may have added a leading zero or left some out. Trim it, or pad with zeros.

@@ -89,7 +89,11 @@ pub(super) fn assertion_key(assertion: &Assertion) -> Result<JwtKey, String> {
 }
 
 /// Reads the token in `field` of a token response, and its lifetime.
-pub(super) fn parse_token_response(endpoint: &Endpoint, body: &str, field: &str) -> Result<(AuthData, Duration), String> {
+pub(super) fn parse_token_response(
+    endpoint: &Endpoint,
+    body: &str,
+    field: &str,
+) -> Result<(AuthData, Duration), String> {
     const BYTE_ORDER_MARK: char = '\u{feff}';
     let Ok(json) = serde_json::from_str::<Value>(body.trim_start_matches(BYTE_ORDER_MARK)) else {
         return Err(format!("the response of {endpoint} is not JSON; check the URL"));

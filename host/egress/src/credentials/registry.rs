@@ -12,7 +12,7 @@ use secrecy::{ExposeSecret, SecretString};
 use super::client::LazyConnector;
 use super::credential::Credential;
 use super::options::CredentialOptions;
-use super::token::{AwsKeys, AuthData, Token};
+use super::token::{AuthData, AwsKeys, Token};
 use crate::guard::credentials::CredentialGrant;
 use crate::http::proxy::Proxies;
 use crate::http::tls::TlsRoots;
@@ -124,7 +124,8 @@ impl Credentials {
     pub fn reject(&self, name: &str, rejected: &SecretString) {
         let is_rejected_value = |sent: &SecretString| sent.expose_secret() == rejected.expose_secret();
         if let Ok(credential) = self.get(name)
-            && let Some(token) = credential.current().filter(|token| token.auth_data.sent_secrets().any(is_rejected_value))
+            && let Some(token) =
+                credential.current().filter(|token| token.auth_data.sent_secrets().any(is_rejected_value))
         {
             credential.reject_login(&token);
         }

@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn a_resource_that_rejects_every_token_causes_few_fetches_and_delays_no_other() {
-        let (mut replacements, start) = (Replacements::default(), Instant::now());
+        let mut replacements = Replacements::default();
+        let start = Instant::now();
         let [orders, reports] = ["/orders", "/reports"].map(|path| Resource::of(&"api", path));
         replacements.note_success(orders);
 
@@ -109,7 +110,8 @@ mod tests {
 
     #[test]
     fn tokens_that_expire_early_are_replaced_each_time() {
-        let (mut replacements, start) = (Replacements::default(), Instant::now());
+        let mut replacements = Replacements::default();
+        let start = Instant::now();
 
         for number in 0..20 {
             let order = Resource::of(&"api", &format!("/orders/{number}"));

@@ -50,7 +50,8 @@ impl AuthData {
 
     pub(super) fn aws(key_id: &str, secret_key: &str, session_token: Option<&str>) -> Result<AuthData, String> {
         let checked = |text: &str| header_value(text.trim()).map(|_| SecretString::from(text.trim()));
-        let (key_id, secret_key) = (checked(key_id)?, checked(secret_key)?);
+        let key_id = checked(key_id)?;
+        let secret_key = checked(secret_key)?;
         Ok(AuthData::Aws(AwsKeys { key_id, secret_key, session_token: session_token.map(checked).transpose()? }))
     }
 
@@ -133,7 +134,8 @@ mod tests {
 
     #[test]
     fn time_spent_suspended_counts() {
-        let (auth_data, hour) = (AuthData::header("Bearer", "t").unwrap(), Duration::from_secs(3600));
+        let auth_data = AuthData::header("Bearer", "t").unwrap();
+        let hour = Duration::from_secs(3600);
 
         assert_eq!(Token::new(auth_data, hour, (Instant::now(), SystemTime::now() - hour)).freshness(), Expired);
     }

@@ -116,7 +116,8 @@ mod tests {
             let origins = vec![Origin::parse(text).unwrap()];
             Arc::new(CredentialGrant { name: text.to_string(), origins, ..CredentialGrant::default() })
         };
-        let (grants, uri): (Vec<_>, http::Uri) = (origins.iter().map(grant).collect(), url.parse().unwrap());
+        let grants: Vec<_> = origins.iter().map(grant).collect();
+        let uri: http::Uri = url.parse().unwrap();
         choose(&grants, &Destination::of(&uri).unwrap(), uri.path()).map(|grant| grant.name.clone())
     }
 

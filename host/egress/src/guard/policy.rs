@@ -89,7 +89,8 @@ impl EgressPolicy {
         if granted_hosts.is_some_and(|hosts| hosts.iter().any(|pattern| pattern.matches(destination))) {
             return Ok(());
         }
-        let (name, manifest) = (safe_text(secret, 64), &self.manifest);
+        let name = safe_text(secret, 64);
+        let manifest = &self.manifest;
         let line = format!("{name} = [\"{destination}\"]");
         Err(match granted_hosts {
             None => format!(
@@ -150,7 +151,8 @@ pub(crate) fn strip_reserved_headers(headers: HeaderMap) -> Result<HeaderMap, Eg
         if name.is_some() {
             current_name = name;
         }
-        if let Some(name) = current_name.as_ref().filter(|name| !is_reserved_header(name) && !hop_by_hop.contains(name)) {
+        if let Some(name) = current_name.as_ref().filter(|name| !is_reserved_header(name) && !hop_by_hop.contains(name))
+        {
             kept.append(name.clone(), value);
         }
     }

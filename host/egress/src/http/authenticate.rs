@@ -18,11 +18,11 @@ use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
 use super::aws::resign::{self, Scope};
-use super::body::{IncomingBody, RequestBody, full, buffer_body};
+use super::body::{IncomingBody, RequestBody, buffer_body, full};
 use super::pool::Pool;
 use super::timeouts::Waits;
-use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
+use crate::call::state::CallEgress;
 use crate::credentials::replacements::Resource;
 use crate::credentials::token::{AuthData, Token};
 use crate::guard::credentials::{self, CredentialGrant};
@@ -89,7 +89,9 @@ impl CallEgress {
             }
             error => error,
         };
-        let send_once = |request| self.send_on_network(&pool, &connector, destination, request, waits).map_err(add_certificate_hint);
+        let send_once = |request| {
+            self.send_on_network(&pool, &connector, destination, request, waits).map_err(add_certificate_hint)
+        };
 
         // A credential that is only a client certificate has no token.
         let Some(token) = self.wait_for_token(name, credential.token(), waits).await? else {
@@ -117,7 +119,8 @@ impl CallEgress {
         // A 401 may also mean that this *resource* (an origin and a path) is forbidden, and then no
         // token helps. So the credential tracks which resources accept its tokens, and replaces
         // tokens less and less often until a replacement helps.
-        let (response, resource) = (send_once(authorized_request(&token)?).await?, Resource::of(destination, head.uri.path()));
+        let response = send_once(authorized_request(&token)?).await?;
+        let resource = Resource::of(destination, head.uri.path());
         if response.status().is_success() {
             credential.note_success(resource);
         }
@@ -139,7 +142,8 @@ impl CallEgress {
         if is_write {
             self.effect_count.fetch_sub(1, Ordering::Relaxed);
         }
-        let replacement = credential.replacement(&token).map_err(|why| format!("{destination} responded 401, and {why}"));
+        let replacement =
+            credential.replacement(&token).map_err(|why| format!("{destination} responded 401, and {why}"));
         let replacement = self.wait_for_token(name, replacement, waits).await?;
         let response = send_once(authorized_request(&replacement)?).await?;
         if response.status().is_success() {

@@ -129,7 +129,8 @@ impl ResponseBody {
                 std::task::ready!(timer.as_mut().poll(cx));
                 return Poll::Ready(Some(Err(EgressError::BetweenBytesTimeout)));
             };
-            (self.due, self.timer) = (self.timeouts.next_due(), None);
+            self.due = self.timeouts.next_due();
+            self.timer = None;
             match frame {
                 None => {
                     self.record.end_response();

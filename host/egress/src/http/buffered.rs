@@ -13,8 +13,8 @@ use super::body::{ResponseBody, full, take};
 use super::receipt::{is_receipt, mark_truncated};
 use super::send::AdmittedRequest;
 use super::timeouts::{Timeouts, Waits};
-use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
+use crate::call::state::CallEgress;
 
 /// The most bytes of a truncated body that are passed on. It only explains the status, and must fit in the guest's
 /// memory.
@@ -56,7 +56,8 @@ impl CallEgress {
         // So a body that may be truncated gets only a quarter of that memory.
         let guest_max = if may_truncate { self.memory_max / 4 } else { self.memory_max };
         let bytes_max = self.download_left.load(Ordering::Acquire).min(guest_max);
-        let (mut bytes, read_error) = read_body(response_body, usize::try_from(bytes_max).unwrap_or(usize::MAX), waits.until).await;
+        let (mut bytes, read_error) =
+            read_body(response_body, usize::try_from(bytes_max).unwrap_or(usize::MAX), waits.until).await;
         if let Some(error) = read_error {
             if !may_truncate {
                 return Err(self.noted(error));
@@ -74,7 +75,11 @@ impl CallEgress {
 }
 
 /// Returns the bytes of a body, and the error that truncated it, if any.
-async fn read_body(mut body: ResponseBody, bytes_max: usize, until: Option<Instant>) -> (BytesMut, Option<EgressError>) {
+async fn read_body(
+    mut body: ResponseBody,
+    bytes_max: usize,
+    until: Option<Instant>,
+) -> (BytesMut, Option<EgressError>) {
     let mut bytes = BytesMut::new();
     loop {
         let data = match with_timeout(until, body.frame()).await {

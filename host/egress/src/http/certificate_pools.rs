@@ -37,7 +37,8 @@ impl CertificatePools {
         if let Some(entry) = entries.get(name).filter(|entry| Arc::ptr_eq(&entry.certificate, &certificate)) {
             return (entry.pool.clone(), entry.connector.clone());
         }
-        let (pool, connector) = (pool.sibling(), certificate.connector(connector));
+        let pool = pool.sibling();
+        let connector = certificate.connector(connector);
         entries.insert(name.into(), Entry { certificate, pool: pool.clone(), connector: connector.clone() });
         (pool, connector)
     }

@@ -23,9 +23,9 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
 
 use super::body::RequestBody;
-use super::socket::Socket;
 use super::failure;
 use super::progress::{Progress, TrackedBody};
+use super::socket::Socket;
 use super::stream::Stream;
 use crate::call::error::EgressError;
 use crate::guard::destination::Destination;

@@ -14,11 +14,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::socket::Socket;
 use super::dns::Lookups;
 use super::failure;
 use super::proxy::tunnel::{self, ConnectFailure};
 use super::proxy::{Proxies, Proxy};
+use super::socket::Socket;
 use crate::call::error::EgressError;
 use crate::guard::addresses::AddressGuard;
 use crate::guard::destination::{Destination, Host, Scheme};
@@ -66,7 +66,9 @@ impl Connector {
     async fn connect_tcp(&self, destination: &Destination, until: Instant) -> Result<TcpStream, EgressError> {
         // A proxy that resolves names gets the name, and must check its addresses itself.
         if let Some(proxy) = self.proxies.for_name(destination) {
-            return Ok(self.connect_through_proxy(proxy, format!("{}:{}", destination.host, destination.port), until).await?);
+            return Ok(self
+                .connect_through_proxy(proxy, format!("{}:{}", destination.host, destination.port), until)
+                .await?);
         }
         let addresses = self.allowed_addresses(destination, until.saturating_duration_since(Instant::now())).await?;
         let open = |address| async move {
@@ -83,7 +85,12 @@ impl Connector {
     /// If the proxy closes the connection or stays silent, it may be broken, or that may be how it
     /// reports an unreachable target. So the target is blamed only if the proxy responds to another
     /// request.
-    async fn connect_through_proxy(&self, proxy: &Proxy, target: String, until: Instant) -> Result<TcpStream, ConnectFailure> {
+    async fn connect_through_proxy(
+        &self,
+        proxy: &Proxy,
+        target: String,
+        until: Instant,
+    ) -> Result<TcpStream, ConnectFailure> {
         if let Some(tcp) = self.try_tunnel(proxy, &target, until).await? {
             return Ok(tcp);
         }
@@ -99,7 +106,12 @@ impl Connector {
 
     /// Asks the proxy for a tunnel once. Returns `None` if the proxy closes the connection without
     /// a response.
-    async fn try_tunnel(&self, proxy: &Proxy, target: &str, until: Instant) -> Result<Option<TcpStream>, ConnectFailure> {
+    async fn try_tunnel(
+        &self,
+        proxy: &Proxy,
+        target: &str,
+        until: Instant,
+    ) -> Result<Option<TcpStream>, ConnectFailure> {
         let tcp = self.connect_to_proxy(proxy, until).await?;
         let mut opening = pin!(timeout_at(until, tunnel::open(proxy, tcp, target)));
         // If there is no tunnel after half of the time, check whether the proxy responds at all.
@@ -134,13 +146,22 @@ impl Connector {
             let why = if let EgressError::Connect(why) = error { why } else { error.to_string() };
             ConnectFailure::of_proxy(proxy, format_args!("cannot be reached: {why}"))
         };
-        let ips = self.resolve(&proxy.host, until.saturating_duration_since(Instant::now())).await.map_err(unreachable_proxy)?;
+        let ips = self
+            .resolve(&proxy.host, until.saturating_duration_since(Instant::now()))
+            .await
+            .map_err(unreachable_proxy)?;
         let addresses: Vec<_> = ips.into_iter().take(ADDRESSES_MAX).map(|ip| SocketAddr::new(ip, proxy.port)).collect();
-        connect_first(&addresses, |address| connect_directly(address, until)).await.map_err(|failure| unreachable_proxy(failure.into()))
+        connect_first(&addresses, |address| connect_directly(address, until))
+            .await
+            .map_err(|failure| unreachable_proxy(failure.into()))
     }
 
     /// Resolves the destination, and returns the addresses that pass SSRF protection.
-    async fn allowed_addresses(&self, destination: &Destination, limit: Duration) -> Result<Vec<SocketAddr>, EgressError> {
+    async fn allowed_addresses(
+        &self,
+        destination: &Destination,
+        limit: Duration,
+    ) -> Result<Vec<SocketAddr>, EgressError> {
         let ips = self.resolve(&destination.host, limit).await?;
         let found = ips.into_iter().map(|ip| SocketAddr::new(ip, destination.port)).collect();
         let usable = self.guard.usable(found, |address| self.guard.check_for(destination, address));
@@ -196,7 +217,8 @@ async fn connect_first<F>(addresses: &[SocketAddr], open: impl Fn(SocketAddr) ->
 where
     F: Future<Output = Result<TcpStream, ConnectFailure>>,
 {
-    let (mut untried, mut in_flight) = (addresses.iter(), FuturesUnordered::new());
+    let mut untried = addresses.iter();
+    let mut in_flight = FuturesUnordered::new();
     let mut last_failure = ConnectFailure::Target(EgressError::ConnectTimeout);
     loop {
         match untried.next() {
@@ -258,7 +280,8 @@ mod tests {
             proxies: Arc::default(),
         };
         let open = async || {
-            let opened = connector.connect_through_proxy(&proxy, "target.invalid:443".into(), Instant::now() + limit).await;
+            let opened =
+                connector.connect_through_proxy(&proxy, "target.invalid:443".into(), Instant::now() + limit).await;
             opened.map(drop).map_err(EgressError::from)
         };
         [open().await, open().await]
@@ -266,7 +289,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_target_is_blamed_only_if_the_proxy_responds() {
-        let (long, short) = (Duration::from_secs(60), Duration::from_secs(1));
+        let long = Duration::from_secs(60);
+        let short = Duration::from_secs(1);
 
         let (closing, silent, recovered, refusing, waiting) = tokio::join!(
             open_two_tunnels(&[], long),
@@ -293,7 +317,10 @@ mod tests {
     #[test]
     fn families_alternate_and_each_keeps_its_order() {
         let order = |ips: &[&str]| -> Vec<String> {
-            interleave_families(ips.iter().map(|ip| ip.parse().unwrap()).collect()).iter().map(ToString::to_string).collect()
+            interleave_families(ips.iter().map(|ip| ip.parse().unwrap()).collect())
+                .iter()
+                .map(ToString::to_string)
+                .collect()
         };
 
         assert_eq!(

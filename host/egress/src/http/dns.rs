@@ -35,7 +35,8 @@ pub struct SystemResolver;
 impl Resolve for SystemResolver {
     fn resolve<'a>(&'a self, name: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send + 'a>> {
         Box::pin(async move {
-            let (name, (sender, found)) = (name.to_owned(), oneshot::channel());
+            let name = name.to_owned();
+            let (sender, found) = oneshot::channel();
             // Tokio's blocking pool is bounded and shared, so one plugin's stuck lookups would delay those of others.
             std::thread::Builder::new().name("dns".into()).spawn(move || {
                 sender.send((name.as_str(), 0).to_socket_addrs()).ok();
@@ -82,7 +83,8 @@ impl Lookups {
     /// Starts a lookup, unless another request started it while this one waited for its slot.
     fn start(self: &Arc<Self>, name: &str, slot: OwnedSemaphorePermit) -> Lookup {
         let spawn = || {
-            let (lookups, name) = (self.clone(), name.to_owned());
+            let lookups = self.clone();
+            let name = name.to_owned();
             // The task keeps the slot until the resolver returns, even if nobody waits any more. It also keeps the
             // resolver's thread from inheriting the low priority of a long-running call.
             let task = tokio::spawn(async move {

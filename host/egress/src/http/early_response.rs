@@ -44,7 +44,8 @@ pub(crate) async fn finish_upload(
         ahead.drive(connection, waits.read_ahead_until(), |ahead, _| ahead.unread.is_some()).await;
     } else {
         // Keep the connection going only until the body of the response has arrived.
-        let should_continue = |ahead: &ReadAhead, connection: &Connection| connection.is_uploading() && !ahead.has_ended();
+        let should_continue =
+            |ahead: &ReadAhead, connection: &Connection| connection.is_uploading() && !ahead.has_ended();
         ahead.drive(connection, waits.read_ahead_until(), should_continue).await;
         if should_continue(&ahead, connection) {
             ahead.error = Some(EgressError::BetweenBytesTimeout);

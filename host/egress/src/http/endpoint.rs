@@ -17,14 +17,14 @@ use outboxd_base::endpoints::Recipient;
 use outboxd_core::{Contact, ENDPOINT_URL, safe_text};
 use secrecy::SecretString;
 
-use super::body::{RequestBody, full, buffer_body};
+use super::body::{RequestBody, buffer_body, full};
 use super::connector::Connector;
 use super::signature::SignatureFormat;
 use super::url::{Url, parse};
 use crate::call::blame::Asked;
-use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::{EndpointRoute, Gateway, Transport};
+use crate::call::state::CallEgress;
 use crate::guard::addresses::AddressGuard;
 use crate::guard::destination::Destination;
 use crate::guard::policy::{self, EgressPolicy, ManifestName, is_reserved_header};
@@ -63,7 +63,11 @@ impl Gateway {
             ..AddressGuard::clone(&self.connector.guard)
         };
         let connector = Connector { guard: Arc::new(guard), ..self.connector.clone() };
-        Some(EndpointRoute { policy: EgressPolicy { manifest, ..self.policy.clone() }, connector, pool: pool.sibling() })
+        Some(EndpointRoute {
+            policy: EgressPolicy { manifest, ..self.policy.clone() },
+            connector,
+            pool: pool.sibling(),
+        })
     }
 }
 

@@ -93,7 +93,8 @@ mod tests {
     /// Adds connections in order to a set with room for four, and returns the indexes of those that
     /// were evicted.
     fn evicted(connections: &[(Owner, &str)]) -> Vec<usize> {
-        let (mut idle, start) = (IdleSet::new(4), Instant::now());
+        let mut idle = IdleSet::new(4);
+        let start = Instant::now();
         let push = |(n, (owner, host)): (usize, &(Owner, &str))| {
             idle.push(*owner, destination(host), start + Duration::from_secs(n as u64), n)
         };
@@ -119,7 +120,8 @@ mod tests {
 
     #[test]
     fn only_the_owner_can_take_a_connection_and_that_frees_capacity() {
-        let (mut idle, now) = (IdleSet::new(1), Instant::now());
+        let mut idle = IdleSet::new(1);
+        let now = Instant::now();
         idle.push(0, destination("a"), now, "first");
 
         assert_eq!(idle.pop(1, &destination("a")), None);

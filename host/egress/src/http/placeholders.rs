@@ -19,9 +19,9 @@ use outboxd_core::{Message, is_credential_name};
 
 use super::percent;
 use crate::call::blame;
-use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
+use crate::call::state::CallEgress;
 
 pub(super) const OPEN: &str = "{{secret:";
 const CLOSE: &str = "}}";
@@ -53,7 +53,8 @@ pub(super) fn join_pieces(pieces: &[Piece<'_>]) -> String {
 
 /// Splits a string at its placeholders. Returns `None` if there are none.
 fn split<'a>(text: &'a str, open: &str, close: &str) -> Option<Vec<Piece<'a>>> {
-    let (mut pieces, mut remaining) = (vec![], text);
+    let mut pieces = vec![];
+    let mut remaining = text;
     while let Some((before, after)) = remaining.split_once(open) {
         let Some((name, after)) = after.split_once(close) else { break };
         pieces.extend([Piece::Text(before), Piece::Secret(name)]);
@@ -117,15 +118,20 @@ impl CallEgress {
 
     /// Returns whether the topic or any value of the call's messages `matches`.
     pub(super) fn any_message_value(&self, matches: impl Fn(&str) -> bool) -> bool {
-        let has_match =
-            |message: &Message| matches(&message.topic) || blame::message_values(message).iter().any(|value| matches(value));
+        let has_match = |message: &Message| {
+            matches(&message.topic) || blame::message_values(message).iter().any(|value| matches(value))
+        };
         self.messages().any(has_match)
     }
 
     /// Checks that the placeholder of the secret `name` was written by the plugin or its settings,
     /// and wasn't copied from outside. `header` is the name and value of the header that contains
     /// it, or `None` for the URL.
-    pub(super) fn check_placeholder_source(&self, name: &str, header: Option<(&HeaderName, &str)>) -> Result<(), EgressError> {
+    pub(super) fn check_placeholder_source(
+        &self,
+        name: &str,
+        header: Option<(&HeaderName, &str)>,
+    ) -> Result<(), EgressError> {
         if self.uses_marker() {
             return Ok(());
         }

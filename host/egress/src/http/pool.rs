@@ -46,7 +46,8 @@ impl Default for Pools {
 impl Pools {
     /// Removes the connections that have expired or closed. Returns whether any connection is left.
     fn sweep(&self) -> bool {
-        let (now, mut idle) = (Instant::now(), self.idle.lock());
+        let now = Instant::now();
+        let mut idle = self.idle.lock();
         idle.connections.retain(|_, since, connection| now < connection.expires(since) && connection.is_idle());
         idle.has_sweeper = !idle.connections.is_empty();
         idle.has_sweeper
@@ -157,8 +158,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let tcp = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         tokio::time::pause();
-        let (pool, destination) =
-            (Pool::new(Arc::default()), Destination::of(&"http://a.test".parse().unwrap()).unwrap());
+        let pool = Pool::new(Arc::default());
+        let destination = Destination::of(&"http://a.test".parse().unwrap()).unwrap();
         pool.put_back(
             destination.clone(),
             Connection::handshake(Socket::Plain(tcp)).await.unwrap(),

@@ -18,9 +18,9 @@ use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 
 use super::body::RequestBody;
-use super::socket::Socket;
 use super::receipt::RawStatus;
 use super::resend::REQUEST_BYTES_MAX;
+use super::socket::Socket;
 use crate::call::error::EgressError;
 
 /// The length of the header of an HTTP/2 frame.

@@ -27,19 +27,19 @@ use tracing::debug;
 use super::authenticate::ChosenCredential;
 use super::aws::sigv4::AwsSigner;
 use super::body::{IncomingBody, RequestBody, empty};
-use super::socket::Socket;
 use super::connection::{Connection, SendError, to_origin_form};
 use super::connector::Connector;
 use super::endpoint::ToEndpoint;
 use super::pool::Pool;
 use super::receipt::{is_receipt, mark_truncated};
+use super::socket::Socket;
 use super::timeouts::Waits;
 use super::{aws, early_response, failure, resend};
-use crate::call::state::CallEgress;
+use crate::call::at_most_once::{TrackedSend, arrival_without_response};
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
+use crate::call::state::CallEgress;
 use crate::call::target_health::is_target_failure;
-use crate::call::at_most_once::{TrackedSend, arrival_without_response};
 use crate::guard::destination::Destination;
 use crate::mock::http::Script;
 
@@ -58,7 +58,9 @@ impl SendResult {
     /// Records whether the request may have arrived, for `retry.at_most_once`.
     fn record_arrival(&self, tracked_send: TrackedSend<'_>) {
         match self {
-            SendResult::Response(response) | SendResult::StatusOnly(response, _) => tracked_send.end_with_response(response),
+            SendResult::Response(response) | SendResult::StatusOnly(response, _) => {
+                tracked_send.end_with_response(response)
+            }
             SendResult::Unwritten(..) => tracked_send.end(|| Arrival::No),
             SendResult::Failed(error) if failure::is_rejected_certificate(error) => tracked_send.end(|| Arrival::No),
             SendResult::Failed(error) => tracked_send.end(|| arrival_without_response(error)),
@@ -119,7 +121,9 @@ impl CallEgress {
         let sent = script.respond(request, credential, self.gateway.endpoint_signature.as_ref()).await;
         match &sent {
             Ok(response) => tracked_send.end_with_response(response),
-            Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => tracked_send.end(|| Arrival::No),
+            Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => {
+                tracked_send.end(|| Arrival::No)
+            }
             Err(error) => tracked_send.end(|| arrival_without_response(error)),
         }
         sent

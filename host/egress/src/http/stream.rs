@@ -17,9 +17,9 @@ use std::task::{Context, Poll, ready};
 use outboxd_base::platform;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::socket::Socket;
 use super::progress::Progress;
 use super::resend::ACK_TIMEOUT;
+use super::socket::Socket;
 
 /// Reads and writes the socket, and reports that to [`Progress`].
 pub(crate) struct Stream {
@@ -35,7 +35,13 @@ pub(crate) struct Stream {
 
 impl Stream {
     pub(crate) fn new(socket: Socket) -> Stream {
-        Stream { socket, progress: Progress::default(), defers_eof: false, is_socket_dead: false, has_ack_timeout: false }
+        Stream {
+            socket,
+            progress: Progress::default(),
+            defers_eof: false,
+            is_socket_dead: false,
+            has_ack_timeout: false,
+        }
     }
 
     pub(crate) fn progress(&self) -> Progress {
@@ -47,7 +53,9 @@ impl Stream {
     fn poll_socket(&mut self) -> Poll<Pin<&mut Socket>> {
         if self.is_socket_dead {
             let Some(socket) = self.progress.take_replacement() else { return Poll::Pending };
-            (self.socket, self.is_socket_dead, self.has_ack_timeout) = (socket, false, false);
+            self.socket = socket;
+            self.is_socket_dead = false;
+            self.has_ack_timeout = false;
         }
         Poll::Ready(Pin::new(&mut self.socket))
     }
@@ -83,7 +91,8 @@ fn is_reset(error: &io::Error) -> bool {
 
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (this, filled_before) = (self.get_mut(), buffer.filled().len());
+        let this = self.get_mut();
+        let filled_before = buffer.filled().len();
         let read = ready!(ready!(this.poll_socket()).poll_read(cx, buffer));
         let bytes = &buffer.filled()[filled_before..];
         // A read without bytes means that the connection has ended or failed. If the request can

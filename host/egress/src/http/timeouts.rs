@@ -130,7 +130,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_time_to_connect_counts_against_the_total() {
-        let (start, seconds) = (Instant::now(), Duration::from_secs);
+        let start = Instant::now();
+        let seconds = Duration::from_secs;
 
         let waits = waits(15, Timeouts { total: Some(seconds(4)), ..Timeouts::default() });
 

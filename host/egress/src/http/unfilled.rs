@@ -18,11 +18,11 @@ use http::Request;
 use http::header::CONTENT_TYPE;
 use memchr::memmem;
 
-use super::body::{RequestBody, full, buffer_body};
+use super::body::{RequestBody, buffer_body, full};
 use super::compression::Compression;
-use super::placeholders::{ESCAPED_BRACE, OPEN, Piece, plain_placeholder, contains_raw_or_encoded};
-use crate::call::state::CallEgress;
+use super::placeholders::{ESCAPED_BRACE, OPEN, Piece, contains_raw_or_encoded, plain_placeholder};
 use crate::call::error::EgressError;
+use crate::call::state::CallEgress;
 
 /// Only this much of a compressed body is searched. Bytes.
 const INFLATED_BYTES_MAX: usize = 8 << 20;
@@ -60,9 +60,10 @@ impl CallEgress {
         );
         let (place, fix) = match place {
             Place::BasicHeader => ("inside a Basic header", use_credential("a `basic`")),
-            Place::Form => {
-                ("inside a form body", format!("for a token request, {}; otherwise {use_read_secret}", use_credential("an `oauth2`")))
-            }
+            Place::Form => (
+                "inside a form body",
+                format!("for a token request, {}; otherwise {use_read_secret}", use_credential("an `oauth2`")),
+            ),
             Place::UrlOrHeader => ("once it is encoded", use_read_secret),
             Place::Body => ("inside a body", use_read_secret),
             Place::Stored => ("in a later call", "store the secret's name instead".into()),
@@ -148,7 +149,8 @@ impl CallEgress {
             return None;
         }
         let contains = |form: &String| memmem::find(text, form.as_bytes()).is_some();
-        let is_in_text = |wanted: &str| contains_raw_or_encoded(text, wanted) || base64_forms(wanted).iter().any(contains);
+        let is_in_text =
+            |wanted: &str| contains_raw_or_encoded(text, wanted) || base64_forms(wanted).iter().any(contains);
         let mut granted = self.gateway.policy.secrets.keys();
         if let Some(marker) = self.marker.lock().as_deref() {
             if !is_in_text(marker) {

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::body::take;
-use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
+use crate::call::state::CallEgress;
 
 /// How many bytes of a guest's body are read and discarded after the target has responded or the request was refused.
 /// Guests in several languages fail if their body is closed early.

@@ -11,9 +11,9 @@ use super::percent;
 use super::placeholders::{self, Piece};
 use super::unfilled;
 use crate::call::blame::Asked;
-use crate::call::state::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
+use crate::call::state::CallEgress;
 use crate::guard::destination::{Destination, HostPattern, has_ambiguous_chars};
 
 /// The URL that a request goes to.
@@ -80,7 +80,8 @@ impl CallEgress {
     }
 
     fn fill_in_url(&self, written: &str, pieces: &[Piece<'_>]) -> Result<Url, EgressError> {
-        let (mut filled, mut secrets) = (String::new(), vec![]);
+        let mut filled = String::new();
+        let mut secrets = vec![];
         for piece in pieces {
             match piece {
                 Piece::Text(text) => filled.push_str(text),

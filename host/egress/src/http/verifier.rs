@@ -75,7 +75,8 @@ impl Verifier {
     /// Returns the trusted certificates, after reading the `extra_ca` files again if any of them
     /// has changed.
     fn trusted(&self) -> Arc<Trusted> {
-        let (versions, mut current) = (file_versions(&self.extra_ca), self.current.lock());
+        let versions = file_versions(&self.extra_ca);
+        let mut current = self.current.lock();
         let (last_versions, trusted) = &mut *current;
         if *last_versions != versions {
             *last_versions = versions;
@@ -110,7 +111,8 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (certificate, trusted) = (ParsedCertificate::try_from(end_entity)?, self.trusted());
+        let certificate = ParsedCertificate::try_from(end_entity)?;
+        let trusted = self.trusted();
         let algorithms = self.algorithms.all;
         match verify_server_cert_signed_by_trust_anchor(&certificate, &trusted.roots, intermediates, now, algorithms) {
             // Accept a CA's certificate if it is itself in `extra_ca`. An expired one doesn't get

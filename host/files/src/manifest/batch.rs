@@ -20,7 +20,8 @@ const CONCURRENCY_DEFAULT: usize = 4;
 pub(super) fn add(reader: &Reader, manifest: &mut Manifest) {
     let batch = reader.section("batch");
     let count = batch.integer("count", 1..=BATCH_COUNT_MAX as u64);
-    let (bytes, wait) = (batch.size("bytes"), batch.duration("wait"));
+    let bytes = batch.size("bytes");
+    let wait = batch.duration("wait");
     if !batch.has("count") && (bytes.is_some() || wait.is_some()) {
         batch.error("count", "is missing; set it to the most messages in one call, such as 100");
     }

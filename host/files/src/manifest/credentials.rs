@@ -51,7 +51,8 @@ fn grant(table: &Reader, name: &str) -> CredentialGrant {
     if !entry.has("hosts") {
         entry.error("hosts", r#"is required; write one such as ["https://sqs.eu-west-1.amazonaws.com"]"#);
     }
-    let (services, region) = (entry.strings("services").unwrap_or_default(), entry.string("region"));
+    let services = entry.strings("services").unwrap_or_default();
+    let region = entry.string("region");
     if let Some(service) = services.iter().find(|service| !is_aws_name(service)) {
         entry.error("services", format!("{service:?} is not an AWS service such as \"s3\"; list each by its name"));
     }
@@ -80,9 +81,9 @@ fn check_allowed(name: &str, origin: &Origin, allowlist: &CredentialAllowlist) -
             "{origin} is not allowed for this credential; to allow it, add \"{origin}\" to {name} in {WHERE_TO_ALLOW}"
         )),
         None if origin.host.is_exact() => Ok(()),
-        None => {
-            Err(format!("{origin} has a wildcard; list exact origins, or add `{name} = [\"{origin}\"]` to {WHERE_TO_ALLOW}"))
-        }
+        None => Err(format!(
+            "{origin} has a wildcard; list exact origins, or add `{name} = [\"{origin}\"]` to {WHERE_TO_ALLOW}"
+        )),
     }
 }
 

@@ -27,7 +27,8 @@ pub(super) fn policy(reader: &Reader) -> Option<EndpointPolicy> {
 /// Adds what `endpoints` implies: the topic of the copies, a limit per endpoint, the allowed hosts and the setting `url`.
 pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &str, sandbox: &Ceiling) {
     // The hosts of `[grants.endpoints]`, if the manifest has that table.
-    let endpoint_hosts = reader.section("grants").table("endpoints").map(|grant| grants::http_targets(&grant, sandbox).0);
+    let endpoint_hosts =
+        reader.section("grants").table("endpoints").map(|grant| grants::http_targets(&grant, sandbox).0);
     if manifest.endpoints.is_none() {
         if endpoint_hosts.is_some() && !reader.has("endpoints") {
             reader

@@ -135,8 +135,11 @@ impl Grants {
 
     /// Returns the egress rules that can be checked before DNS resolution.
     pub fn policy(&self) -> EgressPolicy {
-        let (hosts, secrets, tcp) = (self.hosts.clone(), self.secrets.clone(), self.tcp.clone());
-        let (credentials, brokers) = (self.credentials.clone(), self.brokers.clone());
+        let hosts = self.hosts.clone();
+        let secrets = self.secrets.clone();
+        let tcp = self.tcp.clone();
+        let credentials = self.credentials.clone();
+        let brokers = self.brokers.clone();
         let endpoint_hosts = self.endpoint_hosts.clone();
         EgressPolicy { hosts, endpoint_hosts, secrets, credentials, tcp, brokers, manifest: self.manifest.clone() }
     }
@@ -167,7 +170,8 @@ pub(super) fn grants(reader: &Reader, sandbox: &Ceiling) -> Grants {
         }
     }
     let secrets = secret_hosts(reader, &hosts);
-    let (manifest, grantable_networks) = (ManifestName(reader.file().into()), sandbox.private_networks.clone());
+    let manifest = ManifestName(reader.file().into());
+    let grantable_networks = sandbox.private_networks.clone();
     let brokers = reader.lists("brokers").unwrap_or_default();
     let brokers = brokers.into_iter().map(|(name, texts)| (name, destinations(reader, "brokers", &texts))).collect();
     let credentials = credentials::grants(reader, &hosts, &sandbox.credentials);

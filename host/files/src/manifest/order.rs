@@ -104,7 +104,8 @@ mod tests {
                 let expected_error = format!("limits.{key}: must be between 1/h and {max}");
                 assert!(errors.len() == 1 && errors[0].contains(&expected_error), "{key} = {beyond:?}: {errors:?}");
             }
-            for invalid in ["\"0/s\"", "\"-1/s\"", "\"inf/s\"", "\"NaN/s\"", "\"5\"", "\"5/d\"", "\"/s\"", "\"\"", "5"] {
+            for invalid in ["\"0/s\"", "\"-1/s\"", "\"inf/s\"", "\"NaN/s\"", "\"5\"", "\"5/d\"", "\"/s\"", "\"\"", "5"]
+            {
                 let errors = read(key, invalid).unwrap_err();
                 assert!(errors.len() == 1 && errors[0].contains("a rate such as"), "{key} = {invalid}: {errors:?}");
             }

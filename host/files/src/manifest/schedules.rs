@@ -14,7 +14,8 @@ pub(super) fn read(root: &Reader, plugin: &str, owned: &[TopicPattern], granted:
     let Some(table) = root.table("schedule") else { return vec![] };
     // Mark the keys as known, so that an error about a misspelt key can suggest them.
     KEYS.iter().for_each(|key| table.skip(key));
-    let named: Vec<_> = table.keys().into_iter().filter(|key| table.is_table(key) && !KEYS.contains(&key.as_str())).collect();
+    let named: Vec<_> =
+        table.keys().into_iter().filter(|key| table.is_table(key) && !KEYS.contains(&key.as_str())).collect();
     if named.len() > SCHEDULES_MAX {
         root.error("schedule", format!("has {} schedules; the limit is {SCHEDULES_MAX}", named.len()));
     }
@@ -30,8 +31,10 @@ pub(super) fn read(root: &Reader, plugin: &str, owned: &[TopicPattern], granted:
 }
 
 fn read_schedule(table: &Reader, name: String, owned: &[TopicPattern], granted: &[TopicPattern]) -> Option<Schedule> {
-    let (timetable, topic) = (timetable(table), topic(table, owned, granted));
-    let (payload, expires) = (table.string("payload"), table.duration("expires"));
+    let timetable = timetable(table);
+    let topic = topic(table, owned, granted);
+    let payload = table.string("payload");
+    let expires = table.duration("expires");
     if expires.is_some_and(|expires| expires.as_secs() == 0) {
         table.error("expires", "must be at least 1s");
     }
@@ -54,7 +57,8 @@ fn read_schedule(table: &Reader, name: String, owned: &[TopicPattern], granted: 
 }
 
 fn timetable(table: &Reader) -> Option<Timetable> {
-    let (cron, zone) = (table.string("cron"), table.string("timezone"));
+    let cron = table.string("cron");
+    let zone = table.string("timezone");
     if !table.has("cron") {
         table.error("cron", "is missing; add an expression such as \"0 3 * * *\"");
     }

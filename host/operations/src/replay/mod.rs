@@ -170,14 +170,17 @@ impl Replay {
         selection: &Selection,
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<Done, ChangeError> {
-        let (replays, mut changed) = (store.replays()?, 0);
+        let replays = store.replays()?;
+        let mut changed = 0;
         // A step changes one row: it makes a message pending again, or inserts a copy.
         for steps in selection.steps.chunks(BATCH as usize) {
-            let (mut requeued, mut copies) = (Vec::new(), Vec::new());
+            let mut requeued = Vec::new();
+            let mut copies = Vec::new();
             // Check the expiry again, because a message may have been cancelled since it was
             // selected.
             let ids_to_check = Vec::from_iter(steps.iter().flat_map(|step| step.skip_if_expired.iter().copied()));
-            let expired = candidate::expired(store, ids_to_check).await.map_err(|error| ChangeError { changed, error })?;
+            let expired =
+                candidate::expired(store, ids_to_check).await.map_err(|error| ChangeError { changed, error })?;
             let unexpired = steps.iter().filter(|step| !step.skip_if_expired.iter().any(|id| expired.contains(id)));
             for (index, step) in unexpired.enumerate() {
                 // Each message becomes due one `spacing` later than the one before it.

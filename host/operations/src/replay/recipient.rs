@@ -55,9 +55,11 @@ impl Recipient {
                 endpoint.id, endpoint.tenant
             )));
         }
-        let plugins_with_endpoints: Vec<Routing> = plugins.iter().filter(|plugin| plugin.tenant.is_some()).cloned().collect();
+        let plugins_with_endpoints: Vec<Routing> =
+            plugins.iter().filter(|plugin| plugin.tenant.is_some()).cloned().collect();
         if makes_copies && plugins_with_endpoints.is_empty() {
-            let why = "no valid manifest in the plugin directory has \"endpoints\", so the tenant's messages are unknown";
+            let why =
+                "no valid manifest in the plugin directory has \"endpoints\", so the tenant's messages are unknown";
             return Err(OperationError::Invalid(why.into()));
         }
         Ok(Recipient::Endpoint(Box::new(endpoint), plugins_with_endpoints))
@@ -94,7 +96,8 @@ impl Recipient {
 
     /// The copies that the recipient would get if the message were published now.
     pub fn copies_of(&self, message: &Candidate, types: &PluginTypes) -> Vec<NewCopy> {
-        let (id, topic) = (message.id.to_string(), message.topic.as_str());
+        let id = message.id.to_string();
+        let topic = message.topic.as_str();
         let new_copy = |topic: String, key: Option<String>, headers: Vec<(String, String)>| NewCopy {
             id: id_of_copy(message, &topic, key.as_deref()),
             original: message.id,
@@ -124,7 +127,11 @@ impl Recipient {
                 let copy_for = |plugin: &Routing| {
                     let original = Original { id: &id, topic, key };
                     let endpoint_copy = EndpointCopy::new(&plugin.plugin, &endpoint.id, &endpoint.tenant, original);
-                    new_copy(endpoint_copy.topic, Some(endpoint_copy.endpoint), endpoint_copy.headers.into_iter().collect())
+                    new_copy(
+                        endpoint_copy.topic,
+                        Some(endpoint_copy.endpoint),
+                        endpoint_copy.headers.into_iter().collect(),
+                    )
                 };
                 plugins.iter().filter(delivers_to_endpoint).map(copy_for).collect()
             }

@@ -216,8 +216,9 @@ impl Replay {
         // `missed` asks only for what the recipient has not received. Planned copies then don't
         // count toward the limit, because it may turn out to have received any number of them.
         let counts_planned_copies = !self.request.missed;
-        let is_full =
-            |found: &Findings| found.steps.len() > limit || (counts_planned_copies && found.planned_copies.len() > limit);
+        let is_full = |found: &Findings| {
+            found.steps.len() > limit || (counts_planned_copies && found.planned_copies.len() > limit)
+        };
         for filter in self.filters() {
             let mut scan = Scan::new(store, &filter, None).await?;
             while !is_full(&found)
@@ -347,7 +348,8 @@ impl Replay {
         found: &mut Findings,
     ) -> Result<(), StoreError> {
         let Some(first) = found.lowest_copy_id else { return Ok(()) };
-        let topics = BTreeSet::from_iter(found.planned_copies.keys().map(|(_, topic)| topic.clone())).into_iter().collect();
+        let topics =
+            BTreeSet::from_iter(found.planned_copies.keys().map(|(_, topic)| topic.clone())).into_iter().collect();
         let search = Search { ids: first..=Uuid::max(), topics, oldest_first: true, ..Search::default() };
         let mut scan = Scan::new(store, &recipient.narrow_to_copies(search).into(), None).await?;
         while !found.planned_copies.is_empty()
@@ -399,7 +401,9 @@ impl Replay {
             }
             // A copy gives up its dedup key. While it waits, it would otherwise suppress the copy
             // of a newer message with the same one.
-            let (id, state, frees_dedup_key) = (message.id, message.state, message.original().is_some());
+            let id = message.id;
+            let state = message.state;
+            let frees_dedup_key = message.original().is_some();
             let change = RowChange::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
             self.add(Step::new(change, message), found);
         }

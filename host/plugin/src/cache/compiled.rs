@@ -77,7 +77,9 @@ impl Cache {
         if let Some(path) = path {
             match self.store(path, &artefact) {
                 Ok(()) => from_file = self.load(engine, path).ok(),
-                Err(error) => warn!("cannot write the compiled plugin {path:?}: {error}; the next start compiles it again"),
+                Err(error) => {
+                    warn!("cannot write the compiled plugin {path:?}: {error}; the next start compiles it again")
+                }
             }
         }
         self.evict();

@@ -40,7 +40,10 @@ impl Cache {
         let mac = self.mac_of_content(&path, content).finalize().into_bytes();
         let Content { component, manifest, signature, .. } = content;
         let [manifest, signature] = [manifest, signature].map(|text| text.as_deref().unwrap_or_default().as_bytes());
-        write_atomically(&path, &[&mac[..], &header(content), manifest, signature, &source_prefix(content), component].concat())
+        write_atomically(
+            &path,
+            &[&mac[..], &header(content), manifest, signature, &source_prefix(content), component].concat(),
+        )
     }
 
     /// Returns whether this content is the last good version.
@@ -59,7 +62,8 @@ impl Cache {
     pub(crate) fn last_good(&self, folder: &Path, name: &str) -> Option<Content> {
         let path = self.last_good_path(folder, name)?;
         let bytes = Bytes::from(fs::read(&path).ok()?);
-        let (mac, content) = (bytes.get(..MAC_BYTES)?, parse(bytes.slice(MAC_BYTES..))?);
+        let mac = bytes.get(..MAC_BYTES)?;
+        let content = parse(bytes.slice(MAC_BYTES..))?;
         self.mac_of_content(&path, &content).verify_slice(mac).ok()?;
         Some(content)
     }
@@ -86,7 +90,8 @@ impl Cache {
 
     /// Records that a version was rolled back, so that a restart does not load it.
     pub(crate) fn mark_rolled_back(&self, folder: &Path, name: &str, digest: &str) -> io::Result<()> {
-        self.last_good_path(folder, name).map_or(Ok(()), |path| write_atomically(&path.with_extension("bad"), digest.as_bytes()))
+        self.last_good_path(folder, name)
+            .map_or(Ok(()), |path| write_atomically(&path.with_extension("bad"), digest.as_bytes()))
     }
 
     pub(crate) fn was_rolled_back(&self, folder: &Path, name: &str, digest: &str) -> bool {
@@ -151,7 +156,8 @@ fn parse(mut unread: Bytes) -> Option<Content> {
         let length = usize::try_from(length).ok().filter(|length| *length <= unread.len())?;
         Some(Some(String::from_utf8(unread.split_to(length).into()).ok()?))
     };
-    let (manifest, signature) = (take_text(&header[..8])?, take_text(&header[8..])?);
+    let manifest = take_text(&header[..8])?;
+    let signature = take_text(&header[8..])?;
     let mut imports = Bytes::new();
     if let Some(rest) = unread.strip_prefix(IMPORTS_MARKER) {
         let imports_len = rest.iter().position(|byte| *byte == 0)?;
@@ -163,7 +169,8 @@ fn parse(mut unread: Bytes) -> Option<Content> {
         return Some(Content::new(unread, manifest).signed(signature));
     };
     let name_len = source.iter().position(|byte| *byte == 0)?;
-    let (file, text) = (str::from_utf8(&source[..name_len]).ok()?, unread.slice_ref(&source[name_len + 1..]));
+    let file = str::from_utf8(&source[..name_len]).ok()?;
+    let text = unread.slice_ref(&source[name_len + 1..]);
     Some(Content::of_source(file, text, manifest).with_imports(imports).signed(signature))
 }
 
@@ -176,7 +183,8 @@ mod tests {
     fn the_last_good_version_is_restored_unchanged_and_only_for_its_own_folder() {
         let dir = tempfile::tempdir().unwrap();
         let cache = Cache::open(Some(dir.path()), Compiler::InProcess);
-        let (here, elsewhere) = (Path::new("/here"), Path::new("/elsewhere"));
+        let here = Path::new("/here");
+        let elsewhere = Path::new("/elsewhere");
         for manifest in [None, Some(String::new()), Some("topics = [\"a\"]".to_string())] {
             for signature in [None, Some("signed".to_string())] {
                 let content = Content::new("component".into(), manifest.clone()).signed(signature);

@@ -62,7 +62,14 @@ impl Cache {
         });
         let (dir, key) = opened.unzip();
         let key = key.unwrap_or_default();
-        Cache { last_good_dir: dir.clone(), dir, key, compiler, queue: CompileQueue::default(), in_use: Mutex::default() }
+        Cache {
+            last_good_dir: dir.clone(),
+            dir,
+            key,
+            compiler,
+            queue: CompileQueue::default(),
+            in_use: Mutex::default(),
+        }
     }
 
     /// Returns a cache that neither uses nor changes the last good versions of relays.
@@ -188,7 +195,8 @@ mod tests {
     #[test]
     fn a_compiled_plugin_is_deleted_after_a_long_time_without_use() {
         let dir = tempfile::tempdir().unwrap();
-        let (used, unused) = (dir.path().join("used.cwasm"), dir.path().join("unused.cwasm"));
+        let used = dir.path().join("used.cwasm");
+        let unused = dir.path().join("unused.cwasm");
         fs::write(&used, "x").unwrap();
         for path in [unused.clone(), unused.with_extension("mac")] {
             fs::write(&path, "x").unwrap();

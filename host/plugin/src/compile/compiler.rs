@@ -77,7 +77,9 @@ impl ChildCompiler {
         let mut child = self
             .spawn()
             .map_err(|error| Rejection::Transient(format!("cannot start the compiler {:?}: {error}", self.program)))?;
-        let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
+        let stderr = child.stderr.take();
         // Each pipe gets a thread, so that the child never blocks on a full one.
         let (status, artefact, diagnostics) = std::thread::scope(|scope| {
             scope.spawn(move || {

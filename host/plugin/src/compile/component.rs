@@ -77,7 +77,8 @@ fn is_text(bytes: &[u8]) -> bool {
 
 /// Checks that the component targets a supported interface version. The error names the version that it targets.
 pub fn check_world(component: &Component) -> Result<(), String> {
-    let (ty, engine) = (component.component_type(), component.engine());
+    let ty = component.component_type();
+    let engine = component.engine();
     let exports: Vec<String> = ty.exports(engine).map(|(name, _)| name.to_string()).collect();
     let versions: Vec<&str> = exports.iter().filter_map(|name| name.strip_prefix(HANDLER)).collect();
     let is_supported = |version: &str| major(version) == INTERFACE_MAJOR;
@@ -124,7 +125,8 @@ pub fn memory_at_start(component: &Component) -> u64 {
 
 /// Returns the names of a component's exports and imports.
 pub fn exports_and_imports(component: &Component) -> (Vec<String>, Vec<String>) {
-    let (ty, engine) = (component.component_type(), component.engine());
+    let ty = component.component_type();
+    let engine = component.engine();
     let exports = ty.exports(engine).map(|(name, _)| name.to_string()).collect();
     (exports, ty.imports(engine).map(|(name, _)| name.to_string()).collect())
 }

@@ -27,11 +27,13 @@ fn rewrite_component(component: &[u8]) -> Result<Option<Vec<u8>>> {
     if !Parser::is_component(component) {
         return Ok(None);
     }
-    let (mut reader, mut output, mut has_changed) =
-        (BinaryReader::new(component, 0), wasm_encoder::Component::new(), false);
+    let mut reader = BinaryReader::new(component, 0);
+    let mut output = wasm_encoder::Component::new();
+    let mut has_changed = false;
     reader.read_bytes(HEADER_BYTES)?;
     while !reader.eof() {
-        let (id, length) = (reader.read_u8()?, reader.read_var_u32()?);
+        let id = reader.read_u8()?;
+        let length = reader.read_var_u32()?;
         let data = reader.read_bytes(length as usize)?;
         let module = if id == ComponentSectionId::CoreModule as u8 { rewrite_module(data)? } else { None };
         has_changed |= module.is_some();
@@ -50,7 +52,8 @@ fn rewrite_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
     }) else {
         return Ok(None);
     };
-    let (count, mut remaining) = (segments.count(), DataSection::new());
+    let count = segments.count();
+    let mut remaining = DataSection::new();
     if (count as usize) < EMPTY_SEGMENTS_MIN {
         return Ok(None);
     }

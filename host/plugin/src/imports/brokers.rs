@@ -73,7 +73,8 @@ impl CallState {
 
     /// Sends one message. If it has no ID, it gets one that starts with `id_prefix`.
     async fn send_one(&mut self, id_prefix: String, broker: &str, message: wit::Outgoing) -> Result<(), SendError> {
-        let (explicit_id, mut message) = (message.id.clone(), from_wit(message));
+        let explicit_id = message.id.clone();
+        let mut message = from_wit(message);
         // `send_ids` remembers the IDs of this call's sends. Check the call's budgets first, since
         // they also limit how much it has to remember.
         self.call.egress.admit_send(broker, &message)?;

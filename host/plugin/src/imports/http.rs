@@ -39,8 +39,8 @@ impl wit::Host for CallState {
         self.call.check_fifo_order(&request);
         let header_bytes: usize =
             request.headers.iter().map(|(name, value)| name.len() + value.len() + HEADER_BYTES_MIN).sum();
-        let (request_bytes, egress) =
-            (request.method.len() + request.url.len() + header_bytes + request.body.len(), self.call.egress.clone());
+        let request_bytes = request.method.len() + request.url.len() + header_bytes + request.body.len();
+        let egress = self.call.egress.clone();
         self.call.requests.start(request_bytes, check_and_send(egress, request).boxed(), &self.call.egress)
     }
 

@@ -56,8 +56,8 @@ impl FollowUps {
         let grant = &*self.grant;
         let shown = one_line(&message.topic, 100);
         let describe = |why: &str| format!("cannot publish to topic {shown:?}: {why}");
-        let (denied, over_limit) =
-            (|why: &str| Halt::Denied(describe(why)), |why: &str| Halt::OverLimit(describe(why)));
+        let denied = |why: &str| Halt::Denied(describe(why));
+        let over_limit = |why: &str| Halt::OverLimit(describe(why));
         let NewMessage { topic, key, payload, headers, delay_ms } = message;
         if !grant.topics.iter().any(|granted| granted.matches(&topic)) {
             return Err(denied("it is not granted; add it to [grants] publish in the manifest"));
@@ -67,7 +67,8 @@ impl FollowUps {
             let allows_none = grant.limits.publishes == 0;
             return Err(if allows_none { denied(&why) } else { over_limit(&why) });
         }
-        let (headers, delay) = (BTreeMap::from_iter(headers), Duration::from_millis(delay_ms));
+        let headers = BTreeMap::from_iter(headers);
+        let delay = Duration::from_millis(delay_ms);
         let payload_bytes = payload.len();
         let payload = match headers.get(binary::CONTENT_TYPE_HEADER) {
             Some(content_type) => {

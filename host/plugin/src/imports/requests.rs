@@ -56,7 +56,8 @@ impl<T> Requests<T> {
 
     /// Moves the requests into a new queue, and leaves this one empty.
     pub(crate) fn take(&mut self) -> Self {
-        let (unfinished, finished) = (std::mem::take(&mut self.unfinished), std::mem::take(&mut self.finished));
+        let unfinished = std::mem::take(&mut self.unfinished);
+        let finished = std::mem::take(&mut self.finished);
         Requests { unfinished, finished, ..*self }
     }
 

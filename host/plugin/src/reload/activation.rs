@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use super::loader::{Folder, Loader, log_ignored};
 use super::problems::Fallback;
 use super::related::{self, Change};
-use super::state::{VersionFiles, LoadResult, State};
+use super::state::{LoadResult, State, VersionFiles};
 use super::swap::{Candidate, RunHistory, Swap, log_changes};
 use super::validator::VersionOrigin;
 use crate::compile::Content;
@@ -75,8 +75,12 @@ impl Loader {
                 self.validator.warnings(&version).iter().for_each(|warning| warn!(plugin = %name, "{warning}"));
                 self.problems.clear(name);
                 // The same files may already run as the last good version.
-                let is_running =
-                    self.registry.set.load().find(name).is_some_and(|plugin| plugin.newest().digest() == version.digest());
+                let is_running = self
+                    .registry
+                    .set
+                    .load()
+                    .find(name)
+                    .is_some_and(|plugin| plugin.newest().digest() == version.digest());
                 if is_running {
                     *state = State::Live;
                 }
@@ -137,7 +141,8 @@ impl Loader {
         let ready_names = folder.ready(&current);
         let ready = folder.plugins.iter().filter(|(name, _)| ready_names.contains(*name));
         let new_versions = BTreeMap::from_iter(ready.filter_map(|(_, entry)| self.candidate(&entry.state, &current)));
-        let fallbacks = BTreeMap::from_iter(folder.fallbacks.values().filter_map(|state| self.candidate(state, &current)));
+        let fallbacks =
+            BTreeMap::from_iter(folder.fallbacks.values().filter_map(|state| self.candidate(state, &current)));
         if new_versions.is_empty() && fallbacks.is_empty() && removed.is_empty() {
             return vec![];
         }

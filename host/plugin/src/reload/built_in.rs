@@ -25,7 +25,9 @@ pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(
     let secrets = Secrets::default().with_stand_ins(manifest.grants.secrets.keys());
     let code = Arc::new(version.code.relink(sandbox, manifest, secrets)?);
     let topic = manifest.default_topic(&version.name);
-    let Some(error) = configuration_error(sandbox, &code, manifest, empty_claim(topic, "key")).await? else { return Ok(()) };
+    let Some(error) = configuration_error(sandbox, &code, manifest, empty_claim(topic, "key")).await? else {
+        return Ok(());
+    };
     // Try again with another key and topic. If the error changes, it depends on the message, for
     // example because the destination is made from the topic. Other messages may then succeed.
     let has_one_topic = manifest.subscriptions.is_empty() && matches!(manifest.topics[..], [TopicPattern::Exact(_)]);
@@ -43,7 +45,8 @@ async fn configuration_error(
     manifest: &Manifest,
     claim: Claim,
 ) -> Result<Option<String>, String> {
-    let (claim, mut error) = (Arc::new(claim), None);
+    let claim = Arc::new(claim);
+    let mut error = None;
     // A broker whose URL is a secret is not configured in CI, so its protocol is unknown. Try each
     // protocol, and fail only if none works.
     for assumed in [Kafka, Amqp, Nats, Redis, Smtp] {

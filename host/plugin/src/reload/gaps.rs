@@ -30,7 +30,8 @@ impl Loader {
             // The scan didn't read the files, because they are unchanged.
             None => Some((name.as_str(), folder.plugins.get(name)?.code_sha256)),
         });
-        let listing = Listing { manifests: &scan.manifests, disabled: &scan.disabled, code_hashes: code_hashes.collect() };
+        let listing =
+            Listing { manifests: &scan.manifests, disabled: &scan.disabled, code_hashes: code_hashes.collect() };
         let events = folder.subscriptions.update(&listing, Instant::now());
         self.publish_subscriptions(folder, events);
     }
@@ -57,8 +58,12 @@ impl Loader {
                 Event::Abandoned { declaration, since } => {
                     info!(plugin = %declaration.name, "subscriber {} has not returned, and gets no more copies", declaration.name);
                     for outbox in self.registry.outboxes.all() {
-                        let discard =
-                            discard_copies(Arc::downgrade(&self.registry), Arc::downgrade(&outbox), declaration.clone(), since);
+                        let discard = discard_copies(
+                            Arc::downgrade(&self.registry),
+                            Arc::downgrade(&outbox),
+                            declaration.clone(),
+                            since,
+                        );
                         tokio::spawn(discard.instrument(outbox.span.clone()));
                     }
                 }
@@ -95,7 +100,11 @@ async fn discard_copies(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, 
             // Keep the copies if the subscriber is back, or if another plugin lists their topic.
             let is_unwanted = |topic: &str| {
                 removed.has_copies_in(topic)
-                    && !registry.declarations.load().iter().any(|other| other.name == removed.name || other.wants_to_own(topic))
+                    && !registry
+                        .declarations
+                        .load()
+                        .iter()
+                        .any(|other| other.name == removed.name || other.wants_to_own(topic))
             };
             let discarded = async {
                 // Read from the database when any relay last saw each subscriber in its folder.

@@ -19,15 +19,16 @@ use tokio::time::Instant;
 use tracing::instrument::WithSubscriber as _;
 use tracing::{info, warn};
 
-use super::warnings::{
-    EXPORT_ADVICE, UnusedOverrides, absolute, missing_file_warnings, invalid_manifest_warnings, unloaded_code_warnings, unknown_override_warnings,
-};
 use super::problems::{Problems, SKIPPED_LINES_MAX};
 use super::scan::{KnownFiles, Scan, scan_folder};
-use super::state::{VersionFiles, Load, Retry, State};
+use super::state::{Load, Retry, State, VersionFiles};
 use super::subscriptions::{GRACE_PERIOD, Subscriptions};
 use super::swap::RunHistory;
-use super::validator::{VersionOrigin, Validator};
+use super::validator::{Validator, VersionOrigin};
+use super::warnings::{
+    EXPORT_ADVICE, UnusedOverrides, absolute, invalid_manifest_warnings, missing_file_warnings,
+    unknown_override_warnings, unloaded_code_warnings,
+};
 use crate::compile::Content;
 use crate::serving::{Registry, count_reload};
 
@@ -163,7 +164,8 @@ impl Loader {
         let mut errors: Vec<String> = folder.read_error.iter().chain(&folder.logged_mistakes).cloned().collect();
         let mut warnings: Vec<String> = folder.logged_unused_handlers.iter().cloned().chain(plugin_warnings).collect();
         let rejected = self.problems.files_by_plugin();
-        let unloaded_code = unloaded_code_warnings(&self.dir, |name| set.find(name).is_some() || rejected.contains_key(name));
+        let unloaded_code =
+            unloaded_code_warnings(&self.dir, |name| set.find(name).is_some() || rejected.contains_key(name));
         // These are files of code that no plugin uses. If nothing runs at all, they were probably
         // meant to be plugins.
         if set.plugins.is_empty() {
@@ -204,8 +206,10 @@ impl Loader {
         // more slowly than the others would miss copies.
         self.update_subscriptions(folder, &scan);
         folder.unused_overrides = UnusedOverrides::of(&scan, &self.validator.sandbox.secrets);
-        let settings_of_valid_manifests =
-            scan.manifests.iter().filter_map(|manifest| Some((manifest.name(), &manifest.target_config.as_ref()?.settings)));
+        let settings_of_valid_manifests = scan
+            .manifests
+            .iter()
+            .filter_map(|manifest| Some((manifest.name(), &manifest.target_config.as_ref()?.settings)));
         self.update_override_guard(folder, settings_of_valid_manifests);
 
         // While a subscriber's manifest is missing, `orders.js` would own the topic `orders`. Treat
@@ -261,12 +265,22 @@ impl Loader {
 
         scan.unused_handlers.difference(&folder.logged_unused_handlers).for_each(|note| info!("{note}"));
         folder.logged_unused_handlers.clone_from(&scan.unused_handlers);
-        scan.ignored_sources.difference(&folder.logged_ignored_sources).take(SKIPPED_LINES_MAX).for_each(|file| log_ignored(file));
+        scan.ignored_sources
+            .difference(&folder.logged_ignored_sources)
+            .take(SKIPPED_LINES_MAX)
+            .for_each(|file| log_ignored(file));
         folder.logged_ignored_sources.clone_from(&scan.ignored_sources);
     }
 
     /// Updates a plugin's state from its files, if the scan has read them again.
-    fn update_plugin(self: &Arc<Self>, folder: &mut Folder, name: String, found: Found, test_cases_hash: u64, scope: ScanScope) {
+    fn update_plugin(
+        self: &Arc<Self>,
+        folder: &mut Folder,
+        name: String,
+        found: Found,
+        test_cases_hash: u64,
+        scope: ScanScope,
+    ) {
         let Found { file, stamps, content } = found;
         if folder.plugins.get(&name).is_some_and(|before| stamps.lost_a_file(&before.stamps)) {
             // Wait for the file to reappear. Without its manifest, the plugin would handle a different topic and have no
@@ -307,7 +321,8 @@ impl Loader {
         if !was_rejected {
             self.problems.clear(name);
         }
-        let files = match self.check_not_rolled_back(name, &digest).and_then(|()| self.parse_files(name, path, content)) {
+        let files = match self.check_not_rolled_back(name, &digest).and_then(|()| self.parse_files(name, path, content))
+        {
             Ok(files) => files,
             Err(error) => {
                 self.problems.reject(name, path, &digest, error, self.fallback(name));
@@ -334,12 +349,21 @@ impl Loader {
     /// Parses the manifest of a version that was just read.
     pub(super) fn parse_files(&self, name: &str, path: &Path, content: Content) -> Result<VersionFiles, String> {
         let manifest = self.validator.manifest(name, &content)?;
-        let history = if self.validator.cache.is_last_good(&self.dir, name, &content) { RunHistory::HasServed } else { RunHistory::IsNew };
+        let history = if self.validator.cache.is_last_good(&self.dir, name, &content) {
+            RunHistory::HasServed
+        } else {
+            RunHistory::IsNew
+        };
         Ok(VersionFiles { name: name.into(), path: path.into(), content, manifest, history })
     }
 
     /// Starts validating a version in the background. Its result is applied as soon as it finishes.
-    pub(super) fn start_load(self: &Arc<Self>, files: VersionFiles, origin: VersionOrigin, retry: Option<Retry>) -> State {
+    pub(super) fn start_load(
+        self: &Arc<Self>,
+        files: VersionFiles,
+        origin: VersionOrigin,
+        retry: Option<Retry>,
+    ) -> State {
         let loader = Arc::downgrade(self);
         State::Loading(Load::start(self.validator.clone(), files, origin, retry, move || {
             if let Some(loader) = loader.upgrade() {
@@ -392,7 +416,9 @@ impl Loader {
             folder.has_pruned_cache = true;
         }
         // Keep only the grace periods that are still running.
-        folder.code_missing_since.retain(|name, _| set.find(name).is_some() && !exists(name) && !removed.contains(name));
+        folder
+            .code_missing_since
+            .retain(|name, _| set.find(name).is_some() && !exists(name) && !removed.contains(name));
         removed
     }
 
@@ -412,8 +438,9 @@ impl Folder {
     fn next_scan(&self) -> NextScan {
         let needs_polling =
             |entry: &Entry| entry.stamps.has_imports_in_subfolders() || !matches!(entry.state, State::Live);
-        let has_grace_period =
-            !self.code_missing_since.is_empty() || !self.file_lost_since.is_empty() || !self.subscriptions.deferred.is_empty();
+        let has_grace_period = !self.code_missing_since.is_empty()
+            || !self.file_lost_since.is_empty()
+            || !self.subscriptions.deferred.is_empty();
         if has_grace_period {
             NextScan::Soon
         } else if self.plugins.values().any(needs_polling) {

@@ -39,7 +39,8 @@ impl Change<'_> {
         let moves_a_topic = self.running.is_some_and(|running| compete(running, other.new))
             || other.running.is_some_and(|running| compete(running, self.new));
         // An old version may not understand a new one's follow-ups, and vice versa.
-        let would_mix_versions = other.running.is_some() && (publishes_to(self.new, other.new) || publishes_to(other.new, self.new));
+        let would_mix_versions =
+            other.running.is_some() && (publishes_to(self.new, other.new) || publishes_to(other.new, self.new));
         // Competing versions wait for each other, or whichever compiles faster would win the topic.
         compete(self.new, other.new) || moves_a_topic || would_mix_versions
     }

@@ -13,7 +13,7 @@ use outboxd_files::{
     Found, Stamps, check_name, has_code, is_ignored_source, is_plugin, is_source, plugin_name, read_plugin,
 };
 
-use super::manifests::{Flaw, FileIdentity, ManifestFile, ManifestRules, identity_of};
+use super::manifests::{FileIdentity, Flaw, ManifestFile, ManifestRules, identity_of};
 use crate::test_cases::test_case_paths;
 
 /// The most plugins that are loaded.

@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::instrument::WithSubscriber as _;
 
 use super::swap::RunHistory;
-use super::validator::{VersionOrigin, Validator};
+use super::validator::{Validator, VersionOrigin};
 use crate::compile::Content;
 use crate::manifest::Manifest;
 use crate::rejection::Rejection;

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::manifests::{TargetConfig, Flaw, FileIdentity, ManifestFile};
+use super::manifests::{FileIdentity, Flaw, ManifestFile, TargetConfig};
 use crate::serving::{Declaration, FormerName};
 use crate::sightings::{GAP_MAX, Roster};
 
@@ -56,19 +56,11 @@ pub(super) struct Listing<'a> {
 /// A change that `gaps.rs` acts on.
 pub(super) enum Event {
     /// A subscriber's manifest has disappeared.
-    GapOpened {
-        name: String,
-    },
+    GapOpened { name: String },
     /// The subscriber has not returned, so the copies that it got after `since` are not needed.
-    Abandoned {
-        declaration: Declaration,
-        since: Instant,
-    },
+    Abandoned { declaration: Declaration, since: Instant },
     /// A new subscriber takes over the copies of one that has disappeared.
-    Renamed {
-        from: String,
-        to: String,
-    },
+    Renamed { from: String, to: String },
 }
 
 /// A manifest that is in the folder, or was until recently.
@@ -179,7 +171,8 @@ impl Subscriptions {
     /// missing. Without a manifest, `orders.js` owns the topic `orders`. If that topic has
     /// subscribers, the code would take their messages.
     pub(super) fn would_take_topic_from_subscribers(&self, name: &str) -> bool {
-        let is_in_gap = self.tracked.get(name).is_some_and(|manifest| matches!(manifest.presence, Presence::Missing { .. }));
+        let is_in_gap =
+            self.tracked.get(name).is_some_and(|manifest| matches!(manifest.presence, Presence::Missing { .. }));
         is_in_gap && self.tracked.values().any(|manifest| manifest.declaration.subscribes_to(name))
     }
 
@@ -265,7 +258,10 @@ impl Subscriptions {
     fn release_reused_names(&mut self) {
         let names = BTreeSet::from_iter(self.tracked.keys().cloned());
         for (own_name, manifest) in &mut self.tracked {
-            manifest.declaration.former_names.retain(|former| former.name == *own_name || !names.contains(&former.name));
+            manifest
+                .declaration
+                .former_names
+                .retain(|former| former.name == *own_name || !names.contains(&former.name));
         }
     }
 
@@ -295,7 +291,13 @@ impl Subscriptions {
 
     /// Handles a manifest that is no longer in the folder. If it was disabled, its subscriptions
     /// end after the grace period. Otherwise a gap opens or continues.
-    fn handle_absent(&mut self, name: String, mut old: TrackedManifest, is_disabled: bool, now: Instant) -> Option<Event> {
+    fn handle_absent(
+        &mut self,
+        name: String,
+        mut old: TrackedManifest,
+        is_disabled: bool,
+        now: Instant,
+    ) -> Option<Event> {
         let (since, event) = match old.presence {
             // Disabling a missing subscriber ends its gap early.
             Presence::Missing { since } if is_disabled => {
@@ -349,8 +351,8 @@ impl TrackedManifest {
     /// Returns the evidence that this manifest is `old` under a new name, or `None` if it isn't.
     fn rename_evidence(&self, old: &TrackedManifest) -> Option<RenameEvidence> {
         let target_config = self.target_config.as_ref()?;
-        let has_same_subscriptions =
-            self.declaration.keeps_subscriptions_of(&old.declaration) && old.declaration.keeps_subscriptions_of(&self.declaration);
+        let has_same_subscriptions = self.declaration.keeps_subscriptions_of(&old.declaration)
+            && old.declaration.keeps_subscriptions_of(&self.declaration);
         let has_other_settings = old.target_config.as_ref().is_some_and(|old| old.settings != target_config.settings);
         if !has_same_subscriptions || has_other_settings {
             return None;

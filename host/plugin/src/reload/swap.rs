@@ -103,7 +103,8 @@ fn find_conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
             }
             for topic in a.topics() {
                 if let Some(other) = b.topics().find(|other| other.overlaps(topic)) {
-                    let (a, b) = (a.file.display(), b.file.display());
+                    let a = a.file.display();
+                    let b = b.file.display();
                     let topics = if topic == other {
                         format!("topic \"{topic}\"")
                     } else {
@@ -122,7 +123,8 @@ fn find_conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
 fn subscription_conflict(subscriber: &Plugin, owner: &Plugin) -> Option<String> {
     subscriber.subscriptions().find_map(|subscription| {
         let topic = owner.topics().find(|topic| subscription.overlaps(topic))?;
-        let (subscriber, owner) = (subscriber.file.display(), owner.file.display());
+        let subscriber = subscriber.file.display();
+        let owner = owner.file.display();
         Some(format!(
             "\"{subscriber}\" subscribes to \"{subscription}\", and \"{owner}\" owns \"{topic}\"; a topic has an owner or subscribers, so let both subscribe"
         ))
@@ -137,7 +139,8 @@ pub(super) fn log_changes(before: &[Arc<Plugin>], after: &[Arc<Plugin>]) {
             tracing::warn!(plugin = %version.name, "the schedule of plugin {}: {warning}", version.name);
         }
         if let Some(canary) = &plugin.canary {
-            let (digest, rollout) = (canary.version.digest(), canary.version.manifest.rollout);
+            let digest = canary.version.digest();
+            let rollout = canary.version.manifest.rollout;
             let share = rollout.canary * 100.0;
             info!(plugin = %version.name, %digest, "plugin {} {} gets {share} % of the messages for {} calls", version.name, &digest[..12], rollout.calls);
             count_reload(&version.name, "canary");

@@ -82,7 +82,11 @@ impl Validator {
     }
 
     /// Returns a version that is ready to be called.
-    pub(super) async fn validate(&self, files: &VersionFiles, origin: VersionOrigin) -> Result<Arc<Version>, Rejection> {
+    pub(super) async fn validate(
+        &self,
+        files: &VersionFiles,
+        origin: VersionOrigin,
+    ) -> Result<Arc<Version>, Rejection> {
         let VersionFiles { name, content, manifest, .. } = files;
         let mut test_cases = vec![];
         if origin == VersionOrigin::Folder {
@@ -139,24 +143,32 @@ impl Validator {
         }
         // A plugin's *overrides* are `[plugin.NAME]` in outboxd.toml, which changes its manifest.
         if self.sandbox.secrets.skips_overrides(name) {
-            warnings.push("is checked without its overrides, because a variable or file that they name is missing".to_owned());
+            warnings.push(
+                "is checked without its overrides, because a variable or file that they name is missing".to_owned(),
+            );
         }
         warnings.extend(manifest.warnings());
         warnings.iter().map(|warning| format!("plugin {name} {warning}")).collect()
     }
 
     /// Checks the relay's privileges and its trust policy.
-    async fn check_privileges_and_trust(&self, VersionFiles { name, content, manifest, .. }: &VersionFiles) -> Result<(), Rejection> {
+    async fn check_privileges_and_trust(
+        &self,
+        VersionFiles { name, content, manifest, .. }: &VersionFiles,
+    ) -> Result<(), Rejection> {
         let text = content.manifest.as_deref().unwrap_or_default();
         // Some keys of a manifest, such as `subscribe`, make the relay insert messages.
         if let Some(key) = inserting_key(manifest, text)
             && let Some(missing_insert) = &self.missing_insert
             && let Some(statement) = missing_insert().await
         {
-            let error = format!("{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{statement}\"");
+            let error =
+                format!("{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{statement}\"");
             return Err(Rejection::Transient(error));
         }
-        let (trust, plugin_name, unchecked) = (self.trust.clone(), name.to_string(), content.clone());
+        let trust = self.trust.clone();
+        let plugin_name = name.to_string();
+        let unchecked = content.clone();
         let admitted = tokio::task::spawn_blocking(move || trust.admit(&plugin_name, &unchecked));
         Ok(admitted.await.map_err(|error| error.to_string())??)
     }
@@ -205,10 +217,10 @@ async fn instantiate(
     // component is the JavaScript engine, which first compiles the source to bytecode.
     let mut interpreted_code = content.code.clone();
     if let Some(file) = &content.source_file {
-        let (source, source_map) = (content.component.clone(), None);
-        interpreted_code = script::compile(sandbox, component.clone(), file, source, source_map, &content.code)
-            .await?
-            .into();
+        let source = content.component.clone();
+        let source_map = None;
+        interpreted_code =
+            script::compile(sandbox, component.clone(), file, source, source_map, &content.code).await?.into();
         // The profile restricts what a component may import. A source file runs in the JavaScript
         // engine, whose imports the plugin's author can't choose.
         manifest.profile = Profile::Std;
@@ -227,7 +239,8 @@ async fn instantiate(
     let mut version = Version::new(name, manifest, extras, code, proof);
     if own_overrides.is_some() {
         // Test cases run without the overrides.
-        version.manifest_without_overrides = overrides::parse_without_overrides(&format!("{name}.toml"), name, text).ok();
+        version.manifest_without_overrides =
+            overrides::parse_without_overrides(&format!("{name}.toml"), name, text).ok();
     }
     Ok(Arc::new(version))
 }

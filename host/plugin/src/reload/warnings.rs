@@ -26,7 +26,8 @@ pub(super) fn missing_file_warnings(dir: &Path, scan: &Scan) -> BTreeSet<String>
         if has_plugin_file {
             continue;
         }
-        let (manifest, component) = (absolute(manifest), absolute(&manifest.with_extension("wasm")));
+        let component = absolute(&manifest.with_extension("wasm"));
+        let manifest = absolute(manifest);
         let why = match sources_beside(&manifest).next() {
             Some(source) => format!("{source:?} is unreadable or does not export \"handle\"; {EXPORT_ADVICE}"),
             None => format!(
@@ -90,7 +91,8 @@ pub(super) fn unloaded_code_warnings(dir: &Path, is_plugin: impl Fn(&str) -> boo
 pub(super) fn unknown_override_warnings<'a>(scan: &'a Scan, secrets: &'a Secrets) -> impl Iterator<Item = String> {
     let names = scan.names();
     // An incomplete scan may have missed the plugin.
-    let unknown = secrets.overrides().keys().filter(move |name| !scan.may_be_incomplete && !names.contains(name.as_str()));
+    let unknown =
+        secrets.overrides().keys().filter(move |name| !scan.may_be_incomplete && !names.contains(name.as_str()));
     unknown.map(|name| {
         format!("[plugin.{name}] of outboxd.toml names no plugin in the folder; correct its name, or remove it")
     })
@@ -105,7 +107,8 @@ impl UnusedOverrides {
     pub(super) fn of(scan: &Scan, secrets: &Secrets) -> UnusedOverrides {
         let names = scan.names();
         let unused = secrets.overrides().iter().filter(|(name, _)| !names.contains(name.as_str()));
-        let setting_names = |text: &str| Some(plain_table(text)?.get("settings")?.as_table()?.keys().cloned().collect());
+        let setting_names =
+            |text: &str| Some(plain_table(text)?.get("settings")?.as_table()?.keys().cloned().collect());
         UnusedOverrides(unused.filter_map(|(name, text)| Some((name.clone(), setting_names(text)?))).collect())
     }
 
@@ -136,7 +139,8 @@ pub(super) fn invalid_manifest_warnings(scan: &Scan) -> impl Iterator<Item = Str
         .iter()
         .filter(move |manifest| has_fan_out && !matches!(manifest.flaw, None | Some(Flaw::Foreign)));
     gets_copies.map(|manifest| {
-        let (path, name) = (absolute(&manifest.path), &manifest.declaration.name);
+        let path = absolute(&manifest.path);
+        let name = &manifest.declaration.name;
         format!(
             "the manifest {path:?} is empty or invalid, so it gets a copy of every event that has subscribers, \
              as \"{name}/TOPIC\"; fix it or remove it"

@@ -53,7 +53,12 @@ pub(crate) struct MessageReport {
 impl BatchReport {
     /// Presents an ordinary call as a batch of one.
     pub(crate) fn of_single(call: Report) -> BatchReport {
-        BatchReport { per_message: vec![MessageReport::from_call(&call)], call, needs_split: false, is_repeatable: false }
+        BatchReport {
+            per_message: vec![MessageReport::from_call(&call)],
+            call,
+            needs_split: false,
+            is_repeatable: false,
+        }
     }
 
     /// Turns the report on a batch of one into that of an ordinary call.
@@ -92,8 +97,10 @@ impl GuestCode {
                 limits.count
             ));
         }
-        let (code, shared_sandbox) = (self.clone(), sandbox.clone());
-        let work = |cpu| async move { run_batch_handler(&shared_sandbox, &code, handle, claims, control, cpu, gateway).await };
+        let code = self.clone();
+        let shared_sandbox = sandbox.clone();
+        let work =
+            |cpu| async move { run_batch_handler(&shared_sandbox, &code, handle, claims, control, cpu, gateway).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))
     }
 
@@ -129,7 +136,8 @@ async fn run_batch_handler(
     cpu: Arc<CpuMeter>,
     gateway: Option<Arc<Gateway>>,
 ) -> BatchReport {
-    let (setup, time_limit) = (&code.setup, code.setup.limits.deadline);
+    let setup = &code.setup;
+    let time_limit = code.setup.limits.deadline;
     let bounds = CallBounds {
         deadline: CallDeadline::after(time_limit, cpu.clone()),
         cpu,
@@ -137,9 +145,13 @@ async fn run_batch_handler(
         pacing: control.pacing.clone(),
     };
     let input = CallInput::of_batch(claims.clone(), bounds.clone(), control);
-    let ids_and_headers: Vec<_> = claims.iter().map(|claim| (claim.message.shown_id().to_string(), headers_of(claim))).collect();
-    let messages: Vec<Message<'_>> =
-        claims.iter().zip(&ids_and_headers).map(|(claim, (id, headers))| message_of(setup, claim, id, headers)).collect();
+    let ids_and_headers: Vec<_> =
+        claims.iter().map(|claim| (claim.message.shown_id().to_string(), headers_of(claim))).collect();
+    let messages: Vec<Message<'_>> = claims
+        .iter()
+        .zip(&ids_and_headers)
+        .map(|(claim, (id, headers))| message_of(setup, claim, id, headers))
+        .collect();
     // Only test cases and dry runs bring their own gateway, and they get a fresh instance.
     let is_dry_run = gateway.is_some();
     let mut instance = match gateway {
@@ -179,7 +191,8 @@ async fn run_batch_handler(
     let call = build_report(&mut instance.store, ended, &bounds, code, time_limit);
     let state = instance.store.data();
     let egress = &state.call.egress;
-    let (has_returned, host_refused_something) = (results.is_some(), egress.has_refused());
+    let has_returned = results.is_some();
+    let host_refused_something = egress.has_refused();
     let delivered = results.iter().flatten().filter(|result| result.is_ok()).count();
     // A *write* is a request or a broker message that may have changed something at its target.
     let has_no_write_to_duplicate = match egress.writes() {
@@ -207,7 +220,8 @@ async fn run_batch_handler(
             (reports, may_be_too_large && observed.unavailable.is_none())
         }
         None => {
-            let may_be_caused_by_one_message = matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
+            let may_be_caused_by_one_message =
+                matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
             (claims.iter().map(|_| MessageReport::from_call(&call)).collect(), may_be_caused_by_one_message)
         }
     };

@@ -27,7 +27,8 @@ impl BatchHandler {
         let interface = component.get_export_index(None, INTERFACE).ok_or(NO_BATCH_HANDLER)?;
         let function = |name: &str| component.get_export_index(Some(&interface), name).ok_or(NO_BATCH_HANDLER);
         let concurrency = manifest.concurrency.unwrap_or(1).min(sandbox.slots).max(1);
-        let (accepts, handle) = (function("accepts-batches")?, function("handle-batch")?);
+        let accepts = function("accepts-batches")?;
+        let handle = function("handle-batch")?;
         Ok(Some(BatchHandler { limits, concurrency, accepts, handle }))
     }
 }

@@ -90,7 +90,8 @@ impl GuestCode {
             // Boxed, so that this large future doesn't enlarge the future of every other call.
             return Ok(Box::pin(self.call_batch(sandbox, [claim].into(), control, gateway)).await?.into_single());
         }
-        let (code, shared_sandbox) = (self.clone(), sandbox.clone());
+        let code = self.clone();
+        let shared_sandbox = sandbox.clone();
         let work = |cpu| async move { run_handler(&shared_sandbox, &code, &claim, control, cpu, gateway).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))
     }
@@ -98,7 +99,8 @@ impl GuestCode {
     /// Starts an instance and drops it, to find a component that cannot start before it gets a
     /// message. Returns how long the start took.
     pub(crate) async fn test_start(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<Duration, String> {
-        let (code, shared_sandbox) = (self.clone(), sandbox.clone());
+        let code = self.clone();
+        let shared_sandbox = sandbox.clone();
         let work = |cpu| async move {
             let started = Instant::now();
             // Linking finds the handler only by its name. This also checks its type.
@@ -115,9 +117,12 @@ impl GuestCode {
     pub(crate) async fn with_instance<T: Send + 'static>(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
-        use_instance: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>> + Send + 'static,
+        use_instance: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>>
+        + Send
+        + 'static,
     ) -> Result<T, String> {
-        let (code, shared_sandbox) = (self.clone(), sandbox.clone());
+        let code = self.clone();
+        let shared_sandbox = sandbox.clone();
         let work = |cpu| async move { run_without_message(&shared_sandbox, &code, cpu, use_instance).await };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))?
     }
@@ -151,7 +156,8 @@ async fn run_handler(
         outbox: control.outbox,
         recipient: control.recipient,
     };
-    let (id, headers) = (claim.message.shown_id().to_string(), headers_of(claim));
+    let id = claim.message.shown_id().to_string();
+    let headers = headers_of(claim);
     let message = message_of(setup, claim, &id, &headers);
     let is_dry_run = gateway.is_some();
     let mut instance = match gateway {
@@ -425,7 +431,8 @@ mod tests {
         let manifest =
             Manifest::parse("guest.toml", manifest, "guest", &Ceiling::default(), &RetryPolicy::default()).unwrap();
         let dir = outboxd_test_support::repository().join("tests/guests/wat");
-        let (mut guests, mut drops) = (0, 0);
+        let mut guests = 0;
+        let mut drops = 0;
 
         for entry in std::fs::read_dir(dir).unwrap() {
             let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();

@@ -29,7 +29,7 @@ use super::buffers::{BUFFERED_BYTES_MAX, buffered_bytes};
 use super::cpu::CpuMeter;
 use super::host_call::HostCall;
 use super::limiter::{MemoryBudget, StoreLimiter};
-use super::output::{LogFields, GuestOutput};
+use super::output::{GuestOutput, LogFields};
 use super::reuse::Reuse;
 use crate::imports::checkpoint::CallCheckpoint;
 use crate::imports::clocks::{CoarseMonotonicClock, CoarseWallClock};
@@ -86,7 +86,9 @@ impl CallSetup {
     pub(crate) fn shown_topic<'a>(&self, message: &'a Message) -> &'a str {
         let topic = &*message.topic;
         // The message is a copy for one of this plugin's subscriptions.
-        if let Some(original) = self.subscriptions.iter().find_map(|subscription| subscription.original(&self.plugin, topic)) {
+        if let Some(original) =
+            self.subscriptions.iter().find_map(|subscription| subscription.original(&self.plugin, topic))
+        {
             return original;
         }
         // It is a copy for another subscriber, of a topic that this plugin handles.
@@ -343,8 +345,9 @@ impl CallState {
 
 impl WasiView for CallState {
     fn ctx(&mut self) -> WasiCtxView<'_> {
-        let ctx =
-            self.wasi.get_or_insert_with(|| build_wasi(&self.output, &self.wall_clock, self.current_call.clone()).into());
+        let ctx = self
+            .wasi
+            .get_or_insert_with(|| build_wasi(&self.output, &self.wall_clock, self.current_call.clone()).into());
         WasiCtxView { ctx, table: &mut self.table }
     }
 }

@@ -197,7 +197,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_call_is_not_charged_for_waiting_for_a_core_or_for_the_previous_call() {
-        let (other, meter) = (CpuMeter::new(Duration::MAX), CpuMeter::new(Duration::from_millis(20)));
+        let other = CpuMeter::new(Duration::MAX);
+        let meter = CpuMeter::new(Duration::from_millis(20));
 
         other.measure(pin!(async { compute(Duration::from_millis(25)) })).await;
         meter.measure(pin!(async { std::thread::sleep(Duration::from_millis(60)) })).await;

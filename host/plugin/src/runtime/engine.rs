@@ -90,7 +90,8 @@ pub(crate) fn is_nearly_full(engine: &Engine, calls: usize) -> bool {
 }
 
 fn pool(calls: usize) -> PoolingAllocationConfig {
-    let (mut pool, slots) = (PoolingAllocationConfig::default(), pool_size(calls));
+    let mut pool = PoolingAllocationConfig::default();
+    let slots = pool_size(calls);
     let resident_bytes = resident_bytes(slots, PoolingAllocationConfig::is_pagemap_scan_available());
     pool.total_component_instances(slots)
         .total_core_instances(slots.saturating_mul(CORE_INSTANCES_MAX))

@@ -118,7 +118,8 @@ impl GuestCode {
     pub(crate) fn relink(&self, sandbox: &Sandbox, manifest: &Manifest, secrets: Secrets) -> Result<GuestCode, String> {
         let CallSetup { script, plugin, .. } = &self.setup;
         let mut code = GuestCode::link(sandbox, self.component.clone(), script, plugin, &self.digest, manifest)?;
-        (code.setup.gateway, code.setup.secrets.all) = (sandbox.gateway(manifest, secrets.clone()), secrets);
+        code.setup.gateway = sandbox.gateway(manifest, secrets.clone());
+        code.setup.secrets.all = secrets;
         code.setup.secrets.readable = self.setup.secrets.readable.clone();
         code.setup.setting_types = self.setup.setting_types.clone();
         Ok(code)
@@ -133,7 +134,8 @@ impl GuestCode {
         if keys.is_empty() || (is_only_attempt && !keys.reuses_a_key()) {
             return;
         }
-        let (plugin, id) = (&self.setup.plugin, claim.message.id);
+        let plugin = &self.setup.plugin;
+        let id = claim.message.id;
         let warning = self.key_history.lock().note(id, keys, will_be_retried, Instant::now());
         if let Some(warning) = warning {
             tracing::warn!(%plugin, message.id = %id, "plugin {plugin}: {warning}");

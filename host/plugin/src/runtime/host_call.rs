@@ -70,7 +70,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_guest_continues_only_when_its_host_call_has_ended() {
-        let (host_call, mut polls) = (HostCall::default(), 0);
+        let host_call = HostCall::default();
+        let mut polls = 0;
         let slow = || async {
             yield_now().await;
             yield_now().await;

@@ -57,7 +57,8 @@ impl IdleInstances {
         // `Stateless` is the default of built-in plugins, whose manifests don't ask for reuse.
         let is_built_in = reuse == Reuse::Stateless;
         let is_too_large = is_built_in && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
-        let is_within_limits = instance.calls_served < instance.calls_max && instance.created_at.elapsed() <= AGE_MAX && !is_too_large;
+        let is_within_limits =
+            instance.calls_served < instance.calls_max && instance.created_at.elapsed() <= AGE_MAX && !is_too_large;
         // `buffers_too_much` is about the data that the host still holds for the guest.
         if !is_within_limits || instance.store.data_mut().buffers_too_much() {
             return instance.dispose();

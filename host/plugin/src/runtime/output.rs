@@ -182,7 +182,8 @@ impl GuestOutput {
         let mut state = self.0.lock();
         if state.is_over_budget {
             // Over budget, only the end of stderr is scanned, since it may contain a panic message.
-            let skipped = if origin == Origin::Stderr { bytes.len().saturating_sub(LINE_BYTES_MAX) } else { bytes.len() };
+            let skipped =
+                if origin == Origin::Stderr { bytes.len().saturating_sub(LINE_BYTES_MAX) } else { bytes.len() };
             state.dropped += skipped as u64;
             bytes = &bytes[skipped..];
         }

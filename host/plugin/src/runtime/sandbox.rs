@@ -176,7 +176,8 @@ impl Sandbox {
             lookups: Lookups::new(self.resolver.clone()),
             proxies: self.proxies.clone(),
         };
-        let (pools, brokers) = (self.pools.clone(), self.brokers.clone());
+        let pools = self.pools.clone();
+        let brokers = self.brokers.clone();
         Gateway::new(grants.policy(), secrets, self.credentials.clone(), &manifest.settings, connector, pools, brokers)
     }
 }

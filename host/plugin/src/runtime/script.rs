@@ -49,7 +49,8 @@ pub(crate) async fn compile(
     source_map: Option<String>,
     imports: &[u8],
 ) -> Result<Vec<u8>, String> {
-    let (code, name) = (link_without_grants(sandbox, engine, file, imports)?, file.to_owned());
+    let code = link_without_grants(sandbox, engine, file, imports)?;
+    let name = file.to_owned();
     let compiled = code.with_instance(sandbox, move |store, instance| {
         async move {
             // Raise the limit on bytes copied out of the guest, so that any bytecode fits.
@@ -66,7 +67,8 @@ pub(crate) async fn compile(
 /// Runs a script's top-level code as each delivery will, with the plugin's settings and limits. It
 /// does nothing for a component that is not the JavaScript engine.
 pub(crate) async fn check(sandbox: &Arc<Sandbox>, code: &Arc<GuestCode>, file: &str) -> Result<(), String> {
-    let runs_in_engine = !code.setup.script.is_empty() && code.component.get_export_index(None, ENGINE_EXPORT).is_some();
+    let runs_in_engine =
+        !code.setup.script.is_empty() && code.component.get_export_index(None, ENGINE_EXPORT).is_some();
     if !runs_in_engine {
         return Ok(());
     }
@@ -157,9 +159,12 @@ fn link_without_grants(
     file: &str,
     input: &[u8],
 ) -> Result<Arc<GuestCode>, String> {
-    let (manifest_file, empty_text, plugin_name) = ("", "", "engine");
-    let mut manifest = Manifest::parse(manifest_file, empty_text, plugin_name, &Ceiling::default(), &RetryPolicy::default())
-        .map_err(|_| "the empty manifest is invalid, please report it")?;
+    let manifest_file = "";
+    let empty_text = "";
+    let plugin_name = "engine";
+    let mut manifest =
+        Manifest::parse(manifest_file, empty_text, plugin_name, &Ceiling::default(), &RetryPolicy::default())
+            .map_err(|_| "the empty manifest is invalid, please report it")?;
     // Long work runs at a low priority, so it may take much longer than its CPU time.
     manifest.limits = Limits { memory: MEMORY_BYTES_MAX, cpu: CPU_MAX, deadline: 10 * CPU_MAX, ..Limits::default() };
     let no_digest = "";

@@ -244,7 +244,8 @@ mod tests {
 
         let from_elsewhere = threads.run(meter(), panics).await;
         let there = threads.clone();
-        let from_there = threads.foreground_handle().spawn(async move { there.run(meter(), panics).await }).await.unwrap();
+        let from_there =
+            threads.foreground_handle().spawn(async move { there.run(meter(), panics).await }).await.unwrap();
 
         assert_eq!(from_elsewhere, Err::<(), _>("the host is wrong".into()));
         assert_eq!(from_there, Err("the host is wrong".into()));

@@ -26,7 +26,8 @@ pub(crate) struct Ticking<'a>(&'a Ticker);
 impl Ticker {
     pub(crate) fn start(engine: &Engine) -> std::io::Result<Ticker> {
         let calls = Arc::new(AtomicUsize::new(0));
-        let (engine, running) = (engine.weak(), calls.clone());
+        let engine = engine.weak();
+        let running = calls.clone();
         let tick = move || {
             loop {
                 // If a call starts between the check and the park, its unpark makes the park return immediately.

@@ -120,9 +120,10 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
         }
         CallEnd::TimedOut => deadline_exceeded(observed),
         CallEnd::Stopped => interrupted(),
-        CallEnd::Panicked(description) => {
-            host_fault(Reason::Panic, format!("outboxd itself panicked during the call, please report it: {description}"))
-        }
+        CallEnd::Panicked(description) => host_fault(
+            Reason::Panic,
+            format!("outboxd itself panicked during the call, please report it: {description}"),
+        ),
         CallEnd::Failed(error) => classify_error(&error, observed, limits),
     }
 }
@@ -207,7 +208,10 @@ fn describe_crash(error: &wasmtime::Error, observed: &Observations, limits: &Lim
     }
     // This is wasmtime's error for a host call that copies too many bytes out of the guest.
     if error.root_cause().to_string().contains("fuel allocated for hostcalls") {
-        return format!("passed more than {} MiB to the relay at once (limits.upload)", limits.upload.div_ceil(1 << 20));
+        return format!(
+            "passed more than {} MiB to the relay at once (limits.upload)",
+            limits.upload.div_ceil(1 << 20)
+        );
     }
     match error.downcast_ref::<Trap>() {
         Some(trap) => format!("{trap}{}", in_failed_function(error)),
@@ -222,7 +226,8 @@ pub(crate) fn is_exception(error: &wasmtime::Error, observed: &Observations) -> 
     match error.downcast_ref::<I32Exit>() {
         Some(I32Exit(code)) => *code != 0 && !observed.stderr_tail.is_empty(),
         None => {
-            error.downcast_ref::<Trap>() == Some(&Trap::UnreachableCodeReached) && starts_with_exception(&observed.stderr_tail)
+            error.downcast_ref::<Trap>() == Some(&Trap::UnreachableCodeReached)
+                && starts_with_exception(&observed.stderr_tail)
         }
     }
 }
@@ -257,7 +262,10 @@ fn plugin_fault(reason: Reason, observed: &Observations, description: String) ->
 }
 
 fn deadline_exceeded(observed: &Observations) -> Verdict {
-    let error = observed.with_host_errors(&format!("did not respond within {} (limits.deadline)", format_duration_ms(observed.time_limit)));
+    let error = observed.with_host_errors(&format!(
+        "did not respond within {} (limits.deadline)",
+        format_duration_ms(observed.time_limit)
+    ));
     without_evidence(Outcome::Fault { reason: Reason::Deadline, error, blame: Blame::Message })
 }
 
@@ -389,7 +397,8 @@ mod tests {
             ("thread 'x' panicked at src/lib.rs:3:5:\nboom", trapped(Trap::UnreachableCodeReached)),
             ("TypeError: no total\n    at handle (crm.ts:4)", CallEnd::Failed(I32Exit(1).into())),
         ] {
-            let (reason, error, _) = fault_of(ended, &Observations { stderr_tail: stderr_tail.into(), ..Observations::default() });
+            let (reason, error, _) =
+                fault_of(ended, &Observations { stderr_tail: stderr_tail.into(), ..Observations::default() });
 
             assert_eq!((reason, &*error), (Reason::Trap, stderr_tail));
         }
@@ -397,7 +406,8 @@ mod tests {
 
     #[test]
     fn a_call_with_effects_uses_an_attempt_unless_the_relay_stopped_it() {
-        let observed = Observations { had_effects: true, unavailable: Some("no token".into()), ..Observations::default() };
+        let observed =
+            Observations { had_effects: true, unavailable: Some("no token".into()), ..Observations::default() };
         let blame = |ended| match judge(ended, &observed, &Limits::default()).outcome {
             Outcome::Fault { blame, .. } => blame,
             other => panic!("{other:?}"),
@@ -410,7 +420,8 @@ mod tests {
 
     #[test]
     fn a_refusal_is_added_to_the_guests_error_once() {
-        let observed = Observations { refusal: Some("denied: https://a is not granted".into()), ..Observations::default() };
+        let observed =
+            Observations { refusal: Some("denied: https://a is not granted".into()), ..Observations::default() };
         let retry =
             |reason: &str| CallEnd::Returned(Err(Failure::Retry(Retry { reason: reason.into(), after_ms: None })));
         let error = |ended| match judge(ended, &observed, &Limits::default()).outcome {

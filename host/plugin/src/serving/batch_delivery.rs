@@ -77,7 +77,11 @@ async fn release_cancelled(members: &mut Vec<Member>) {
     let cancelled = outbox.cancelled(members.iter().map(|member| member.claim.message.id).collect()).await;
     for member in members.extract_if(.., |member| cancelled.contains(&member.claim.message.id)) {
         let error = "it was cancelled while its batch waited".into();
-        member.respond(AttemptResult::without_call(Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host }));
+        member.respond(AttemptResult::without_call(Outcome::Fault {
+            reason: Reason::Interrupted,
+            error,
+            blame: Blame::Host,
+        }));
     }
 }
 
@@ -138,7 +142,9 @@ impl Delivery<'_> {
         if call_report.paced == Paced::PartlyThrottled && per_message.iter().any(is_success) {
             call_report.paced = Paced::Throttled;
         }
-        let (version, call_report, call_size) = (self.version, Arc::new(call_report), part.len());
+        let version = self.version;
+        let call_report = Arc::new(call_report);
+        let call_size = part.len();
         version.usage.record(&part[0].claim.message.topic, call_report.cpu, call_report.memory);
         counter!("outboxd_batch_calls_total", "plugin" => version.name.to_string()).increment(1);
         counter!("outboxd_batch_messages_total", "plugin" => version.name.to_string()).increment(call_size as u64);
@@ -207,7 +213,8 @@ impl Delivery<'_> {
     /// request because of one message, which must not dead-letter the others. So the search
     /// continues with the messages in their final attempt, and the others simply get their retry.
     fn search_final_attempts(&mut self, failed: Vec<(Member, MessageReport)>, call_report: Arc<Report>) {
-        let (call_size, mut final_attempts) = (failed.len(), vec![]);
+        let call_size = failed.len();
+        let mut final_attempts = vec![];
         for (mut member, message_report) in failed {
             if call_size == 1 && member.last_retry.is_some() {
                 // The search has narrowed an earlier retry down to this message.
@@ -241,7 +248,9 @@ impl Delivery<'_> {
     /// on.
     fn finish(self) {
         let Delivery { version, bisection, lone_failures, has_succeeded, .. } = self;
-        let last_failure = lone_failures.last().map(|(_, message_report, call_report)| (message_report.verdict.clone(), call_report.clone()));
+        let last_failure = lone_failures
+            .last()
+            .map(|(_, message_report, call_report)| (message_report.verdict.clone(), call_report.clone()));
         for (member, message_report, call_report) in lone_failures {
             if has_succeeded {
                 // The plugin has delivered other messages of this batch. Recording a success
@@ -330,14 +339,26 @@ async fn call_until_stopped(
 impl Member {
     /// Responds with the verdict of a call that had `call_size` messages, and counts it for the
     /// plugin's health.
-    fn record_and_respond(self, version: &Version, message_report: MessageReport, call_report: &Report, call_size: usize) {
+    fn record_and_respond(
+        self,
+        version: &Version,
+        message_report: MessageReport,
+        call_report: &Report,
+        call_size: usize,
+    ) {
         let evidence = message_report.verdict.evidence;
         let result = self.record_verdict(version, message_report, call_report, call_size);
         self.respond(AttemptResult { result, evidence });
     }
 
     /// Builds this message's result, and counts its verdict for the plugin's health.
-    fn record_verdict(&self, version: &Version, message_report: MessageReport, call_report: &Report, call_size: usize) -> CallResult {
+    fn record_verdict(
+        &self,
+        version: &Version,
+        message_report: MessageReport,
+        call_report: &Report,
+        call_size: usize,
+    ) -> CallResult {
         let MessageReport { verdict, clues, .. } = message_report;
         // The last response may be about other messages. It must not pause the key of a delivered
         // message, or appear in that message's history.

@@ -10,8 +10,8 @@ use tokio::runtime::Handle;
 
 use super::attempt_result::AttemptResult;
 use super::canary_progress::{CanaryProgress, Decision};
-use super::version_handler::VersionHandler;
 use super::version::Version;
+use super::version_handler::VersionHandler;
 use crate::compile::Content;
 use crate::runtime::Evidence;
 

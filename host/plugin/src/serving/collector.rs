@@ -20,8 +20,8 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::batch_delivery::{Member, deliver};
 use super::attempt_result::AttemptResult;
+use super::batch_delivery::{Member, deliver};
 use super::version::Version;
 use crate::runtime::Sandbox;
 
@@ -97,7 +97,8 @@ impl Collector {
     /// Returns `None` for a version without batches.
     pub(super) fn new(sandbox: &Arc<Sandbox>, version: &Arc<Version>) -> Option<Arc<Collector>> {
         let handler = version.code.batch.as_ref()?;
-        let (limits, calls) = (handler.limits, Semaphore::new(handler.concurrency));
+        let limits = handler.limits;
+        let calls = Semaphore::new(handler.concurrency);
         let retry_calls_max = SlotUse { slots: handler.concurrency, retries: 0 }.retry_room();
         Some(Arc::new(Collector {
             sandbox: sandbox.clone(),

@@ -18,12 +18,12 @@ use super::canary::{Canary, CanaryHandler};
 use super::canary_progress::Decision;
 use super::endpoints::{EndpointDelivery, EndpointFanOut};
 use super::event_types::TypeCheck;
-use super::version_handler::VersionHandler;
 use super::override_guard::OverrideGuard;
 use super::renamed::AfterFormerNames;
 use super::subscribers::{Declaration, FAN_OUT_PLUGIN, FanOut, is_becoming_subscriber, names_before, renamed_topic};
 use super::usage::count_reload;
 use super::version::Version;
+use super::version_handler::VersionHandler;
 use crate::cache::Cache;
 use crate::compile::Content;
 use crate::outboxes::Outboxes;
@@ -161,7 +161,8 @@ impl Registry {
     pub(crate) fn with_canary(self: &Arc<Self>, old: &Plugin, canary: Canary) -> Arc<Plugin> {
         let canary = Arc::new(canary);
         // Use a weak reference, since the registry owns the handler.
-        let (registry, this_canary) = (Arc::downgrade(self), canary.clone());
+        let registry = Arc::downgrade(self);
+        let this_canary = canary.clone();
         let end = move |decision| {
             if let Some(registry) = registry.upgrade() {
                 registry.end_canary(&this_canary, decision);
@@ -317,8 +318,9 @@ impl Registry {
             canary.version.clone()
         } else {
             let last_error = canary.version.stats.last_error().unwrap_or_default();
-            let why =
-                format!("it was rolled back: it failed on {faults} messages in {calls} calls; last error: {last_error}");
+            let why = format!(
+                "it was rolled back: it failed on {faults} messages in {calls} calls; last error: {last_error}"
+            );
             tracing::warn!(plugin = %name, %digest, "plugin {name} {}: {why}; the previous version keeps running", &digest[..12]);
             count_reload(name, "rolled-back");
             self.cache.mark_rolled_back(&self.dir, name, digest).ok();

@@ -60,7 +60,8 @@ impl AfterFormerNames {
             if outbox.empty_at.lock().get(&topic).is_some_and(|at| *at > former.until + LAST_COPY_WITHIN) {
                 continue;
             }
-            let wait_reason = format!("its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}");
+            let wait_reason =
+                format!("its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}");
             let former_topic = topic.clone();
             let key = key.clone();
             let id = claim.message.id;

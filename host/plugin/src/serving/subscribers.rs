@@ -80,7 +80,8 @@ pub(super) fn names_before(topic: &str, declarations: &[Declaration]) -> Option<
 
 impl Declaration {
     pub(crate) fn of(name: &str, manifest: &Manifest, extras: ManifestExtras) -> Declaration {
-        let (subscriptions, topics) = (manifest.subscriptions.clone(), manifest.topics.clone());
+        let subscriptions = manifest.subscriptions.clone();
+        let topics = manifest.topics.clone();
         Declaration {
             name: name.into(),
             is_valid: true,
@@ -229,7 +230,8 @@ impl FanOut {
     /// Returns how the messages of a key are ordered while they are copied, or `None` if the
     /// topic's messages have to wait.
     pub(super) fn order(&self) -> Option<Order> {
-        let (topic, remembered) = (&*self.topic, self.outboxes.remembered.load());
+        let topic = &*self.topic;
+        let remembered = self.outboxes.remembered.load();
         let recipients_of = |topic| recipients(topic, &self.running, &self.declarations, &remembered);
         // If the topic itself holds copies for a plugin that isn't running, they wait for that
         // plugin.

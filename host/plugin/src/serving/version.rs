@@ -92,8 +92,12 @@ impl Version {
             self.stats.set_last_error(error);
         }
         match (evidence, outcome) {
-            (Evidence::Fault, Outcome::Fault { reason, error, .. }) => self.record_fault(reason, error, call, claim, past),
-            (Evidence::UnexplainedRetry(reason), Outcome::Retry { error, .. }) if self.retry_counts_as_fault(reason, claim, past) => {
+            (Evidence::Fault, Outcome::Fault { reason, error, .. }) => {
+                self.record_fault(reason, error, call, claim, past)
+            }
+            (Evidence::UnexplainedRetry(reason), Outcome::Retry { error, .. })
+                if self.retry_counts_as_fault(reason, claim, past) =>
+            {
                 self.record_fault(reason, error, call, claim, past)
             }
             (evidence, outcome) => {

@@ -85,7 +85,9 @@ impl VersionHandler {
             // The destination had no room, so the message waits without using an attempt. That is
             // not allowed with a `doubt`: a write may have arrived that `at_most_once` can't
             // repeat.
-            Ok(report) if report.paced.is_held_back() && report.doubt.is_none() => AttemptResult::held_back(report.paced),
+            Ok(report) if report.paced.is_held_back() && report.doubt.is_none() => {
+                AttemptResult::held_back(report.paced)
+            }
             Ok(report) => {
                 self.version.usage.record(&claim.message.topic, report.cpu, report.memory);
                 // This warns about idempotency keys that change between attempts.
@@ -116,7 +118,8 @@ impl VersionHandler {
                 let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };
                 let mut attempt_result = AttemptResult::without_call(outcome);
                 attempt_result.result.handled.digest = digest;
-                attempt_result.result.doubt = self.version.extras.at_most_once.then(|| "its call may have sent it".into());
+                attempt_result.result.doubt =
+                    self.version.extras.at_most_once.then(|| "its call may have sent it".into());
                 attempt_result
             }
         }

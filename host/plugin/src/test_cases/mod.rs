@@ -129,7 +129,8 @@ impl TestMessage {
 
 /// Returns a first attempt of a message with a key and the payload `{}`.
 pub(crate) fn empty_claim(topic: &str, key: &str) -> Claim {
-    let message = TestMessage { key: Some(key.into()), payload: ExactJson::Object(BTreeMap::new()), ..TestMessage::default() };
+    let message =
+        TestMessage { key: Some(key.into()), payload: ExactJson::Object(BTreeMap::new()), ..TestMessage::default() };
     message.claim(Uuid::nil(), topic, 0)
 }
 
@@ -237,7 +238,8 @@ impl TestCase {
             return Ok(None);
         }
         // The retry runs a minute later, so that a timestamp in seconds changes too.
-        let clock = first_code.setup.clock_start.unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        let clock =
+            first_code.setup.clock_start.unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         let code = self.link(sandbox, version, Some((clock.as_millis() as u64).saturating_add(60_000)))?;
         code.skip_warnings_of(&first_code);
         // The expectations do not apply to the retry, since a handler may act on the attempt's number.
@@ -260,8 +262,8 @@ impl TestCase {
         // This gateway replaces the plugin's network access. It has the same grants, but sends
         // everything to the mocks.
         let gateway = code.setup.gateway.rehearsal(mocks.clone());
-        let (topic, control) =
-            (version.manifest.default_topic(&version.name), control_with_saved_bytes(self.saved.as_ref().map(TestCheckpoint::bytes)));
+        let topic = version.manifest.default_topic(&version.name);
+        let control = control_with_saved_bytes(self.saved.as_ref().map(TestCheckpoint::bytes));
         let Some(messages) = &self.messages else {
             let claim = Arc::new(self.message.clone().unwrap_or_default().claim(Uuid::nil(), topic, extra_attempts));
             let report = code.call(sandbox, claim, control, Some(gateway)).await?;
@@ -275,9 +277,15 @@ impl TestCase {
     }
 
     /// Calls the plugin once, and compares the result with the expectations.
-    async fn call_and_compare(&self, sandbox: &Arc<Sandbox>, version: &Version, code: &Arc<GuestCode>) -> Result<SentKeys, String> {
+    async fn call_and_compare(
+        &self,
+        sandbox: &Arc<Sandbox>,
+        version: &Version,
+        code: &Arc<GuestCode>,
+    ) -> Result<SentKeys, String> {
         let extra_attempts = 0;
-        let (BatchReport { call: report, per_message, .. }, mocks) = self.call(sandbox, version, code, extra_attempts).await?;
+        let (BatchReport { call: report, per_message, .. }, mocks) =
+            self.call(sandbox, version, code, extra_attempts).await?;
         ExpectedOutcome::compare_all(&self.outcomes()?, &per_message)?;
         self.compare_requests(&mocks.sent())?;
         if let Some(expected) = &self.expect.published {

@@ -39,7 +39,8 @@ impl ExpectedOutcome {
         // The expected text may be in either form of the error, but only the redacted one is shown.
         let (actual, error, after) = message_report.verdict.outcome.parts();
         let (_, unredacted, _) = message_report.unredacted.parts();
-        let (error, unredacted) = (error.unwrap_or_default(), unredacted.unwrap_or_default());
+        let error = error.unwrap_or_default();
+        let unredacted = unredacted.unwrap_or_default();
         if actual != self.outcome {
             return Err(format!("expected {}, got {actual}: {}", self.outcome, safe_text(error, 500)));
         }

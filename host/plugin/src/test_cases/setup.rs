@@ -35,7 +35,8 @@ impl TestCase {
         if version.manifest_without_overrides.is_none() && self.settings.is_empty() && clock.is_none() {
             return Ok(version.code.clone());
         }
-        let Manifest { settings, grants, .. } = version.manifest_without_overrides.clone().unwrap_or_else(|| version.manifest.clone());
+        let Manifest { settings, grants, .. } =
+            version.manifest_without_overrides.clone().unwrap_or_else(|| version.manifest.clone());
         let mut manifest = Manifest { settings, grants, ..version.manifest.clone() };
         manifest.settings.extend(self.settings.clone());
         // Allow the hosts in the test case's own settings, so that it still passes when the

@@ -86,7 +86,8 @@ pub(super) enum Account {
 
 impl Account {
     /// The order matters for a claim: each account limits the room that the earlier ones have left.
-    pub const ALL: [Account; 5] = [Account::Relay, Account::Plugin, Account::Rate, Account::Outbox, Account::SharedLimit];
+    pub const ALL: [Account; 5] =
+        [Account::Relay, Account::Plugin, Account::Rate, Account::Outbox, Account::SharedLimit];
 
     /// Lowers `room` to what this account allows. Returns the bottleneck if the relay's slots, the
     /// rate limit or the shared limit leave no room. A limit that the plugin doesn't have leaves
@@ -128,7 +129,8 @@ impl Account {
                     None => plugin.limits.batch.map_or(1, |batch| batch.count),
                 };
                 *room = room.at_most(calls.saturating_mul(messages_per_call));
-                return is_bottleneck.then(|| Bottleneck::Shared { problem: shared.problem(limit_name), name: limit_name.clone() });
+                return is_bottleneck
+                    .then(|| Bottleneck::Shared { problem: shared.problem(limit_name), name: limit_name.clone() });
             }
         }
         None

@@ -127,7 +127,8 @@ impl AutomaticSlots {
             self.servers.retain(|_, server| server.limit.idle_for(now) < FORGET_SERVER_AFTER);
         }
         let line = Line { destination: request.to.server, is_retry: caller.is_retry };
-        let new_server = || Server { limit: Limit::new(now), retries: 0, last_start: now, last_call_duration: Duration::ZERO };
+        let new_server =
+            || Server { limit: Limit::new(now), retries: 0, last_start: now, last_call_duration: Duration::ZERO };
         let server = self.servers.entry(line.destination).or_insert_with(new_server);
         if server.room(line.is_retry, now) == 0 {
             let is_too_slow = !caller.may_wait_long && server.call_time(now) >= SLOW_CALL;

@@ -117,7 +117,12 @@ impl<M> Capacity<M> {
     }
 
     /// Creates the plugin's account if it has none, applies `limits`, and returns the account.
-    pub(super) fn upsert_plugin(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) -> &mut PluginAccount<M> {
+    pub(super) fn upsert_plugin(
+        &mut self,
+        name: &Arc<str>,
+        limits: &PluginLimits,
+        now: Instant,
+    ) -> &mut PluginAccount<M> {
         if let Some(shared) = &limits.shared {
             self.shared.entry(shared.clone()).or_default();
         }
@@ -193,8 +198,14 @@ impl<M> Capacity<M> {
         let plugin = self.plugins.get_mut(&name)?;
         let Queued { message, info, since } = plugin.outboxes.pop(plugin.may_retry())?;
         plugin.started_messages += 1;
-        let mut slot =
-            Slot { plugin: name, info, number: plugin.started_messages, started: now, exceeds_failing_share: false, shared_start: None };
+        let mut slot = Slot {
+            plugin: name,
+            info,
+            number: plugin.started_messages,
+            started: now,
+            exceeds_failing_share: false,
+            shared_start: None,
+        };
         // In reverse, because the shared limit needs the number of running calls without this one.
         for account in Account::ALL.into_iter().rev() {
             account.start(self, &mut slot, now);

@@ -39,7 +39,8 @@ impl<M> Capacity<M> {
     /// from its first request on, and frees the plugin's slot (see [`super::automatic`]).
     pub fn take_turn(&mut self, caller: &Caller, request: PacingRequest, now: Instant) -> (PacingDecision, bool) {
         let plugin = self.existing_plugin(&caller.plugin);
-        let moved = if plugin.has_limit_per_server() { plugin.automatic.move_call(caller, request, now) } else { Ok(false) };
+        let moved =
+            if plugin.has_limit_per_server() { plugin.automatic.move_call(caller, request, now) } else { Ok(false) };
         let has_moved = match moved {
             Ok(has_moved) => has_moved,
             // The server is full, so the request asks again shortly or is held back.

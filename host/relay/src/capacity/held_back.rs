@@ -41,7 +41,13 @@ impl HeldBack {
     ///
     /// A waiting call occupies a slot, so it is held back unless the wait is brief. A batch, or a
     /// message that was held back before (`may_wait_long`), waits for as long as its call allows.
-    pub(super) fn take_turn(&mut self, caller: &Caller, request: PacingRequest, slots: usize, now: Instant) -> PacingDecision {
+    pub(super) fn take_turn(
+        &mut self,
+        caller: &Caller,
+        request: PacingRequest,
+        slots: usize,
+        now: Instant,
+    ) -> PacingDecision {
         let line = Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
         let wait = self.paces.next_send(line, now).map_or(Duration::ZERO, |next_send| next_send.at - now);
         let hold_back_after = if caller.may_wait_long { request.wait_max } else { BRIEF_WAIT };

@@ -206,7 +206,11 @@ mod tests {
         let mut outboxes = Outboxes::new();
         for message in (0..5).chain(10..15).chain([20]) {
             outboxes.push(
-                Queued { since: Instant::now(), info: MessageInfo { outbox: message / 10, ..MessageInfo::default() }, message },
+                Queued {
+                    since: Instant::now(),
+                    info: MessageInfo { outbox: message / 10, ..MessageInfo::default() },
+                    message,
+                },
                 2,
             );
         }

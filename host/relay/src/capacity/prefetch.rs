@@ -77,7 +77,9 @@ impl Prefetch {
             // Another large payload may follow, so the largest size is forgotten only slowly. Losing
             // 1/200 per measurement halves it in about seven seconds.
             let decayed = self.message_bytes_max - self.message_bytes_max.div_ceil(200);
-            (self.since, self.calls, self.message_bytes_max) = (now, 0, decayed.max(1));
+            self.since = now;
+            self.calls = 0;
+            self.message_bytes_max = decayed.max(1);
         }
         if self.latest > concurrency { self.latest } else { 0 }
     }

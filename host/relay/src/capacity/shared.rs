@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_core::shared_limit::{Share, SharedLimit, ShareRequest};
+use outboxd_core::shared_limit::{Share, ShareRequest, SharedLimit};
 use outboxd_core::transcript::checksum;
 
 use super::message::OutboxId;

@@ -116,7 +116,10 @@ fn a_call_whose_settle_claims_a_successor_wakes_the_outbox_only_if_others_may_wa
 fn a_plugins_slots_are_split_among_its_due_topics_oldest_first() {
     let reservation = Relay::new(64, 1, 16).plan("shop", ClaimMode::Prefetch).reservations.remove(0);
 
-    assert_eq!(Vec::from_iter(reservation.lanes(&reservation.topics, reservation.slots, 0).iter().map(|lane| lane.slots)), [6, 5, 5]);
+    assert_eq!(
+        Vec::from_iter(reservation.lanes(&reservation.topics, reservation.slots, 0).iter().map(|lane| lane.slots)),
+        [6, 5, 5]
+    );
 }
 
 #[test]
@@ -215,7 +218,10 @@ fn only_real_calls_let_a_plugin_prefetch_and_a_careful_claim_stays_small() {
         }
         relay.now += 50 * MS;
 
-        assert_eq!([relay.claimable("shop"), relay.plan("shop", ClaimMode::Careful).reservations[0].slots], [expected, 16]);
+        assert_eq!(
+            [relay.claimable("shop"), relay.plan("shop", ClaimMode::Careful).reservations[0].slots],
+            [expected, 16]
+        );
     }
 }
 

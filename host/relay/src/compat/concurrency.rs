@@ -76,7 +76,8 @@ impl ObservedHandlers {
 
 impl Handlers for ObservedHandlers {
     fn route(&self, topic: &str) -> Option<Route> {
-        let (shared, now) = (&self.0, now());
+        let shared = &self.0;
+        let now = now();
         let route = shared.inner.route(topic)?;
         // The concurrency of a plugin that takes batches is never automatic.
         if route.batch.is_some() {
@@ -85,7 +86,8 @@ impl Handlers for ObservedHandlers {
         let state = shared.plugins.lock().entry(route.plugin.clone()).or_insert_with(|| Plugin::new(now)).clone();
         let mut plugin = state.lock();
         if shared.is_automatic && plugin.checked_at.is_none_or(|at| now >= at + RECHECK_EVERY) {
-            (plugin.may_scale, plugin.checked_at) = (shared.inner.scaling(&route.plugin).is_some(), Some(now));
+            plugin.may_scale = shared.inner.scaling(&route.plugin).is_some();
+            plugin.checked_at = Some(now);
         }
         // A plugin that may scale is automatic only while its route has the initial concurrency.
         // One that exhausts its CPU or memory gets a lower concurrency, which must stay in force.
@@ -126,7 +128,8 @@ impl Handlers for ObservedHandlers {
         let now = now();
         let status = |(name, state): (&Arc<str>, &Arc<Mutex<Plugin>>)| {
             let mut plugin = state.lock();
-            let (limit, is_automatic) = (plugin.limit(now), plugin.fixed.is_none());
+            let limit = plugin.limit(now);
+            let is_automatic = plugin.fixed.is_none();
             // The restraint is what keeps the plugin from running more calls.
             let restraint = if is_automatic {
                 plugin.concurrency.restraint()
@@ -198,7 +201,8 @@ impl Handler for ObservedHandler {
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
-        let (ObservedHandler { name, state, shared, .. }, now) = (self.handler, now());
+        let ObservedHandler { name, state, shared, .. } = self.handler;
+        let now = now();
         let all_running = shared.running.fetch_sub(1, Relaxed);
         let mut plugin = state.lock();
         let running = plugin.concurrency.running();
@@ -225,7 +229,9 @@ impl Shared {
     /// Reconsiders a plugin's limit, within the slots and memory that the other plugins leave.
     fn adjust(&self, name: &str, state: &Mutex<Plugin>, now: Instant) {
         let Some(scaling) = self.inner.scaling(name) else { return };
-        let (plugins, mut slots, mut memory) = (self.plugins.lock(), self.calls_max - SLOTS_KEPT_FREE, self.memory_budget);
+        let plugins = self.plugins.lock();
+        let mut slots = self.calls_max - SLOTS_KEPT_FREE;
+        let mut memory = self.memory_budget;
         for (_, other) in plugins.iter().filter(|(other_name, _)| ***other_name != *name) {
             let mut other = other.lock();
             // For an idle plugin, only the slots that it has gained beyond its initial ones count.
@@ -234,7 +240,8 @@ impl Shared {
             } else {
                 other.limit(now).saturating_sub(CONCURRENCY_START)
             };
-            (slots, memory) = (slots.saturating_sub(used), memory.saturating_sub(used as u64 * other.instance_bytes));
+            slots = slots.saturating_sub(used);
+            memory = memory.saturating_sub(used as u64 * other.instance_bytes);
         }
         let instances = usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
         let mut plugin = state.lock();

@@ -22,8 +22,8 @@ use outboxd_core::concurrency::CallEnd;
 use outboxd_core::failure::{Carryover, Conclusion, Dependency, EndedAttempt, HELD_BACK, Outages, Previous};
 use outboxd_core::pacing::{Line, Reply};
 use outboxd_core::{
-    Attempt, AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target, Transition,
-    admit, in_doubt,
+    Attempt, AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target,
+    Transition, admit, in_doubt,
 };
 use outboxd_store::delivery::{DeliveryStore, Note};
 use parking_lot::Mutex;
@@ -104,7 +104,12 @@ impl Attempts {
     /// A message normally has its buffer permit before the call. A message of a batch takes it only
     /// afterwards, or a few hung batches would fill the buffer and stop all plugins. Claims still
     /// pause while the buffer is full.
-    pub async fn attempt(self: &Arc<Self>, mut leased: LeasedMessage, route: &Route, worker: &Worker<LeasedMessage>) -> Finished {
+    pub async fn attempt(
+        self: &Arc<Self>,
+        mut leased: LeasedMessage,
+        route: &Route,
+        worker: &Worker<LeasedMessage>,
+    ) -> Finished {
         let mut report = self.call(&mut leased, route, worker).await;
         let finished = report.call_end(route).map_or(Finished::NotCalled, Finished::Called);
         // With `at_most_once`, `doubt` is set if a write of the call may have arrived. A failed
@@ -354,7 +359,12 @@ impl Attempts {
             publishing = Some(Publishing { buffer_space: follow_up_space, policy, jitter, if_dead, doubt });
         }
         let counted_in = CountedIn::ResultBuffer { _permit: buffer_permit };
-        let resources = Resources { give_up_at: until + self.settle_grace, counted_in, _suspect_permit: suspect_permit, publishing };
+        let resources = Resources {
+            give_up_at: until + self.settle_grace,
+            counted_in,
+            _suspect_permit: suspect_permit,
+            publishing,
+        };
 
         let flush_at = self.flush_at(claim.order, worker);
         // `siblings` counts the results of the same batch call that are still to come. Only a slow
@@ -410,8 +420,9 @@ impl Attempts {
     /// Returns how many results have to be ready for this one to be written without waiting for
     /// more. `worker` is `None` if the result isn't submitted by the worker that made the call.
     fn flush_at(&self, order: Order, worker: Option<&Worker<LeasedMessage>>) -> usize {
-        let account = worker
-            .map(|worker| self.slots.pool.with(|capacity, _| capacity.account(self.slots.outbox_id, &worker.slot.plugin)));
+        let account = worker.map(|worker| {
+            self.slots.pool.with(|capacity, _| capacity.account(self.slots.outbox_id, &worker.slot.plugin))
+        });
         match order {
             // The plugin has no other result coming that this one could be batched with.
             Order::None if account.is_some_and(|account| account.claimed() <= 1) => FLUSH_IMMEDIATELY,

@@ -66,7 +66,8 @@ impl Claimer {
         reservations: &[Reservation],
         terms: ClaimTerms,
     ) -> Result<(Claimed, Vec<Arc<str>>), StoreError> {
-        let mut shares: Vec<(&Reservation, RetryShare)> = reservations.iter().map(|reservation| (reservation, self.retry_share(reservation))).collect();
+        let mut shares: Vec<(&Reservation, RetryShare)> =
+            reservations.iter().map(|reservation| (reservation, self.retry_share(reservation))).collect();
         let mut progress = ClaimProgress::default();
 
         // Step 1: the oldest messages. `contended` is the retries' share while first attempts wait.
@@ -87,7 +88,13 @@ impl Claimer {
         let step_1_counts: Vec<usize> = shares.iter().map(|(reservation, _)| progress.count(reservation)).collect();
         if !shares.is_empty() && self.no_search_until.is_none_or(|until| Instant::now() >= until) {
             let reservations: Vec<&Reservation> = shares.iter().map(|(reservation, _)| *reservation).collect();
-            self.search_first_attempts(store, &reservations, &mut progress, ClaimTerms { pick: Pick::FirstAttempts, ..terms }).await?;
+            self.search_first_attempts(
+                store,
+                &reservations,
+                &mut progress,
+                ClaimTerms { pick: Pick::FirstAttempts, ..terms },
+            )
+            .await?;
         }
 
         // Step 3: any other messages. `spare` is the retries' share while no first attempts wait.
@@ -163,7 +170,12 @@ impl ClaimProgress {
 
     /// Spreads up to `slots_max` of the plugin's remaining slots over those `topics` that may have
     /// more due.
-    fn lanes<'a>(&self, reservation: &Reservation, slots_max: usize, topics: impl Iterator<Item = &'a (Arc<str>, Order)>) -> Vec<Lane> {
+    fn lanes<'a>(
+        &self,
+        reservation: &Reservation,
+        slots_max: usize,
+        topics: impl Iterator<Item = &'a (Arc<str>, Order)>,
+    ) -> Vec<Lane> {
         let count = self.count(reservation);
         let slots = reservation.slots.saturating_sub(count).min(slots_max);
         let topics: Vec<_> = topics.filter(|(topic, _)| !self.drained.contains(topic)).take(slots).cloned().collect();
@@ -171,7 +183,12 @@ impl ClaimProgress {
     }
 
     /// Runs one claim statement, and adds its messages.
-    async fn claim_more(&mut self, store: &dyn DeliveryStore, lanes: Vec<Lane>, terms: ClaimTerms) -> Result<(), StoreError> {
+    async fn claim_more(
+        &mut self,
+        store: &dyn DeliveryStore,
+        lanes: Vec<Lane>,
+        terms: ClaimTerms,
+    ) -> Result<(), StoreError> {
         if lanes.is_empty() {
             return Ok(());
         }

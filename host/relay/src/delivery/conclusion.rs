@@ -53,7 +53,8 @@ pub fn conclude(
     }
 
     let is_first_attempt = !ended.past.is_retry;
-    let Outage { lasted: outage_lasted, is_new, is_noisy } = outages.lock().failed(plugin, ended.cause, is_first_attempt, now());
+    let Outage { lasted: outage_lasted, is_new, is_noisy } =
+        outages.lock().failed(plugin, ended.cause, is_first_attempt, now());
     if is_new {
         let (_, error, _) = ended.outcome.parts();
         let error = one_line(error.unwrap_or_default(), LOGGED_ERROR_MAX);
@@ -88,7 +89,9 @@ fn was_refused(CallResult { handled, paced, .. }: &CallResult) -> bool {
 
 /// Logs a transition. Retries are logged only at the debug level while they would flood the log.
 pub fn log_transition(claim: &Claim, transition: &Transition, requested_at: Instant, is_noisy: bool) {
-    let (id, topic, attempt) = (claim.message.id, &*claim.message.topic, claim.attempt.0);
+    let id = claim.message.id;
+    let topic = &*claim.message.topic;
+    let attempt = claim.attempt.0;
     let tenant = claim.message.header(TENANT_HEADER);
     let describe = |reason: &Reason, error: &str| match one_line(error, LOGGED_ERROR_MAX) {
         error if *reason == Reason::Retry || error.starts_with(reason.as_str()) => error,
@@ -102,7 +105,8 @@ pub fn log_transition(claim: &Claim, transition: &Transition, requested_at: Inst
             tracing::debug!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} failed too: {}", describe(reason, error));
         }
         Transition::Pending { after, reason, error } => {
-            let (after, error) = (after.as_secs_f64(), describe(reason, error));
+            let after = after.as_secs_f64();
+            let error = describe(reason, error);
             tracing::info!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} will be retried in {after:.1} s: {error}");
         }
         Transition::Released { reason, error, .. } => {

@@ -34,7 +34,9 @@ impl StoredEndpoints {
             by_tenant: BatchedLookup::new(|store, tenants| {
                 Box::pin(async move { endpoint_table(&store)?.endpoints_of(&tenants).await })
             }),
-            by_id: BatchedLookup::new(|store, ids| Box::pin(async move { endpoint_table(&store)?.endpoint_targets(&ids).await })),
+            by_id: BatchedLookup::new(|store, ids| {
+                Box::pin(async move { endpoint_table(&store)?.endpoint_targets(&ids).await })
+            }),
             store,
             runtime,
         }
@@ -73,21 +75,29 @@ impl Endpoints for StoredEndpoints {
     }
 
     async fn record_failure(&self, endpoint: &Recipient, error: &str) -> Result<(), String> {
-        let (store, id, revision, error) =
-            (self.store.clone(), endpoint.id.clone(), endpoint.revision, error.to_owned());
+        let store = self.store.clone();
+        let id = endpoint.id.clone();
+        let revision = endpoint.revision;
+        let error = error.to_owned();
         self.write(async move { endpoint_table(&store)?.record_endpoint_failure(&id, revision, &error).await }).await
     }
 
     async fn record_success(&self, endpoint: &Recipient) -> Result<(), String> {
-        let (store, id, revision) = (self.store.clone(), endpoint.id.clone(), endpoint.revision);
+        let store = self.store.clone();
+        let id = endpoint.id.clone();
+        let revision = endpoint.revision;
         self.write(async move { endpoint_table(&store)?.record_endpoint_success(&id, revision).await }).await
     }
 
     async fn disable(&self, endpoint: &Recipient, reason: &str, notification: Draft) -> Result<bool, String> {
-        let (store, id, revision, reason) =
-            (self.store.clone(), endpoint.id.clone(), endpoint.revision, reason.to_owned());
-        self.write(async move { endpoint_table(&store)?.disable_failing_endpoint(&id, revision, &reason, &notification).await })
-            .await
+        let store = self.store.clone();
+        let id = endpoint.id.clone();
+        let revision = endpoint.revision;
+        let reason = reason.to_owned();
+        self.write(async move {
+            endpoint_table(&store)?.disable_failing_endpoint(&id, revision, &reason, &notification).await
+        })
+        .await
     }
 }
 
@@ -157,7 +167,8 @@ impl<T> BatchedLookup<T> {
             let has_several_keys = keys.len() > 1;
             let batch_rows = (self.statement)(store.clone(), keys.into_iter().collect()).await;
             // One tenant's unreadable row must not fail the others.
-            let must_read_separately = has_several_keys && matches!(batch_rows, Err(StoreError::Refused(_) | StoreError::Broken(_)));
+            let must_read_separately =
+                has_several_keys && matches!(batch_rows, Err(StoreError::Refused(_) | StoreError::Broken(_)));
             let batch_rows = batch_rows.map(Arc::new).map_err(describe);
             for (key, sender) in batch {
                 let rows = if must_read_separately {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use outboxd_core::MessageId;
-use outboxd_core::failure::{Dependency, HOLD_MAX, Position, DelayedMessage};
+use outboxd_core::failure::{DelayedMessage, Dependency, HOLD_MAX, Position};
 use outboxd_store::delivery::WaitingPage;
 
 use crate::capacity::LineRoom;
@@ -103,8 +103,9 @@ impl HeldBackTopic {
         if self.needs_first_page {
             return Some(PageRequest { after: None, newest_of: None });
         }
-        let with_room =
-            Vec::from_iter(self.cursors.iter().filter(|(cause, cursor)| cursor.count_to_wake(room_of(**cause), now) > 0));
+        let with_room = Vec::from_iter(
+            self.cursors.iter().filter(|(cause, cursor)| cursor.count_to_wake(room_of(**cause), now) > 0),
+        );
         if with_room.is_empty() {
             return None;
         }
@@ -122,7 +123,13 @@ impl HeldBackTopic {
     }
 
     /// Takes in the page that was read for `request`, and returns the messages to wake.
-    pub fn choose_to_wake(&mut self, request: PageRequest, page: &WaitingPage, room_of: LineRoomFn, now: Instant) -> Vec<Position> {
+    pub fn choose_to_wake(
+        &mut self,
+        request: PageRequest,
+        page: &WaitingPage,
+        room_of: LineRoomFn,
+        now: Instant,
+    ) -> Vec<Position> {
         self.pages_read = self.pages_read.wrapping_add(1);
         // Sort the page's messages into lines. Each has its position and due time, oldest first.
         let mut lines: BTreeMap<Dependency, Vec<(Position, Instant)>> = BTreeMap::new();

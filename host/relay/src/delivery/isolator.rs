@@ -157,7 +157,8 @@ impl Isolator {
         let mut seen = HashSet::new();
         leases.retain(|held| seen.insert(held.id));
 
-        let (requested_at, mut renewed) = (Instant::now(), HashSet::new());
+        let requested_at = Instant::now();
+        let mut renewed = HashSet::new();
         let mut groups = VecDeque::from([&leases[..]]);
         while let Some(group) = groups.pop_front() {
             let is_first_try = group.len() == leases.len();
@@ -194,7 +195,8 @@ impl Isolator {
 ///
 /// If none of these is left, the result is dropped, since another try would be rejected too.
 fn replace_rejected(mut result: ResultBatch, error: &str) -> Option<ResultBatch> {
-    let (settlement, resources) = (result.settlements.first_mut()?, result.resources.first_mut()?);
+    let settlement = result.settlements.first_mut()?;
+    let resources = result.resources.first_mut()?;
     let id = settlement.id;
     if let Some(publishing) = resources.publishing.take() {
         result.notes.entry(id).or_default().events = publishing.fail_attempt(settlement, error);

@@ -103,7 +103,9 @@ impl Leases {
         if !has_expired {
             return false;
         }
-        (lease.lease_id, lease.attempt, lease.lapses) = (claim.lease_id, claim.attempt, claim.lapses);
+        lease.lease_id = claim.lease_id;
+        lease.attempt = claim.attempt;
+        lease.lapses = claim.lapses;
         lease.trusted_until = self.trusted_until(requested_at);
         warn!(message.id = %id, "the lease of message {id} expired while its call was running here (the database's clock jumped, or this relay stalled); the call continues under a new lease");
         true
@@ -166,7 +168,8 @@ impl Leases {
     /// Renews these leases. If a row is locked or the database rejects its update, the batch is split and retried, so
     /// that one row cannot make the other leases expire.
     async fn renew(&self, held: Vec<Held>) -> Result<(), StoreError> {
-        let (mut parts, mut row_error) = (VecDeque::from([held]), None);
+        let mut parts = VecDeque::from([held]);
+        let mut row_error = None;
         while let Some(part) = parts.pop_front() {
             let requested_at = Instant::now();
             match self.store.renew(&part, self.duration).await {
@@ -284,7 +287,8 @@ mod tests {
             .unwrap()
             .claims
             .remove(0);
-        let (leases, recorder) = (Leases::new(store, LEASE), PrometheusBuilder::new().build_recorder());
+        let leases = Leases::new(store, LEASE);
+        let recorder = PrometheusBuilder::new().build_recorder();
         let lease = leases.hold(&claim, Instant::now());
 
         for _ in 0..2 {

@@ -43,7 +43,8 @@ impl LockedBacklog {
             return None;
         }
         let (count, topic_bytes) = topics.entry(topic.clone()).or_default();
-        (*count, *topic_bytes) = (*count + 1, *topic_bytes + bytes);
+        *count += 1;
+        *topic_bytes += bytes;
         self.total.send_modify(|total| *total += 1);
         metrics::gauge!("outboxd_locked_results").increment(1);
         Some(BacklogEntry { backlog: self.clone(), topic: topic.clone(), bytes })
@@ -51,7 +52,8 @@ impl LockedBacklog {
 
     /// Returns whether the topic has so many waiting results that it must get no further calls.
     pub fn blocks_topic(&self, topic: &str) -> bool {
-        let is_full = |(count, bytes): &(usize, usize)| *count > self.result_buffer_size / 4 || *bytes > TOPIC_BYTES_MAX;
+        let is_full =
+            |(count, bytes): &(usize, usize)| *count > self.result_buffer_size / 4 || *bytes > TOPIC_BYTES_MAX;
         self.topics.lock().get(topic).is_some_and(is_full)
     }
 

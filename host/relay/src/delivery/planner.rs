@@ -191,7 +191,9 @@ impl Planner {
         let took = now - requested_at;
         let cache_time_max = self.poll_interval.max(READ_INTERVAL_MIN);
         let cache_time = (took * CACHE_TIME_FACTOR).clamp(READ_INTERVAL_MIN, cache_time_max);
-        (self.due, self.due_cached_until, self.earliest_read) = (due.topics, Some(now + cache_time), Some(now + READ_INTERVAL_MIN));
+        self.due = due.topics;
+        self.due_cached_until = Some(now + cache_time);
+        self.earliest_read = Some(now + READ_INTERVAL_MIN);
         self.next_read = due.next.map(|due_in| now + (due_in + ROUNDING_MARGIN).max(READ_INTERVAL_MIN));
     }
 
@@ -237,7 +239,8 @@ impl Planner {
 
     /// Records a failed statement.
     pub fn record_failure(&mut self) {
-        (self.found_nothing, self.due_cached_until) = (false, None);
+        self.found_nothing = false;
+        self.due_cached_until = None;
         self.awaited_plugins.clear();
     }
 
@@ -247,9 +250,15 @@ impl Planner {
         match by {
             // On a wait list, keep the cached topics until they expire. Busy producers would
             // otherwise keep this outbox reading, and other outboxes overtake it while it reads.
-            Woken::Work if self.may_be_next_to_claim => (self.found_nothing, self.next_read) = (false, self.due_cached_until),
+            Woken::Work if self.may_be_next_to_claim => {
+                self.found_nothing = false;
+                self.next_read = self.due_cached_until;
+            }
             Woken::Room => self.found_nothing = false,
-            Woken::Work => (self.found_nothing, self.due_cached_until) = (false, None),
+            Woken::Work => {
+                self.found_nothing = false;
+                self.due_cached_until = None;
+            }
             // Don't read immediately, since hundreds of results can arrive per second.
             Woken::Retry => {
                 self.next_read = self.earliest_read;
@@ -269,7 +278,11 @@ impl Planner {
     /// A message whose lease has expired may be what kills relays. If it were prefetched with hundreds of others, they
     /// would all lose their leases too. So it is only taken by an occasional careful claim, which is limited to each
     /// plugin's concurrency.
-    fn claim_request(&mut self, state: &RelayState, reserve: impl Fn(&[DueTopic], ClaimMode) -> ClaimPlan) -> Option<ClaimRequest> {
+    fn claim_request(
+        &mut self,
+        state: &RelayState,
+        reserve: impl Fn(&[DueTopic], ClaimMode) -> ClaimPlan,
+    ) -> Option<ClaimRequest> {
         let mode = match self.prefetch_until {
             Some(until) if state.now < until => ClaimMode::Prefetch,
             _ => ClaimMode::Careful,
@@ -282,7 +295,11 @@ impl Planner {
         let lease_expiries_max = if skips_expired_leases { 0 } else { state.lease_expiries_max };
         let ClaimPlan { reservations, has_shared_limit, .. } = plan;
         let already_claimed = 0;
-        let lanes = Vec::from_iter(reservations.iter().flat_map(|reservation| reservation.lanes(&reservation.topics, reservation.slots, already_claimed)));
+        let lanes = Vec::from_iter(
+            reservations
+                .iter()
+                .flat_map(|reservation| reservation.lanes(&reservation.topics, reservation.slots, already_claimed)),
+        );
         if lanes.is_empty() {
             return None;
         }
@@ -497,7 +514,11 @@ mod tests {
         assert_eq!((second.lanes[0].slots, second.lease_expiries_max), (16, 2), "careful, since one had lost a lease");
 
         let third = claim_finding(&mut planner, &fast_relay, vec![], false);
-        assert_eq!((third.lanes[0].slots, third.lease_expiries_max), (100, 0), "prefetching, without those that lost a lease");
+        assert_eq!(
+            (third.lanes[0].slots, third.lease_expiries_max),
+            (100, 0),
+            "prefetching, without those that lost a lease"
+        );
         assert_eq!(step(&mut planner, &fast_relay), Step::ReadDue, "those may be due");
         planner.record_due(Due { topics: planner.due.clone(), next: None }, now, now);
 

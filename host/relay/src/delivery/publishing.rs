@@ -96,7 +96,8 @@ impl Publishing {
     /// message must not count as delivered without them. Returns the dead-letter events to publish,
     /// if any.
     pub fn fail_attempt(self, settlement: &mut Settlement, error: &str) -> Vec<Draft> {
-        let (id, error) = (settlement.id, format!("the database refuses its follow-ups: {error}"));
+        let id = settlement.id;
+        let error = format!("the database refuses its follow-ups: {error}");
         tracing::warn!(message.id = %id, "message {id} is not delivered: {error}");
         let fault = match &self.doubt {
             Some(doubt) => in_doubt::outcome(doubt, Some(&error)),

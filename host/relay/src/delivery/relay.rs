@@ -92,7 +92,11 @@ impl SharedState {
                 Capacity::new(Concurrency::AUTOMATIC_CALLS_MAX, Some(memory_budget))
             }
         };
-        SharedState { slots: SlotPool::new(capacity), suspect_gate: Arc::new(Semaphore::new(1)), outages: Arc::default() }
+        SharedState {
+            slots: SlotPool::new(capacity),
+            suspect_gate: Arc::new(Semaphore::new(1)),
+            outages: Arc::default(),
+        }
     }
 }
 
@@ -239,7 +243,12 @@ impl Relay {
 
     /// Starts the loop, delivers, and stops it again. This is not an `async fn`, which would be
     /// compiled in each crate that awaits it, and optimized only as much as that crate.
-    fn run_until(&self, until: Until, stop: CancellationToken, grace_starts: Option<CancellationToken>) -> RunFuture<'_> {
+    fn run_until(
+        &self,
+        until: Until,
+        stop: CancellationToken,
+        grace_starts: Option<CancellationToken>,
+    ) -> RunFuture<'_> {
         Box::pin(async move {
             let tasks = self.start(until);
             let has_claimed = self.deliver(until, &tasks.attempts, &stop).await;
@@ -463,7 +472,8 @@ impl Relay {
     /// Starts the background tasks.
     fn start(&self, until: Until) -> Tasks {
         let (results, batcher) = Results::new(self.store.clone(), self.settings.result_buffer);
-        let (end_renewals, background) = (CancellationToken::new(), TaskTracker::new());
+        let end_renewals = CancellationToken::new();
+        let background = TaskTracker::new();
         let stopping = CancellationToken::new();
 
         // The waker asks the capacity how many held-back messages a destination has room for.
@@ -473,14 +483,17 @@ impl Relay {
         let waker = Arc::new(Waker::new(self.store.clone(), self.plugins.clone(), outages, Box::new(line_room), until));
         let outage = |kind, doing: &str| Outage::reported(self.reports.add_on_demand(kind), doing);
         // Shutdown does not wait for the waker, since it holds no lease.
-        let waking = waker.clone().run(results.due_time_changed.clone(), outage("retries", "waking messages"), stopping.clone());
+        let waking =
+            waker.clone().run(results.due_time_changed.clone(), outage("retries", "waking messages"), stopping.clone());
         tokio::spawn(waking.in_current_span());
 
         // One task renews the leases, and another stops the calls whose lease was not renewed.
-        let (leases, end) = (self.leases.clone(), end_renewals.clone());
+        let leases = self.leases.clone();
+        let end = end_renewals.clone();
         let renewal_outage = outage("leases", "renewing leases");
         background.spawn(async move { leases.renew_until(renewal_outage, end).await }.in_current_span());
-        let (leases, end) = (self.leases.clone(), end_renewals.clone());
+        let leases = self.leases.clone();
+        let end = end_renewals.clone();
         background.spawn(async move { leases.expire_until(end).await }.in_current_span());
 
         let attempts = Arc::new(Attempts {
@@ -509,8 +522,11 @@ impl Relay {
         // of their ordered keys. It runs until `attempts` is dropped, so it gets a weak reference.
         let weak_attempts = Arc::downgrade(&attempts);
         let lease = self.settings.lease;
-        let successor_claim_for = move |batch: &ResultBatch| weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease);
-        background.spawn(batcher.run(lease, self.reports.clone(), end_renewals.clone(), successor_claim_for).in_current_span());
+        let successor_claim_for =
+            move |batch: &ResultBatch| weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease);
+        background.spawn(
+            batcher.run(lease, self.reports.clone(), end_renewals.clone(), successor_claim_for).in_current_span(),
+        );
         Tasks { attempts, end_renewals, background }
     }
 
@@ -566,7 +582,10 @@ impl Relay {
 
 /// Puts the outbox on the wait lists of these plugins, and takes it off all others.
 fn update_wait_list(attempts: &Attempts, awaited_plugins: &[Arc<str>], is_ready: bool) {
-    attempts.slots.pool.with(|capacity, now| capacity.update_wait_list(attempts.slots.outbox_id, awaited_plugins, is_ready, now));
+    attempts
+        .slots
+        .pool
+        .with(|capacity, now| capacity.update_wait_list(attempts.slots.outbox_id, awaited_plugins, is_ready, now));
 }
 
 /// Repeats `recheck` until it succeeds, and logs its error whenever that changes. This is safe to

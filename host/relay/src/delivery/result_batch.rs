@@ -135,8 +135,12 @@ impl ResultBatch {
         let ResultBatch { statement, settlements, resources, mut notes, may_be_written } = self;
         let mut groups = BTreeMap::new();
         for (index, (settlement, resources)) in settlements.into_iter().zip(resources).enumerate() {
-            let (key, note) = (key_of(index, &settlement, &resources), notes.remove(&settlement.id));
-            groups.entry(key).or_insert_with(|| ResultBatch::new(statement, may_be_written)).push(settlement, note, resources);
+            let key = key_of(index, &settlement, &resources);
+            let note = notes.remove(&settlement.id);
+            groups
+                .entry(key)
+                .or_insert_with(|| ResultBatch::new(statement, may_be_written))
+                .push(settlement, note, resources);
         }
         groups
     }

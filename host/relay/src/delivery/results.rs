@@ -297,8 +297,8 @@ mod tests {
     use tokio_util::task::TaskTracker;
 
     use super::*;
-    use crate::delivery::result_batch::{CountedIn, Resources};
     use crate::delivery::fakes::claim;
+    use crate::delivery::result_batch::{CountedIn, Resources};
 
     const LEASE: Duration = Duration::from_secs(30);
 
@@ -308,7 +308,12 @@ mod tests {
             ("a few", LINGER_BATCH_MIN, FLUSH_AT, LINGER),
             ("one alone", 1, FLUSH_AT, Duration::ZERO),
             ("many", FLUSH_AT, FLUSH_AT, Duration::ZERO),
-            ("a few whose keys' next messages could start at once", LINGER_BATCH_MIN, FLUSH_IMMEDIATELY, Duration::ZERO),
+            (
+                "a few whose keys' next messages could start at once",
+                LINGER_BATCH_MIN,
+                FLUSH_IMMEDIATELY,
+                Duration::ZERO,
+            ),
             ("a few whose keys' next messages would be queued", LINGER_BATCH_MIN, FLUSH_AT_KEYED, LINGER),
             ("many whose keys' next messages would be queued", FLUSH_AT_KEYED, FLUSH_AT_KEYED, Duration::ZERO),
         ] {
@@ -341,7 +346,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn lingering_ends_when_enough_results_have_arrived_or_no_more_can() {
         assert_eq!(linger_time(1000, 1, FLUSH_IMMEDIATELY).await, Duration::ZERO, "one that is written at once");
-        assert_eq!(linger_time(2 * LINGER_BATCH_MIN, LINGER_BATCH_MIN, FLUSH_AT).await, Duration::ZERO, "the result buffer is full");
+        assert_eq!(
+            linger_time(2 * LINGER_BATCH_MIN, LINGER_BATCH_MIN, FLUSH_AT).await,
+            Duration::ZERO,
+            "the result buffer is full"
+        );
         assert_eq!(linger_time(1000, FLUSH_AT - LINGER_BATCH_MIN, FLUSH_AT).await, Duration::ZERO, "enough");
         assert!(linger_time(1000, FLUSH_AT - LINGER_BATCH_MIN - 1, FLUSH_AT).await >= LINGER, "one less");
     }

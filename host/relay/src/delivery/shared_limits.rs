@@ -138,7 +138,8 @@ impl Renewer {
                 // two round trips. All relays shift by about as much, so their starts stay apart.
                 let shift = 2 * round_trip;
                 let clock_read = (usual_end + shift)..(responded_at + shift);
-                self.pool.with(|capacity, _| capacity.shared_account(&self.name).apply_renewal(share, clock_read, expires));
+                self.pool
+                    .with(|capacity, _| capacity.shared_account(&self.name).apply_renewal(share, clock_read, expires));
                 break;
             }
             // Another relay has written first. Wait a random time, so as not to collide with it again.

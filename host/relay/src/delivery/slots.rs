@@ -170,9 +170,10 @@ impl<M: Runnable> Worker<M> {
     /// another outbox's.
     pub fn next(&mut self, finished: Finished) -> Option<M> {
         self.has_finished = true;
-        let Start { message, slot, has_waited } = self.pool.update_for_worker(Some(&self.slot.plugin), |capacity, now| {
-            capacity.finish(&self.slot, finished, now);
-        })?;
+        let Start { message, slot, has_waited } =
+            self.pool.update_for_worker(Some(&self.slot.plugin), |capacity, now| {
+                capacity.finish(&self.slot, finished, now);
+            })?;
         self.slot = slot;
         self.has_waited = has_waited;
         self.has_finished = false;

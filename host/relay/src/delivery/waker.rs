@@ -21,7 +21,7 @@ use outboxd_base::outage::Outage;
 use outboxd_base::plugins::Plugins;
 use outboxd_core::Backoff;
 use outboxd_core::due_bounds::SWEEP_EVERY_MAX;
-use outboxd_core::failure::{Dependency, HOLD_MAX, Outages, Position, DelayedMessage, EarlyRetries, Wait};
+use outboxd_core::failure::{DelayedMessage, Dependency, EarlyRetries, HOLD_MAX, Outages, Position, Wait};
 use outboxd_store::delivery::{DeliveryStore, Scan, Waiting, WaitingPage};
 use outboxd_store::{SleeperPage, StoreError};
 use parking_lot::Mutex;
@@ -116,7 +116,16 @@ impl Waker {
         until: Until,
     ) -> Waker {
         let topics = Mutex::default();
-        Waker { store, plugins, topics, outages, read_line_room, until, has_messages: false.into(), has_work: Notify::new() }
+        Waker {
+            store,
+            plugins,
+            topics,
+            outages,
+            read_line_room,
+            until,
+            has_messages: false.into(),
+            has_work: Notify::new(),
+        }
     }
 
     /// Returns whether this waker wakes retries. If it doesn't, no retry may be delayed beyond its
@@ -259,7 +268,12 @@ impl Waker {
     /// Reads the pages, and wakes the messages that are chosen from them. With a full scan, it also
     /// discovers topics. Returns how many topics are *live*: not paused, and with unfinished
     /// messages.
-    async fn read_and_wake(&self, pages_by_topic: Vec<TopicPages>, scan: Scan, became_due: &Notify) -> Result<usize, StoreError> {
+    async fn read_and_wake(
+        &self,
+        pages_by_topic: Vec<TopicPages>,
+        scan: Scan,
+        became_due: &Notify,
+    ) -> Result<usize, StoreError> {
         let live = self.store.live_topics(scan).await?;
         // For each live topic, how long it has had a due message. It is negative if none is due.
         let due_for_ms = BTreeMap::from_iter(live.iter().map(|(ms, topic)| (topic.as_str(), *ms)));
@@ -308,7 +322,9 @@ impl Waker {
     /// paused one, is treated as empty, so its messages stay as they are.
     async fn read_pages(&self, pages: &TopicPages, is_live: bool) -> Result<Vec<Position>, StoreError> {
         let read_page = async |kind, after, within| match is_live {
-            true => self.store.waiting(kind, SleeperPage { topic: &pages.topic, after, within, limit: PAGE_SIZE }).await,
+            true => {
+                self.store.waiting(kind, SleeperPage { topic: &pages.topic, after, within, limit: PAGE_SIZE }).await
+            }
             false => Ok(WaitingPage::default()),
         };
         let mut retries = None;
@@ -333,7 +349,12 @@ impl Waker {
             to_wake = topic.retries.choose(&messages, is_last_page, &mut self.outages.lock(), now());
         }
         if let Some((request, page)) = held_back {
-            to_wake.extend(topic.held_back.choose_to_wake(request, &page, &|cause| self.line_room(&pages.plugin, cause), now()));
+            to_wake.extend(topic.held_back.choose_to_wake(
+                request,
+                &page,
+                &|cause| self.line_room(&pages.plugin, cause),
+                now(),
+            ));
         }
         // If several messages are woken, the next page waits until they have been claimed.
         let drain_wait = if pages.held_back.is_some() { HELD_BACK_DRAIN_WAIT_MAX } else { DRAIN_WAIT_MAX };

@@ -64,7 +64,9 @@ impl Attempts {
     /// Queues claimed messages, none of which may be a crash suspect.
     pub fn enqueue_claims(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, requested_at: Instant) {
         let mut routes = HashMap::new();
-        self.enqueue(claims.into_iter().map(|claim| self.track_lease(claim, &mut routes, requested_at, None)).collect());
+        self.enqueue(
+            claims.into_iter().map(|claim| self.track_lease(claim, &mut routes, requested_at, None)).collect(),
+        );
     }
 
     /// Passes releases to the result writer, which retries them if the database fails.
@@ -73,7 +75,13 @@ impl Attempts {
             let give_up_at = requested_at + self.settle_grace;
             let counted_in = CountedIn::ResultBuffer { _permit: self.results.buffer_permit().await };
             let resources = Resources { give_up_at, counted_in, _suspect_permit: None, publishing: None };
-            self.results.submit(PendingResult { settlement, note: None, resources, flush_at: FLUSH_AT, siblings: None });
+            self.results.submit(PendingResult {
+                settlement,
+                note: None,
+                resources,
+                flush_at: FLUSH_AT,
+                siblings: None,
+            });
         }
     }
 
@@ -152,7 +160,11 @@ impl Attempts {
     /// it again once they do. That applies backpressure: no call starts while too many results are
     /// unwritten. There are two buffers: `results` has a permit for each result, and `follow_ups`
     /// limits the memory of the messages that they publish.
-    async fn attempt_or_requeue(self: &Arc<Self>, mut leased: LeasedMessage, worker: &Worker<LeasedMessage>) -> Finished {
+    async fn attempt_or_requeue(
+        self: &Arc<Self>,
+        mut leased: LeasedMessage,
+        worker: &Worker<LeasedMessage>,
+    ) -> Finished {
         // The route may be outdated if the message has waited in the queue.
         let route = match &leased.route {
             Some(route) if !worker.has_waited => Ok(route.clone()),
@@ -212,7 +224,9 @@ impl Attempts {
             Some(route) if *route.plugin == *plugin && !matches!(route.admission, Admission::Parked { .. }) => {
                 Ok(Arc::new(route))
             }
-            _ => Err(host_fault(Reason::Overload, "its plugin was parked or replaced before the attempt started".into())),
+            _ => {
+                Err(host_fault(Reason::Overload, "its plugin was parked or replaced before the attempt started".into()))
+            }
         }
     }
 }

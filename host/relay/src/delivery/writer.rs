@@ -100,7 +100,11 @@ impl Writer {
     }
 
     /// Runs the statement once, and returns the successors that it has claimed.
-    async fn try_once_with_successors(&mut self, batch: &ResultBatch, successors: Option<&Successors>) -> Result<Claims, StoreError> {
+    async fn try_once_with_successors(
+        &mut self,
+        batch: &ResultBatch,
+        successors: Option<&Successors>,
+    ) -> Result<Claims, StoreError> {
         let Settled { statuses, successors } = batch.write(&*self.store, successors).await?;
         self.outage.over();
         count_lost(&batch.settlements, &statuses, batch.may_be_written);

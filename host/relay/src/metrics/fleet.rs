@@ -227,9 +227,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_failed_message_of_an_idle_outbox_keeps_aging_and_its_endpoints_are_counted() {
         const TOPIC: &str = "hooks/@endpoints";
-        let (store, recent, hour) =
-            (Arc::new(MemoryStore::default()), Arc::<Recent>::default(), Duration::from_secs(3600));
-        let (url, topics, secret) = ("https://acme.example/".into(), vec!["*".into()], new_endpoint_secret());
+        let store = Arc::new(MemoryStore::default());
+        let recent = Arc::<Recent>::default();
+        let hour = Duration::from_secs(3600);
+        let url = "https://acme.example/".into();
+        let topics = vec!["*".into()];
+        let secret = new_endpoint_secret();
         store
             .add_endpoint(&NewEndpoint { tenant: "acme".into(), url, topics, headers: BTreeMap::new(), secret })
             .await
@@ -238,8 +241,9 @@ mod tests {
         let claim = store.claim(&[Lane::new(TOPIC, 1, Order::None)], hour, u32::MAX).await.unwrap().claims.remove(0);
         let retry = Transition::Pending { after: hour, reason: Reason::Retry, error: "later".into() };
         store.settle(&[Settlement::of(&claim, retry)]).await.unwrap();
-        let (fleet, mut sums, snapshot) =
-            (FleetMetrics::default(), Sums::default(), Arc::<ArcSwap<Snapshot>>::default());
+        let fleet = FleetMetrics::default();
+        let mut sums = Sums::default();
+        let snapshot = Arc::<ArcSwap<Snapshot>>::default();
         fleet.set(
             "eu".into(),
             Some(Figures { snapshot: snapshot.clone(), recent: recent.clone(), store: store.clone() }),
@@ -272,7 +276,8 @@ mod tests {
 
     #[tokio::test]
     async fn outboxes_past_the_limit_are_summed_and_a_removed_one_counts_nothing() {
-        let (fleet, mut sums) = (FleetMetrics::default(), Sums::default());
+        let fleet = FleetMetrics::default();
+        let mut sums = Sums::default();
         (0..OUTBOX_LABELS_MAX + 3).for_each(|n| fleet.set(format!("tenants/{n:03}").into(), with_pending(2)));
         fleet.set("us".into(), None);
         fleet.add_up(&mut sums);

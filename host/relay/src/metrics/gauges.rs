@@ -162,7 +162,8 @@ pub async fn count_until(
 /// Returns how long to wait before the next count, so that counting takes 1% of the time. It may
 /// take up to 5% if that is needed to count once a minute.
 fn delay_after_count(took: Duration) -> Duration {
-    let (for_one_percent, for_five_percent) = (100 * took, 20 * took);
+    let for_one_percent = 100 * took;
+    let for_five_percent = 20 * took;
     let preferred = for_one_percent.min(Duration::from_secs(60));
     preferred.max(for_five_percent)
 }

@@ -7,7 +7,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
 use outboxd_core::failure::{Position, Previous};
-use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, Reason, KeyPauseCause, Settlement, Transition, one_line};
+use outboxd_core::{
+    Checkpoint, Claim, Held, KeyPauseCause, Lane, LeaseStatus, Reason, Settlement, Transition, one_line,
+};
 use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
@@ -138,7 +140,8 @@ impl Metered {
             error: one_line(error, ERROR_CHARS_MAX),
         };
         // The clues are details of the failure, such as the request that failed.
-        let (status, clues) = (settlement.record.http_status, settlement.record.clues.clone().unwrap_or_default());
+        let status = settlement.record.http_status;
+        let clues = settlement.record.clues.clone().unwrap_or_default();
         // The admin UI groups failures by a *cause*, such as `503 from hooks.example.com`. It also
         // derives causes from stored rows, and both must agree. So the error is first sanitized and
         // shortened as it is for the message's row.
@@ -263,10 +266,10 @@ impl DeliveryStore for Metered {
 #[cfg(test)]
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
-    use outboxd_core::{Claim, Order, KeyPause};
+    use outboxd_core::{Claim, KeyPause, Order};
     use outboxd_store::{MemoryMessage, MemoryStore};
 
-    use outboxd_core::{Lane, Reason, KeyPauseCause, Settlement, Transition};
+    use outboxd_core::{KeyPauseCause, Lane, Reason, Settlement, Transition};
     use outboxd_store::OutboxStore;
     use std::sync::Arc;
     use std::time::Duration;

@@ -94,7 +94,8 @@ impl Layer for TracedHandlers {
     }
 
     fn wrap_route(&self, route: Route) -> Route {
-        let (plugin, tracer) = (route.plugin.clone(), self.tracer.clone());
+        let plugin = route.plugin.clone();
+        let tracer = self.tracer.clone();
         let handler = Arc::new(TracedHandler { inner: route.handler, plugin, tracer });
         Route { handler, ..route }
     }

@@ -156,14 +156,16 @@ async fn wait_for_deliveries(
     relay: &mut RelayProcess,
     narrator: &Narrator,
 ) -> anyhow::Result<WaitResult> {
-    let (mut delivered, mut last_arrival) = (receiver.delivered(), Instant::now());
+    let mut delivered = receiver.delivered();
+    let mut last_arrival = Instant::now();
     while delivered < count {
         relay.check_is_running()?;
         tokio::time::sleep(POLL_INTERVAL).await;
         let current = receiver.delivered();
         narrator.progress(current);
         if current > delivered {
-            (delivered, last_arrival) = (current, Instant::now());
+            delivered = current;
+            last_arrival = Instant::now();
         } else if last_arrival.elapsed() > STALL_MAX {
             narrator.event(&format!("nothing has arrived for {} s", STALL_MAX.as_secs()));
             return Ok(WaitResult::Stalled);

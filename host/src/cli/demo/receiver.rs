@@ -143,7 +143,8 @@ impl Records {
 /// Verifies the Standard Webhooks signature and returns the message ID.
 fn verified_id(key: &[u8], headers: &HeaderMap, body: &[u8]) -> Option<Uuid> {
     let header = |name: &str| headers.get(name)?.to_str().ok();
-    let (id, timestamp) = (header("webhook-id")?, header("webhook-timestamp")?);
+    let id = header("webhook-id")?;
+    let timestamp = header("webhook-timestamp")?;
     let signature = STANDARD.decode(header("webhook-signature")?.strip_prefix("v1,")?).ok()?;
     let mac = Hmac::<sha2::Sha256>::new_from_slice(key).ok()?;
     mac.chain_update(format!("{id}.{timestamp}.")).chain_update(body).verify_slice(&signature).ok()?;
@@ -159,7 +160,8 @@ mod tests {
         let mut records = Records::default();
         let ids: Vec<Uuid> = (0..100).map(Uuid::from_u128).collect();
 
-        let refused: Vec<Uuid> = ids.iter().copied().filter(|id| records.record_attempt(*id).is_server_error()).collect();
+        let refused: Vec<Uuid> =
+            ids.iter().copied().filter(|id| records.record_attempt(*id).is_server_error()).collect();
         let again: Vec<StatusCode> = refused.iter().map(|id| records.record_attempt(*id)).collect();
 
         assert_eq!(refused.len(), 5);
@@ -179,7 +181,9 @@ mod tests {
     #[test]
     fn only_a_request_signed_with_the_key_is_accepted() {
         // This is the example of the Standard Webhooks libraries with another id.
-        let (key, id, body) = (b"key", "0190a5b0-0000-7000-8000-000000000001", b"{\"order\":1}");
+        let key = b"key";
+        let id = "0190a5b0-0000-7000-8000-000000000001";
+        let body = b"{\"order\":1}";
         let mac = Hmac::<sha2::Sha256>::new_from_slice(key).unwrap();
         let mac = mac.chain_update(format!("{id}.1700000000.")).chain_update(body).finalize().into_bytes();
         let mut headers = HeaderMap::new();

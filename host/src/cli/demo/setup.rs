@@ -233,7 +233,8 @@ mod tests {
         let setup = Setup::build(&arguments(plugins.path()), None).await.unwrap();
 
         let read = |name| std::fs::read_to_string(setup.path(name)).unwrap().parse::<toml::Table>().unwrap();
-        let (config, manifest) = (read("outboxd.toml"), read("plugins/webhook.toml"));
+        let config = read("outboxd.toml");
+        let manifest = read("plugins/webhook.toml");
         let target = format!("http://127.0.0.1:{}", setup.receiver_port);
         assert_eq!(config["sandbox"]["hosts"][0].as_str(), Some(target.as_str()));
         assert_eq!(config["sandbox"]["hosts"], manifest["grants"]["hosts"]);

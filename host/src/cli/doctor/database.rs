@@ -22,7 +22,8 @@ pub async fn examine(
     snapshot_max: Duration,
 ) -> Result<Vec<Finding>, StoreError> {
     let mut findings = outboxd_store::examine_for(&options, snapshot_max, features).await?;
-    let has_failed_check = |check: &str| findings.iter().any(|finding| finding.check == check && finding.verdict == Verdict::Fail);
+    let has_failed_check =
+        |check: &str| findings.iter().any(|finding| finding.check == check && finding.verdict == Verdict::Fail);
     // Opening an SQLite file as an outbox changes its journal mode, so that is done only if no
     // check has failed.
     let is_sqlite = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
@@ -35,9 +36,11 @@ pub async fn examine(
     let lacks_tables = has_failed_check("schema");
     // Without the full schema and all manifests, a passed check of privileges proves nothing, so
     // it is reported as unknown.
-    let why_unknown = if lacks_tables { Some("the schema is incomplete".into()) } else { folder.why_incomplete(config) };
+    let why_unknown =
+        if lacks_tables { Some("the schema is incomplete".into()) } else { folder.why_incomplete(config) };
     if let Some(why) = why_unknown
-        && let Some(passed) = findings.iter_mut().find(|finding| finding.check == "privileges" && finding.verdict == Verdict::Ok)
+        && let Some(passed) =
+            findings.iter_mut().find(|finding| finding.check == "privileges" && finding.verdict == Verdict::Ok)
     {
         *passed = Finding::unknown("privileges", &why);
     }
@@ -94,7 +97,10 @@ async fn check_messages(store: &dyn OutboxAdmin, folder: &PluginFolder) -> Resul
     } else {
         Finding::warn(CHECK, problems.join(" "), "look at \"outboxd stats\" or at a relay's admin UI")
     };
-    let orphans = folder.check_orphaned_copies(store, &topics).await.unwrap_or_else(|error| vec![Finding::unknown("copies", &error)]);
+    let orphans = folder
+        .check_orphaned_copies(store, &topics)
+        .await
+        .unwrap_or_else(|error| vec![Finding::unknown("copies", &error)]);
     Ok([vec![finding], orphans].concat())
 }
 

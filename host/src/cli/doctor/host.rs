@@ -19,7 +19,13 @@ use crate::config::Config;
 const STICKY_BIT: u32 = 0o1000;
 
 pub fn examine(config: &Config, plugins: &PluginFolder) -> Vec<Finding> {
-    vec![check_permissions(&config.plugins), plugins.check_manifests(), check_watching(config), check_certificate_authorities(config), check_sandbox_version(ENGINE_VERSION)]
+    vec![
+        check_permissions(&config.plugins),
+        plugins.check_manifests(),
+        check_watching(config),
+        check_certificate_authorities(config),
+        check_sandbox_version(ENGINE_VERSION),
+    ]
 }
 
 /// Checks that only the owner can write the plugin folder and its files, because a plugin decides

@@ -137,7 +137,8 @@ impl PluginFolder {
         // it.
         const GETS_ALL_COPIES: &str = "gets a copy of every event that has subscribers";
         let has_fan_out = self.plugins.iter().any(|manifest| !manifest.subscriptions.is_empty());
-        let (mut invalid, mut empty) = (vec![], vec![]);
+        let mut invalid = vec![];
+        let mut empty = vec![];
         for file in &self.files {
             match &file.flaw {
                 Some(Flaw::Invalid(error)) => invalid.push(error.clone()),
@@ -147,7 +148,8 @@ impl PluginFolder {
             }
         }
         if !invalid.is_empty() {
-            let consequence = if has_fan_out { format!(", and until then it {GETS_ALL_COPIES}") } else { String::new() };
+            let consequence =
+                if has_fan_out { format!(", and until then it {GETS_ALL_COPIES}") } else { String::new() };
             let advice = format!("fix it: a relay does not load that plugin{consequence}");
             return Finding::fail(CHECK, [invalid, empty].concat().join("; "), advice);
         }
@@ -159,7 +161,11 @@ impl PluginFolder {
     }
 
     /// Reports orphaned copies: those that were made for a subscriber which no longer handles them.
-    pub async fn check_orphaned_copies(&self, store: &dyn OutboxAdmin, topics: &[TopicStats]) -> Result<Vec<Finding>, StoreError> {
+    pub async fn check_orphaned_copies(
+        &self,
+        store: &dyn OutboxAdmin,
+        topics: &[TopicStats],
+    ) -> Result<Vec<Finding>, StoreError> {
         let lacks_component =
             |file: &ManifestFile| !outboxd_plugin::is_plugin(&file.path) && !outboxd_files::has_code(&file.path);
         let broken = self.files.iter().filter(|file| file.flaw.is_some() || lacks_component(file));

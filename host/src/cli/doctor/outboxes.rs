@@ -47,7 +47,8 @@ pub async fn examine(
     let mut findings = inherited_stamps(global, &across).await?;
     // An outbox that is itself stamped with another environment already has this finding, so drop the
     // duplicate.
-    findings.retain(|inherited| findings_of(&inherited.outbox).iter().all(|finding| finding.check != inherited.item.check));
+    findings
+        .retain(|inherited| findings_of(&inherited.outbox).iter().all(|finding| finding.check != inherited.item.check));
 
     // Check the queries and clusters. Each rejection says why a row or a shard that an entry of
     // `[outboxes]` has listed is not used as an outbox.

@@ -50,7 +50,8 @@ fn proxied_target<'a>(config: &'a Config, manifest: &Manifest) -> Option<(Addres
     let mut targets = grants.hosts.iter().filter_map(|host| Destination::of(&host.to_string().parse().ok()?).ok());
     let (proxy, target) = targets.find_map(|target| Some((config.proxies.for_destination(&target)?, target)))?;
     // `literals` lets a URL use an IP address that a grant names. `manifest` is a name for errors.
-    let (private_networks, literals) = (grants.private_networks.clone(), grants.hosts.clone());
+    let private_networks = grants.private_networks.clone();
+    let literals = grants.hosts.clone();
     Some((
         AddressGuard { private_networks, literals, manifest: grants.manifest.clone(), ..AddressGuard::default() },
         proxy,

@@ -94,8 +94,8 @@ fn component_of(mut module: Vec<u8>) -> Result<Vec<u8>, String> {
     let module_interface = ModuleInterface::of(&module).map_err(damaged)?;
     module_interface.check()?;
     if !module_interface.has_world {
-        let (resolve, world) =
-            parse_contract(module_interface.version()?).map_err(|error| format!("the contract in this binary: {error:#}"))?;
+        let (resolve, world) = parse_contract(module_interface.version()?)
+            .map_err(|error| format!("the contract in this binary: {error:#}"))?;
         embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
             .map_err(|error| error_chain(&error))?;
     }
@@ -175,7 +175,10 @@ impl ModuleInterface {
         VERSIONS.into_iter().find(|version| self.exports.contains(&handler_export_name(version))).ok_or_else(|| {
             let listed = if self.exports.is_empty() { "nothing".to_owned() } else { self.exports.join(", ") };
             let listed = outboxd_core::safe_text(&listed, 500);
-            format!("it exports {listed}, but no {:?}, which is what a relay calls", handler_export_name(NEWEST_VERSION))
+            format!(
+                "it exports {listed}, but no {:?}, which is what a relay calls",
+                handler_export_name(NEWEST_VERSION)
+            )
         })
     }
 
@@ -300,7 +303,8 @@ mod tests {
     #[test]
     fn the_templates_have_bindings_for_every_function_of_the_contract() {
         let text = |lang| templates::sdk(lang).into_iter().map(|(_, text)| text).collect::<String>();
-        let (go, c) = (text(Lang::Go), text(Lang::C));
+        let go = text(Lang::Go);
+        let c = text(Lang::C);
         let (resolve, _) = parse_contract(NEWEST_VERSION).unwrap();
         let (_, world) = resolve.worlds.iter().find(|(_, world)| world.name == "plugin").unwrap();
         let interfaces = world.imports.values().filter_map(|import| match import {

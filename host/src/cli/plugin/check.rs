@@ -89,7 +89,8 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
     let extra_hosts = vec![];
     // Test cases send nothing, so a secret that this machine lacks gets a made-up value.
     let plugin =
-        super::load_content(&config, file, &name, content, extra_hosts, super::AbsentSecrets::Replaced, compile).await?;
+        super::load_content(&config, file, &name, content, extra_hosts, super::AbsentSecrets::Replaced, compile)
+            .await?;
     let measured = plugin.measure().await.map_err(|why| super::load_error(file, &why))?;
     for (name, test_case) in &test_cases {
         let test_result = plugin.rehearse(test_case).await;

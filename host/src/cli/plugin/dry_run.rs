@@ -4,7 +4,7 @@
 //! Flags can simulate other responses instead, or send the requests for real (`--live`).
 
 use anyhow::bail;
-use outboxd_admin::operations::dry_run::{ResponseSource, DryRun, Tried, choose_by, summary, try_with_record};
+use outboxd_admin::operations::dry_run::{DryRun, ResponseSource, Tried, choose_by, summary, try_with_record};
 use outboxd_core::one_line;
 
 use super::AbsentSecrets;

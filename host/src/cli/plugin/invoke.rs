@@ -31,7 +31,8 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
     let topic = args.topic.clone().unwrap_or_else(|| plugin.manifest.default_topic(&stem).to_owned());
     let mut claims: Vec<Claim> = payloads.into_iter().map(|payload| claim(&args, topic.clone(), payload)).collect();
     for claim in &mut claims {
-        plugin.check_type(&mut claim.message)
+        plugin
+            .check_type(&mut claim.message)
             .map_err(|why| WrongSettings::one(format!("{why}; set the type with --header")))?;
     }
     let count_max = plugin.manifest.batch.map_or(1, |batch| batch.count);
@@ -101,7 +102,9 @@ fn payloads(args: &InvokeArgs, bytes_max: u64) -> anyhow::Result<Vec<Vec<u8>>> {
         let read_error = |error| WrongSettings::one(format!("cannot read --payload-file {path:?}: {error}"));
         validate_payload(args, "--payload-file", bytes.map_err(read_error)?)
     });
-    files.chain(args.payload.iter().map(|text| validate_payload(args, "--payload", text.clone().into_bytes()))).collect()
+    files
+        .chain(args.payload.iter().map(|text| validate_payload(args, "--payload", text.clone().into_bytes())))
+        .collect()
 }
 
 /// Returns the payload if it is JSON or has a content type. `source` is the flag that an error
@@ -132,7 +135,8 @@ fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
         }
     };
     for (index, Exchange { method, url, answer, ms, .. }) in invoked.requests.iter().enumerate() {
-        let (method, url) = (one_line(method, 20), one_line(url, 500));
+        let method = one_line(method, 20);
+        let url = one_line(url, 500);
         output::line(format!("request   {method} {url} -> {} in {ms} ms", one_line(answer, 200)));
         print_details("request", index);
     }

@@ -43,8 +43,12 @@ fn row(plugin: &Value) -> Vec<String> {
         let items = plugin[field].as_array().into_iter().flatten().filter_map(Value::as_str);
         items.map(|item| format!("{prefix}{item}")).collect::<Vec<_>>()
     };
-    let reaches =
-        [prefixed("hosts", ""), prefixed("private_networks", ""), prefixed("tcp", "tcp://"), prefixed("brokers", "broker:")];
+    let reaches = [
+        prefixed("hosts", ""),
+        prefixed("private_networks", ""),
+        prefixed("tcp", "tcp://"),
+        prefixed("brokers", "broker:"),
+    ];
     let secrets = [prefixed("secrets", ""), prefixed("credentials", "credential:")];
     let loaded_at = plugin["loaded_at_ms"].as_u64().map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
     let error = match plugin["error"].as_str() {

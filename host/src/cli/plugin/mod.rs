@@ -34,7 +34,7 @@ use crate::config::{Config, OutboxConfig};
 use outboxd_core::DatabaseKind;
 use outboxd_egress::HostPattern;
 use outboxd_plugin::{
-    Content, TestCase, ManifestRules, OnePlugin, PluginOptions, SandboxOptions, read_test_cases, read_one,
+    Content, ManifestRules, OnePlugin, PluginOptions, SandboxOptions, TestCase, read_one, read_test_cases,
 };
 use outboxd_store::{Notify, Store, StoreOptions};
 

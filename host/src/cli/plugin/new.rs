@@ -55,7 +55,10 @@ fn create_project(name: &str, lang: Lang) -> anyhow::Result<()> {
             .replace("{{setup}}", &setup)
             .replace("{{test}}", &test)
     };
-    create_folder(Path::new(name), templates::project(lang).into_iter().map(|(path, text)| (fill_in(path), fill_in(text))))?;
+    create_folder(
+        Path::new(name),
+        templates::project(lang).into_iter().map(|(path, text)| (fill_in(path), fill_in(text))),
+    )?;
     output::line(format!("created {name}/; its README.md explains the files. Next:"));
     if !setup.is_empty() {
         output::line(format!("  (cd {name} && {})", templates::setup(lang).join(" && ")));
@@ -120,7 +123,8 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("orders");
 
-        create_folder(&dir, [("orders.toml".into(), "common".into()), ("orders.toml".into(), "python".into())]).unwrap();
+        create_folder(&dir, [("orders.toml".into(), "common".into()), ("orders.toml".into(), "python".into())])
+            .unwrap();
 
         assert_eq!(std::fs::read_to_string(dir.join("orders.toml")).unwrap(), "python");
     }

@@ -13,7 +13,8 @@ use crate::cli::{output, settings};
 /// Tests one component, or every component in a folder.
 pub async fn test(global: &Global, path: &Path) -> anyhow::Result<()> {
     let config = settings::load_for_checks(global)?;
-    let (mut total, mut failed) = (0, 0);
+    let mut total = 0;
+    let mut failed = 0;
     for file in components(path)? {
         let test_cases = super::test_cases(&file)?;
         if test_cases.is_empty() {

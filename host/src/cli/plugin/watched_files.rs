@@ -81,7 +81,9 @@ impl WatchedFiles {
             let belongs_to_plugin = relative.starts_with(&self.prefix) || relative.starts_with('_');
             belongs_to_plugin && !patterns.iter().any(|pattern| ignores(pattern, &relative))
         };
-        let (mut files, mut folders, mut next) = (vec![], vec![self.folder.clone()], 0_usize);
+        let mut files = vec![];
+        let mut folders = vec![self.folder.clone()];
+        let mut next = 0_usize;
         while next < folders.len() && files.len() + folders.len() < ENTRIES_MAX {
             let readable_entries = fs::read_dir(&folders[next]).into_iter().flatten().flatten();
             for entry in readable_entries.filter(|entry| is_watched(&entry.path())) {

@@ -110,15 +110,9 @@ pub struct FinishedMessage {
 #[derive(Clone, Copy, Debug)]
 pub enum Remnant<'a> {
     /// The cause of a failure in the rollups.
-    Cause {
-        name: &'a str,
-        replacement: &'a str,
-    },
+    Cause { name: &'a str, replacement: &'a str },
     /// The description of an entry in the audit log.
-    AuditEntry {
-        id: &'a str,
-        replacement: &'a str,
-    },
+    AuditEntry { id: &'a str, replacement: &'a str },
     /// The last errors of the endpoints with these IDs.
     EndpointErrors(&'a [String]),
     /// The rows of these keys in the keys table.

@@ -57,7 +57,8 @@ where
     D: FnMut(i64, i64) -> F,
     F: Future<Output = Result<u64, StoreError>>,
 {
-    let (mut deleted, mut skipped) = (0, undeletable.get(state, Instant::now()));
+    let mut deleted = 0;
+    let mut skipped = undeletable.get(state, Instant::now());
     let mut size = i64::from(limit);
     while size > 0 {
         match delete(size, skipped).await {
@@ -93,7 +94,8 @@ mod tests {
     /// Purges a table in which some rows cannot be deleted. Returns how many rows were deleted,
     /// which remain, and how many statements it took.
     async fn run_purge(rows: u32, refused: &[u32], limit: u32) -> (u64, Vec<u32>, u32) {
-        let (table, statements) = (RefCell::new((0..rows).collect::<Vec<_>>()), RefCell::new(0));
+        let table = RefCell::new((0..rows).collect::<Vec<_>>());
+        let statements = RefCell::new(0);
         let delete = |size: i64, skipped: i64| {
             *statements.borrow_mut() += 1;
             let mut table = table.borrow_mut();
@@ -104,7 +106,8 @@ mod tests {
             table.retain(|row| !chosen.contains(row));
             ready(Ok(chosen.len() as u64))
         };
-        let (undeletable, refusals) = (Undeletable::default(), RefusalLog::default());
+        let undeletable = Undeletable::default();
+        let refusals = RefusalLog::default();
         let deleted = purge_in_batches(Finished::Dead, limit, &undeletable, &refusals, delete).await.unwrap();
         (deleted, table.into_inner(), statements.into_inner())
     }
@@ -125,7 +128,8 @@ mod tests {
 
     #[test]
     fn a_refused_deletion_is_tried_again_after_an_hour() {
-        let (undeletable, start) = (Undeletable::default(), Instant::now());
+        let undeletable = Undeletable::default();
+        let start = Instant::now();
         undeletable.set(Finished::Dead, 3, start);
         undeletable.set(Finished::Dead, 4, start + SKIP_FOR / 2);
 

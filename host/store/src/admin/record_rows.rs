@@ -13,7 +13,8 @@ use crate::{Intervention, Listed, MessageStatus, Scanned, StoreError, Tallies, T
 /// matches. Besides the matches, the statement returns the window's last row, and the next row if
 /// there is one, which shows that the search can continue.
 pub(crate) fn read_scan(rows: impl IntoIterator<Item = (Uuid, i64, bool)>, window: u32, limit: u32) -> Scanned {
-    let (mut ids, mut last_examined) = (Vec::new(), None);
+    let mut ids = Vec::new();
+    let mut last_examined = None;
     for (id, position, matches) in rows {
         if position > i64::from(window) || ids.len() == limit as usize {
             return Scanned { ids, stopped_at: last_examined };

@@ -283,7 +283,8 @@ impl Listed {
             unanswered: last.unanswered,
             trace_id: None,
         });
-        let (reason, error) = (reason.as_deref().unwrap_or("unknown"), last_error.as_deref().unwrap_or_default());
+        let reason = reason.as_deref().unwrap_or("unknown");
+        let error = last_error.as_deref().unwrap_or_default();
         outboxd_core::cause(reason, error, status, &clues.unwrap_or_default())
     }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::StoreError;
 use crate::from_row::from_row;
-use crate::row::{parse_headers, milliseconds};
+use crate::row::{milliseconds, parse_headers};
 use crate::text::Text;
 
 /// Replays messages. A purge may run at the same time: each row is either replayed or deleted, never both.

@@ -117,8 +117,8 @@ impl TallySheet {
     pub fn read(&self, now_ms: i64, period: Period) -> Tallies {
         let slot_now = now_ms / period.slot_ms();
         let newest_first = self.0.iter().rev();
-        let in_period =
-            newest_first.filter(|((row_period, slot, ..), _)| *row_period == period && *slot > slot_now - period.slots());
+        let in_period = newest_first
+            .filter(|((row_period, slot, ..), _)| *row_period == period && *slot > slot_now - period.slots());
         let rows = in_period.take(ROLLUPS_MAX as usize).map(|((_, slot, ..), tally)| (*slot, tally.clone()));
         Tallies { slot_now, rows: rows.collect() }
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Carryover, Past, Pick, Position, Previous, DelayedMessage};
+use outboxd_core::failure::{Carryover, DelayedMessage, Past, Pick, Position, Previous};
 use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 use super::{Claimed, Note, Notes, OutboxRetries, OutboxStore};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Past, Position, DelayedMessage, Wait};
+use outboxd_core::failure::{DelayedMessage, Past, Position, Wait};
 use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 pub use self::adapters::adapt;

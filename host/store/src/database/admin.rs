@@ -52,7 +52,8 @@ impl<D: Database> OutboxAdmin for D {
         let reaches_limit = |count: u64| count >= QUICK_ROWS_MAX.unsigned_abs();
         // The limit applies to all dead letters together, and to each topic's other messages.
         let dead_are_cut_short = reaches_limit(quick.iter().map(|stats| stats.dead).sum());
-        let is_cut_short = |stats: &TopicStats| reaches_limit(stats.pending + stats.processing) || reaches_limit(stats.held);
+        let is_cut_short =
+            |stats: &TopicStats| reaches_limit(stats.pending + stats.processing) || reaches_limit(stats.held);
         let is_exact = !dead_are_cut_short && !quick.iter().any(is_cut_short);
         if is_exact || TopicStats::are_too_many(&quick) {
             return with_plugin_pauses(self, quick).await;
@@ -86,7 +87,9 @@ impl<D: Database> OutboxAdmin for D {
     ) -> Result<u64, StoreError> {
         let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
         let ids = self.first_eligible(ids, Operation::Redrive, limit).await?;
-        self.wake_relay_after(self.change_messages(query!(self.sql().redrive, &ids[..], limit, spacing, first_after)).await)
+        self.wake_relay_after(
+            self.change_messages(query!(self.sql().redrive, &ids[..], limit, spacing, first_after)).await,
+        )
     }
 
     async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
@@ -117,7 +120,8 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn environments(&self) -> Result<Vec<String>, StoreError> {
-        let keys: Vec<(Text,)> = self.rows_for(Reader::Claim, query!(self.sql().list_markers, ENVIRONMENT_MARKER)).await?;
+        let keys: Vec<(Text,)> =
+            self.rows_for(Reader::Claim, query!(self.sql().list_markers, ENVIRONMENT_MARKER)).await?;
         let names = keys.iter().filter_map(|(key,)| key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"'));
         Ok(names.map(str::to_owned).collect())
     }
@@ -168,7 +172,8 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
-        let (topic, state) = (filter.topic.as_deref(), filter.state.map(KeyState::as_str));
+        let topic = filter.topic.as_deref();
+        let state = filter.state.map(KeyState::as_str);
         self.key_rows(query!(self.sql().list_keys, topic, state, limit, KEY_DEPTH_MAX as i64)).await.map(convert_rows)
     }
 
@@ -185,7 +190,9 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
-        self.rows_for::<RateLimitedRow>(Reader::Maintenance, query!(self.sql().rate_limited_topics)).await.map(convert_rows)
+        self.rows_for::<RateLimitedRow>(Reader::Maintenance, query!(self.sql().rate_limited_topics))
+            .await
+            .map(convert_rows)
     }
 
     async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {

@@ -62,17 +62,22 @@ impl<D: Database> CancellationOperations for D {
     /// They still get one attempt.
     async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError> {
         let parse = |(topic, id, key, stored_headers): (Text, Text, Option<Text>, Text)| {
-            let (key, stored_headers) = (key.map(|key| key.0), parse_headers(&stored_headers.0));
-            let original = Lineage::decode(&topic.0, key.as_deref(), |name| header(&stored_headers, name)).original()?;
+            let key = key.map(|key| key.0);
+            let stored_headers = parse_headers(&stored_headers.0);
+            let original =
+                Lineage::decode(&topic.0, key.as_deref(), |name| header(&stored_headers, name)).original()?;
             let original_key = original.key.map(str::to_owned);
             Some(PastMaxWait { id: MessageId(id.0.parse().ok()?), topic: topic.0, key, original_key })
         };
-        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().replaced_past_max_wait, topics(cancellations))).await?;
+        let rows = self
+            .rows_for(Reader::Maintenance, query!(self.sql().replaced_past_max_wait, topics(cancellations)))
+            .await?;
         Ok(rows.into_iter().filter_map(parse).collect())
     }
 
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
-        let (sql, ids) = (self.sql(), Vec::from_iter(cancellations.iter().map(|record| record.id)));
+        let sql = self.sql();
+        let ids = Vec::from_iter(cancellations.iter().map(|record| record.id));
         match step {
             Step::DeleteMessages => self.delete_cancelled(&ids).await,
             Step::FreeKeys => {

@@ -88,7 +88,8 @@ impl<D: Database> OutboxContents for D {
     async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, StoreError> {
         let set_payload = self.set_payload_statement().await?;
         let limit = 1_u32;
-        let (spacing, first_delay) = (Duration::ZERO, Duration::ZERO);
+        let spacing = Duration::ZERO;
+        let first_delay = Duration::ZERO;
         let redrive = query!(self.sql().redrive, &[id][..], limit, spacing, first_delay);
         // The redrive runs only if setting the payload has found the dead letter.
         let was_dead = self.wake_relay_after(self.execute_if(query!(set_payload, id, payload), redrive).await)?;

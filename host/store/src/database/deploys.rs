@@ -187,7 +187,12 @@ impl<D: Database> OutboxDeploys for D {
         })
     }
 
-    async fn unattempted_messages(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError> {
+    async fn unattempted_messages(
+        &self,
+        topic: &str,
+        within: Duration,
+        limit: u32,
+    ) -> Result<Vec<MessageId>, StoreError> {
         let ids: Vec<(Text,)> = self.rows(query!(self.sql().unattempted_messages, topic, within, limit)).await?;
         ids.into_iter().map(|(id,)| Ok(MessageId(id.0.uuid()?))).collect()
     }

@@ -38,9 +38,14 @@ impl<D: Database> OutboxEndpoints for D {
     }
 
     async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().record_endpoint_health, replace_nul(id), revision, replace_nul(&stored_text(error))))
-            .await
-            .map(drop)
+        self.execute(query!(
+            self.sql().record_endpoint_health,
+            replace_nul(id),
+            revision,
+            replace_nul(&stored_text(error))
+        ))
+        .await
+        .map(drop)
     }
 
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
@@ -78,12 +83,15 @@ impl<D: Database> OutboxEndpoints for D {
     ) -> Result<Vec<Endpoint>, StoreError> {
         let after = after.unwrap_or_default();
         let Some(tenant) = &filter.tenant else {
-            let page = query!(self.sql().list_endpoints, filter.state.map(|state| state.as_str()), replace_nul(after), limit);
+            let page =
+                query!(self.sql().list_endpoints, filter.state.map(|state| state.as_str()), replace_nul(after), limit);
             return self.rows::<EndpointRow>(page).await.map(convert_rows);
         };
         // A tenant has few endpoints, so read them all and make the page here.
         let mut endpoints = self.endpoints_of(std::slice::from_ref(tenant)).await?;
-        endpoints.retain(|endpoint| endpoint.id.as_str() > after && filter.state.is_none_or(|state| state == endpoint.state));
+        endpoints.retain(|endpoint| {
+            endpoint.id.as_str() > after && filter.state.is_none_or(|state| state == endpoint.state)
+        });
         endpoints.truncate(limit as usize);
         Ok(endpoints)
     }
@@ -102,7 +110,8 @@ impl<D: Database> OutboxEndpoints for D {
         let id = format!("ep_{}", Uuid::now_v7().simple());
         let taken: Vec<EndpointRow> =
             self.rows(query!(self.sql().endpoints_of_tenants, vec![new.tenant.clone()])).await?;
-        let (topics, headers) = (json!(new.topics).to_string(), json!(new.headers).to_string());
+        let topics = json!(new.topics).to_string();
+        let headers = json!(new.headers).to_string();
         // Each of a tenant's endpoints has a unique slot number, which enforces the limit. Another
         // transaction may take a free slot first, so try the next if nothing was inserted.
         for slot in 1..=rules::ENDPOINTS_PER_TENANT_MAX as i64 {
@@ -126,7 +135,9 @@ impl<D: Database> OutboxEndpoints for D {
                 let headers = headers.as_ref().map(|headers| json!(headers).to_string());
                 query!(sql.update_endpoint, replace_nul(id), url.as_deref(), topics.as_deref(), headers.as_deref())
             }
-            EndpointChange::Rotate { secret, grace } => query!(sql.rotate_endpoint_secret, replace_nul(id), secret, *grace),
+            EndpointChange::Rotate { secret, grace } => {
+                query!(sql.rotate_endpoint_secret, replace_nul(id), secret, *grace)
+            }
             EndpointChange::Disable { reason } => {
                 let any_revision = None::<i64>;
                 query!(sql.disable_endpoint, replace_nul(id), any_revision, replace_nul(&stored_text(reason)))

@@ -192,7 +192,12 @@ pub(crate) trait Database: Send + Sync {
 
     /// Returns the first `limit` of `ids` that an operation, such as a redrive, applies to. The
     /// default returns them all, for databases whose statement applies the limit itself.
-    async fn first_eligible(&self, ids: Vec<MessageId>, _: Operation, _limit: u32) -> Result<Vec<MessageId>, StoreError> {
+    async fn first_eligible(
+        &self,
+        ids: Vec<MessageId>,
+        _: Operation,
+        _limit: u32,
+    ) -> Result<Vec<MessageId>, StoreError> {
         Ok(ids)
     }
 

@@ -128,7 +128,8 @@ impl OutboxAdmin for MemoryStore {
     /// as newly failing.
     async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
         let filter = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
-        let (after, no_limit) = (None, u32::MAX);
+        let after = None;
+        let no_limit = u32::MAX;
         let enabled = self.list_endpoints(&filter, after, no_limit).await?;
         let recent_from_ms = self.table().now() - milliseconds(within);
         let failing_since = Vec::from_iter(enabled.iter().filter_map(|endpoint| endpoint.failing_since_ms));
@@ -189,8 +190,11 @@ impl OutboxAdmin for MemoryStore {
                 && row.is_first_attempt()
                 && let Some(last) = row.history.last()
             {
-                (row.delivered_at, row.attempts) = (Some(last.at_ms), last.attempt);
-                (row.state, row.reason, row.last_error) = (State::Delivered, None, None);
+                row.delivered_at = Some(last.at_ms);
+                row.attempts = last.attempt;
+                row.state = State::Delivered;
+                row.reason = None;
+                row.last_error = None;
                 return;
             }
             row.state = State::Dead;
@@ -209,7 +213,8 @@ impl OutboxAdmin for MemoryStore {
         let mut table = self.table();
         let now = table.now();
         let is_eligible = |row: &Row| row.state == State::Pending;
-        let changed = change_rows(&mut table.rows, &ids, limit, is_eligible, |row| row.available_at = row.available_at.min(now));
+        let changed =
+            change_rows(&mut table.rows, &ids, limit, is_eligible, |row| row.available_at = row.available_at.min(now));
         drop(table);
         self.signal.raise();
         Ok(changed.len() as u64)

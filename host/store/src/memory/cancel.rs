@@ -319,10 +319,12 @@ impl CancellationOperations for MemoryStore {
     /// waiting for their one attempt.
     async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError> {
         let table = self.table();
-        let awaits_its_attempt =
-            |id| table.cancellations.contains_key(&(id, Kind::PastMaxWait)) && table.progress(Some(id)) == Progress::New;
-        let waiting =
-            table.unfinished().filter(|(id, row)| awaits_its_attempt(*id) && cancellations.iter().any(|record| record.topic == row.topic));
+        let awaits_its_attempt = |id| {
+            table.cancellations.contains_key(&(id, Kind::PastMaxWait)) && table.progress(Some(id)) == Progress::New
+        };
+        let waiting = table.unfinished().filter(|(id, row)| {
+            awaits_its_attempt(*id) && cancellations.iter().any(|record| record.topic == row.topic)
+        });
         let convert = |(id, row): (MessageId, &Row)| {
             let original_key = row.lineage().original()?.key.map(str::to_owned);
             Some(PastMaxWait { id, topic: row.topic.clone(), key: row.key.clone(), original_key })
@@ -333,7 +335,8 @@ impl CancellationOperations for MemoryStore {
     /// Applies one step of completing the cancellations, and returns how many rows it changed.
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
         let table = &mut *self.table();
-        let (now, mut changed) = (table.now(), 0);
+        let now = table.now();
+        let mut changed = 0;
         for Cancellation { id, kind, topic } in cancellations.iter().cloned() {
             match step {
                 Step::DeleteMessages if table.fate(id, &kind) == Some(Fate::Undelivered) => {
@@ -347,7 +350,8 @@ impl CancellationOperations for MemoryStore {
                     let key_to_keep = new_message.and_then(|row| Some((row.topic.clone(), row.key.clone()?)));
                     let headed_keys = table.keys.iter_mut().filter(|(_, key)| key.head == Some(id));
                     for (_, key) in headed_keys.filter(|(name, _)| Some(*name) != key_to_keep.as_ref()) {
-                        (key.head, key.free_at) = (None, key.free_at.max(now));
+                        key.head = None;
+                        key.free_at = key.free_at.max(now);
                         changed += 1;
                         self.signal.raise();
                     }

@@ -24,18 +24,22 @@ impl Table {
         for (held, copy) in effects.copies {
             let original = self.leased_row(held.id, held.lease_id);
             let Some(original) = original.cloned() else { continue };
-            let (topic, dedup_key) = (copy.topic, original.dedup_key.map(|dedup_key| copy.dedup_scope + &dedup_key));
+            let topic = copy.topic;
+            let dedup_key = original.dedup_key.map(|dedup_key| copy.dedup_scope + &dedup_key);
             if let Some(dedup_key) = &dedup_key
                 && !self.free_dedup_key(&topic, dedup_key)
             {
                 // The new copy would be a duplicate of the waiting one.
                 continue;
             }
-            let (key, payload, mut headers) = (copy.key.or(original.key), original.payload, original.headers);
+            let key = copy.key.or(original.key);
+            let payload = original.payload;
+            let mut headers = original.headers;
             headers.extend(copy.headers);
             let id = self.insert(MemoryMessage { topic, key, payload, headers, dedup_key, ..MemoryMessage::default() });
             self.rows.entry(id).and_modify(|copy| {
-                (copy.created_at, copy.expires_at) = (original.created_at, original.expires_at);
+                copy.created_at = original.created_at;
+                copy.expires_at = original.expires_at;
             });
         }
         for (held, Draft { topic, key, payload, headers, delay }) in effects.drafts {

@@ -48,7 +48,8 @@ impl StoredEndpoint {
                     endpoint.url = url;
                     endpoint.revision += 1;
                     if is_enabled {
-                        (endpoint.failing_since_ms, endpoint.last_error) = (None, None);
+                        endpoint.failing_since_ms = None;
+                        endpoint.last_error = None;
                     }
                 }
                 if let Some(topics) = topics {
@@ -65,13 +66,16 @@ impl StoredEndpoint {
             }
             EndpointChange::Disable { reason } if is_enabled => {
                 endpoint.state = EndpointState::Disabled;
-                (endpoint.disabled_at_ms, endpoint.disabled_reason) = (Some(now_ms), Some(stored_text(&reason)));
+                endpoint.disabled_at_ms = Some(now_ms);
+                endpoint.disabled_reason = Some(stored_text(&reason));
                 endpoint.revision += 1;
             }
             EndpointChange::Enable if !is_enabled || endpoint.failing_since_ms.is_some() => {
                 endpoint.state = EndpointState::Enabled;
-                (endpoint.disabled_at_ms, endpoint.disabled_reason) = (None, None);
-                (endpoint.failing_since_ms, endpoint.last_error) = (None, None);
+                endpoint.disabled_at_ms = None;
+                endpoint.disabled_reason = None;
+                endpoint.failing_since_ms = None;
+                endpoint.last_error = None;
                 endpoint.revision += 1;
             }
             // The change is already in effect, or it is a deletion, which the caller does.
@@ -85,7 +89,10 @@ impl Table {
     /// Returns the wanted endpoints with their headers and secrets, sorted by ID.
     fn targets(&self, is_wanted: impl Fn(&Endpoint) -> bool) -> impl Iterator<Item = EndpointTarget> {
         let now_ms = self.now();
-        self.endpoints.values().filter(move |stored| is_wanted(&stored.endpoint)).map(move |stored| stored.target_at(now_ms))
+        self.endpoints
+            .values()
+            .filter(move |stored| is_wanted(&stored.endpoint))
+            .map(move |stored| stored.target_at(now_ms))
     }
 
     /// The endpoint, if it is enabled and has this revision.
@@ -117,7 +124,8 @@ impl OutboxEndpoints for MemoryStore {
 
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
         if let Some(StoredEndpoint { endpoint, .. }) = self.table().unchanged_endpoint(id, revision) {
-            (endpoint.failing_since_ms, endpoint.last_error) = (None, None);
+            endpoint.failing_since_ms = None;
+            endpoint.last_error = None;
         }
         Ok(())
     }
@@ -169,7 +177,8 @@ impl OutboxEndpoints for MemoryStore {
             return Err(StoreError::Refused(rules::TOO_MANY.into()));
         }
         table.id_counter += 1;
-        let (id, now_ms) = (format!("ep_{:032x}", table.id_counter), table.now());
+        let id = format!("ep_{:032x}", table.id_counter);
+        let now_ms = table.now();
         let NewEndpoint { tenant, url, topics, headers, secret } = new.clone();
         let endpoint = Endpoint {
             id: id.clone(),

@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outboxd_core::failure::Pick;
-use outboxd_core::{KEY_FAILURES_MAX, KeyMessage, Lane, MessageId, Order, KeyPauseCause, State};
+use outboxd_core::{KEY_FAILURES_MAX, KeyMessage, KeyPauseCause, Lane, MessageId, Order, State};
 
 use super::{Row, Table, is_live};
-use crate::key_updates::{KeyUpdate, StoredKey};
 use crate::key_slots::ArrangeMode;
+use crate::key_updates::{KeyUpdate, StoredKey};
 use crate::{KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, SpacedTopic};
 
 /// A topic and one of its keys.
@@ -133,13 +133,15 @@ impl Table {
 
         for id in &arranged.given {
             if let Some(row) = self.rows.get_mut(id).filter(|row| row.state == State::Held) {
-                (row.state, row.available_at) = (State::Pending, row.available_at.max(now));
+                row.state = State::Pending;
+                row.available_at = row.available_at.max(now);
             }
         }
         for id in &arranged.held {
             self.rows.entry(*id).and_modify(Row::hold);
         }
-        (stored.head, stored.turns) = (arranged.head, arranged.turns);
+        stored.head = arranged.head;
+        stored.turns = arranged.turns;
         // A key without waiting or running messages needs no row.
         if arranged.is_over {
             self.keys.remove(name);
@@ -210,7 +212,8 @@ impl Table {
 
     /// Whether the message at the key's head is dead or deleted.
     fn is_blocked(&self, key: &StoredKey<MessageId>) -> bool {
-        let is_unfinished = |id| self.rows.get(id).is_some_and(|row| row.is_waiting() || row.state == State::Processing);
+        let is_unfinished =
+            |id| self.rows.get(id).is_some_and(|row| row.is_waiting() || row.state == State::Processing);
         key.head.as_ref().is_some_and(|id| !is_unfinished(id))
     }
 
@@ -331,13 +334,17 @@ impl Table {
             }
         }
         let wait = |until: i64| Duration::from_millis((until - now).max(0) as u64);
-        earliest_free_at.into_iter().map(|(topic, until)| SpacedTopic { topic: topic.into(), wait: wait(until) }).collect()
+        earliest_free_at
+            .into_iter()
+            .map(|(topic, until)| SpacedTopic { topic: topic.into(), wait: wait(until) })
+            .collect()
     }
 
     /// Counts the topic's paused keys, except those that are blocked or only rate-limited.
     pub(super) fn paused_keys(&self, topic: &str, now: i64) -> u64 {
-        let has_other_cause =
-            |key: &StoredKey<MessageId>| key.cause.as_deref().is_some_and(|cause| cause != KeyPauseCause::Rate.as_str());
+        let has_other_cause = |key: &StoredKey<MessageId>| {
+            key.cause.as_deref().is_some_and(|cause| cause != KeyPauseCause::Rate.as_str())
+        };
         let is_paused = |key: &StoredKey<MessageId>| key.free_at > now && has_other_cause(key) && !self.is_blocked(key);
         self.keys.iter().filter(|(name, key)| name.0 == topic && is_paused(key)).count() as u64
     }

@@ -19,15 +19,15 @@ use outboxd_core::{
 use super::keys::KeyName;
 use super::{MemoryStore, Row, Table, is_live};
 use crate::change::Change;
-use crate::claiming::{ClaimState, ClaimOperations, ClaimedMessage, split_by_key_limits, claim};
+use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::Effects;
+use crate::key_slots::{ArrangeMode, lanes_with_freed_slots};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
 use crate::retries::{DelayedMessageRow, MessageTimes, decode_previous};
 use crate::row::milliseconds;
 use crate::text::Text;
-use crate::key_slots::{ArrangeMode, lanes_with_freed_slots};
 use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -193,7 +193,8 @@ impl DeliveryStore for MemoryStore {
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let mut table = self.table();
-        let (now, mut woken) = (table.now(), 0);
+        let now = table.now();
+        let mut woken = 0;
         for Position { due_us, id } in messages {
             let is_unmoved = |row: &&mut Row| row.state == State::Pending && row.available_at * 1000 == *due_us;
             if let Some(row) = table.rows.get_mut(id).filter(is_unmoved) {
@@ -207,7 +208,12 @@ impl DeliveryStore for MemoryStore {
 
 #[async_trait]
 impl ClaimOperations for MemoryStore {
-    async fn lease_due(&self, lanes: &[Lane], terms: ClaimTerms, _: &Starts) -> Result<Vec<ClaimedMessage>, StoreError> {
+    async fn lease_due(
+        &self,
+        lanes: &[Lane],
+        terms: ClaimTerms,
+        _: &Starts,
+    ) -> Result<Vec<ClaimedMessage>, StoreError> {
         let mut table = self.table();
         let now = table.now();
         let mut claims = Vec::new();
@@ -262,7 +268,13 @@ fn lease_of_successor(successors: &Successors, id: MessageId) -> LeaseId {
 
 impl MemoryStore {
     /// Leases one message and counts its attempt. Returns `None` if it doesn't exist.
-    fn lease(&self, table: &mut Table, Held { id, lease_id }: Held, lane: &Lane, lease: Duration) -> Option<ClaimedMessage> {
+    fn lease(
+        &self,
+        table: &mut Table,
+        Held { id, lease_id }: Held,
+        lane: &Lane,
+        lease: Duration,
+    ) -> Option<ClaimedMessage> {
         let now = table.now();
         let key_failures = if lane.order == Order::None { 0 } else { table.key_failures(id) };
         let row = table.rows.get_mut(&id)?;
@@ -343,7 +355,11 @@ impl MemoryStore {
 
         table.pass_on_freed_slots(&lanes_with_freed_slots(settlements), &updated_keys);
         let status = |settlement: &Settlement| {
-            if held_leases.contains(&(settlement.id, settlement.lease_id)) { LeaseStatus::Held } else { LeaseStatus::Lost }
+            if held_leases.contains(&(settlement.id, settlement.lease_id)) {
+                LeaseStatus::Held
+            } else {
+                LeaseStatus::Lost
+            }
         };
         let successors = successors.map(|successors| self.claim_successors(&mut table, &updated_keys, successors));
         Settled { statuses: settlements.iter().map(status).collect(), successors: successors.unwrap_or_default() }

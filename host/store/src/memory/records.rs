@@ -41,7 +41,8 @@ impl OutboxRecords for MemoryStore {
             scope.reverse();
         }
         let now = table.now();
-        let rows = scope.into_iter().zip(1..).map(|((id, row), position)| (id.0, position, matches(search, *id, row, now)));
+        let rows =
+            scope.into_iter().zip(1..).map(|((id, row), position)| (id.0, position, matches(search, *id, row, now)));
         // Besides the matches, `read_scan` needs the rows from the window's end onwards. They tell it
         // where the scan has stopped, and whether it can continue.
         let rows = rows.filter(|(_, position, is_match)| *is_match || *position >= i64::from(window));
@@ -99,7 +100,8 @@ impl OutboxRecords for MemoryStore {
     /// Undoes a redrive: dead-letters the messages again, unless they have had an attempt since.
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         let table = &mut *self.table();
-        let (now, mut count) = (table.now(), 0);
+        let now = table.now();
+        let mut count = 0;
         for id in ids {
             let Some(row) = table.rows.get_mut(id) else { continue };
             // A redrive resets the attempts, but keeps the reason of the last failure.
@@ -109,7 +111,8 @@ impl OutboxRecords for MemoryStore {
             let is_due_soon = row.available_at <= now + HEAD_MARGIN_MS;
             let may_block_key = row.key.is_some() && (is_head || is_due_soon);
             if is_redriven && !may_block_key {
-                (row.state, row.dead_at) = (State::Dead, Some(now));
+                row.state = State::Dead;
+                row.dead_at = Some(now);
                 count += 1;
             }
         }
@@ -150,8 +153,10 @@ fn matches(search: &Search, id: MessageId, row: &Row, now: i64) -> bool {
     }
     // A `Needle` is the search text, prepared so that case and JSON escapes are ignored.
     let contains_text = |needle: Needle| {
-        let headers_and_payload = [serde_json::json!(row.headers).to_string(), String::from_utf8_lossy(&row.payload).into_owned()];
-        let mut parts = headers_and_payload.iter().chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());
+        let headers_and_payload =
+            [serde_json::json!(row.headers).to_string(), String::from_utf8_lossy(&row.payload).into_owned()];
+        let mut parts =
+            headers_and_payload.iter().chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());
         let is_end_of_id = needle.text.len() >= ID_END_BYTES_MIN && id.to_string().ends_with(&needle.text);
         is_end_of_id || parts.any(|part| needle.is_in(part))
     };

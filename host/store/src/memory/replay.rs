@@ -31,7 +31,8 @@ impl OutboxReplay for MemoryStore {
 
     async fn requeue(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         let mut table = self.table();
-        let (now, mut count) = (table.now(), 0);
+        let now = table.now();
+        let mut count = 0;
         for message in messages {
             let Some(row) = table.rows.get_mut(&message.id).filter(|row| row.state == message.state) else { continue };
             if row.state == State::Delivered {
@@ -40,8 +41,12 @@ impl OutboxReplay for MemoryStore {
             if message.frees_dedup_key {
                 row.dedup_key = None;
             }
-            (row.state, row.attempts, row.lapses, row.lease_id) = (State::Pending, 0, 0, None);
-            (row.delivered_at, row.dead_at) = (None, None);
+            row.state = State::Pending;
+            row.attempts = 0;
+            row.lapses = 0;
+            row.lease_id = None;
+            row.delivered_at = None;
+            row.dead_at = None;
             row.expires_at = row.expires_at.filter(|at| *at > now);
             row.available_at = now + milliseconds(message.after);
             count += 1;
@@ -53,7 +58,8 @@ impl OutboxReplay for MemoryStore {
 
     async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
         let mut table = self.table();
-        let (now, mut count) = (table.now(), 0);
+        let now = table.now();
+        let mut count = 0;
         for copy in copies {
             if table.rows.contains_key(&copy.id) {
                 continue;
@@ -70,7 +76,8 @@ impl OutboxReplay for MemoryStore {
                 ..MemoryMessage::default()
             });
             table.rows.entry(copy.id).and_modify(|row| {
-                (row.created_at, row.expires_at) = (original.created_at, original.expires_at.filter(|at| *at > now));
+                row.created_at = original.created_at;
+                row.expires_at = original.expires_at.filter(|at| *at > now);
             });
             count += 1;
         }

@@ -17,7 +17,8 @@ impl OutboxSchedules for MemoryStore {
         let mut table = self.table();
         let stored = table.schedules.get(name);
         if stored.is_none_or(|stored| stored.timetable != timetable) {
-            let (since_ms, last_tick_ms) = (table.now(), stored.and_then(|stored| stored.last_tick_ms));
+            let since_ms = table.now();
+            let last_tick_ms = stored.and_then(|stored| stored.last_tick_ms);
             let schedule = StoredSchedule { name: name.into(), timetable: timetable.into(), since_ms, last_tick_ms };
             table.schedules.insert(name.into(), schedule);
         }

@@ -13,10 +13,10 @@ use outboxd_core::{MessageId, State};
 use uuid::Uuid;
 
 use super::MySql;
+use super::key_slots::{FirstWaiting, LockedMessage, hex, unhex, update_keys};
 use super::literal::{Literal, Sql, fill, list};
 use super::privileges::{self, SERVER_ACCESS_DENIED};
 use super::session::server_error;
-use super::key_slots::{FirstWaiting, LockedMessage, hex, unhex, update_keys};
 use crate::admin::purge::Undeletable;
 use crate::database::{AnyRow, Database, Parameter, Query, Reader};
 use crate::key_updates::KeyUpdate;
@@ -62,7 +62,8 @@ impl Database for MySql {
     }
 
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
-        let (first, then) = (to_sql(first), to_sql(then));
+        let first = to_sql(first);
+        let then = to_sql(then);
         let written = self.admin.transact(move |session| {
             Box::pin(async move {
                 session.require_writable();
@@ -94,7 +95,8 @@ impl Database for MySql {
             None if reason.is_some() => ("ended", list(["live", "held", "dead"])),
             Some(State::Delivered) | None => ("primary", list(["live", "held", "dead", "delivered"])),
         };
-        let (state, after) = (state.map(State::as_str), after.map(|id| id.0));
+        let state = state.map(State::as_str);
+        let after = after.map(|id| id.0);
         self.admin.rows(fill!(self.sql.list_messages, fill!(index), phases, state, topic, reason, after, limit)).await
     }
 
@@ -153,7 +155,10 @@ impl Database for MySql {
                 session.queue(fill!(session.sql.discard, list(locked.iter().map(|message| message.id))));
                 // Free their keys' slots, and leave it to a later claim to pass them on.
                 let topics_to_pass_slots_on = &[];
-                update_keys(session, topics_to_pass_slots_on, &locked, |message| Some(KeyUpdate::discarded(hex(message.id)))).await?;
+                update_keys(session, topics_to_pass_slots_on, &locked, |message| {
+                    Some(KeyUpdate::discarded(hex(message.id)))
+                })
+                .await?;
                 Ok(locked.len() as u64)
             })
         });
@@ -221,7 +226,8 @@ impl Database for MySql {
                 let keys: Vec<Vec<u8>> = session.column(fill!(sql.lock_keys_of_topic, topic, limit)).await?;
                 let waiting: Vec<FirstWaiting> = session.rows(fill!(sql.first_waiting, topic, list(keys))).await?;
                 // A key stays as long as one of its messages is held.
-                let unused_keys = list(waiting.iter().filter(|(_, _, first_held)| first_held.is_none()).map(|(key, ..)| key));
+                let unused_keys =
+                    list(waiting.iter().filter(|(_, _, first_held)| first_held.is_none()).map(|(key, ..)| key));
                 Ok(freed + session.execute(fill!(sql.delete_keys, topic, unused_keys)).await?)
             })
         });
@@ -262,7 +268,8 @@ impl Database for MySql {
         tallies.sort_by_key(|tally| (&tally.topic, &tally.cause));
         let rows = Period::ALL.into_iter().flat_map(|period| {
             tallies.iter().map(move |Tally { topic, cause, delivered, failed, waited_ms }| {
-                let (slot_ms, slot) = (period.slot_ms(), current_slot(period));
+                let slot_ms = period.slot_ms();
+                let slot = current_slot(period);
                 fill!("(?1, ?2, ?3, ?4, ?5, ?6, ?7)", slot_ms, slot, topic, cause, delivered, failed, waited_ms)
             })
         });
@@ -279,7 +286,13 @@ impl Database for MySql {
         let mut messages = messages.to_vec();
         messages.sort_by_key(|message| message.id);
         let statement = |message: &Requeue| {
-            fill!(self.sql.requeue, message.id.0, message.state.as_str(), message.frees_dedup_key, milliseconds(message.after))
+            fill!(
+                self.sql.requeue,
+                message.id.0,
+                message.state.as_str(),
+                message.frees_dedup_key,
+                milliseconds(message.after)
+            )
         };
         let statements = messages.iter().map(statement).collect();
         self.execute_all(statements).await
@@ -287,7 +300,8 @@ impl Database for MySql {
 
     async fn write_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
         let statement = |copy: &NewCopy| {
-            let (headers, after_ms) = (copy.headers_json().to_string(), milliseconds(copy.after));
+            let headers = copy.headers_json().to_string();
+            let after_ms = milliseconds(copy.after);
             fill!(self.sql.insert_replay_copies, copy.id.0, copy.original.0, copy.topic, copy.key, headers, after_ms)
         };
         let statements = copies.iter().map(statement).collect();
@@ -311,7 +325,9 @@ impl Database for MySql {
             Box::pin(async move {
                 match session.rows(fill!(session.sql.oldest_snapshot)).await {
                     // An account that may not see other sessions reports no holder.
-                    Err(error) if server_error(&error).is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) => Ok(None),
+                    Err(error) if server_error(&error).is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) => {
+                        Ok(None)
+                    }
                     holders => Ok(holders?.pop()),
                 }
             })

@@ -12,22 +12,29 @@ use tracing::warn;
 use uuid::Uuid;
 
 use super::MySql;
+use super::key_slots::{Promoted, arrange_lanes, due_with_keys, from_position, has_slot};
 use super::literal::{fill, list};
 use super::session::{Session, server_error};
-use super::key_slots::{Promoted, arrange_lanes, due_with_keys, from_position, has_slot};
-use crate::claiming::{ClaimState, ClaimOperations, ClaimedMessage, split_by_key_limits};
+use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, split_by_key_limits};
 use crate::delivery::Successors;
 use crate::error::mysql_error;
-use crate::lookahead::Edge;
-use crate::row::{ClaimRow, milliseconds, finish_claims};
 use crate::key_slots::{ArrangeMode, window_size};
+use crate::lookahead::Edge;
+use crate::row::{ClaimRow, finish_claims, milliseconds};
 use crate::{ClaimTerms, StoreError};
 
 #[async_trait]
 impl ClaimOperations for MySql {
-    async fn lease_due(&self, lanes: &[Lane], claim: ClaimTerms, starts: &Starts) -> Result<Vec<ClaimedMessage>, StoreError> {
+    async fn lease_due(
+        &self,
+        lanes: &[Lane],
+        claim: ClaimTerms,
+        starts: &Starts,
+    ) -> Result<Vec<ClaimedMessage>, StoreError> {
         let terms = LeaseTerms { lease_id: Uuid::new_v4(), claim, payload_max: self.payload_max };
-        let (owned_lanes, starts, idle_timeout) = (lanes.to_vec(), starts.clone(), claim.lease.min(self.idle_timeout));
+        let owned_lanes = lanes.to_vec();
+        let starts = starts.clone();
+        let idle_timeout = claim.lease.min(self.idle_timeout);
         let claims = self.claims.run(move |session| {
             Box::pin(async move {
                 // If the relay freezes here, its locks must not last longer than a lease would.
@@ -47,7 +54,9 @@ impl ClaimOperations for MySql {
 
     /// Gives the keys' free slots to their waiting messages, and holds their other due messages.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
-        let (free_from, lanes, starts) = (self.claim_state.bounds_of(lanes), lanes.to_vec(), starts.clone());
+        let free_from = self.claim_state.bounds_of(lanes);
+        let lanes = lanes.to_vec();
+        let starts = starts.clone();
         let arranged = self.claims.transact(move |session| {
             Box::pin(async move { arrange_lanes(session, &lanes, mode, pick, &starts, &free_from).await })
         });
@@ -57,7 +66,8 @@ impl ClaimOperations for MySql {
     /// Returns the position of the due message that `edge` names, for example the 500th from the
     /// end. A claim can start there to reach the keys behind a backlog.
     async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
-        let ((direction, offset), start) = (edge.order(), from_position(&self.sql, start));
+        let (direction, offset) = edge.order();
+        let start = from_position(&self.sql, start);
         let mut found: Vec<(i64, Uuid)> =
             self.claims.rows(fill!(self.sql.window_start, topic, start, offset, fill!(direction))).await?;
         Ok(found.pop().map(|(due_us, id)| Position { due_us, id: MessageId(id) }))
@@ -107,7 +117,12 @@ struct LeaseTerms {
 
 impl LeaseTerms {
     /// Locks the messages that may start.
-    async fn lock(self, session: &mut Session<'_>, lanes: &[Lane], starts: &Starts) -> sqlx::Result<Vec<ClaimedMessage>> {
+    async fn lock(
+        self,
+        session: &mut Session<'_>,
+        lanes: &[Lane],
+        starts: &Starts,
+    ) -> sqlx::Result<Vec<ClaimedMessage>> {
         let sql = session.sql;
         let (plain, by_key) = split_by_key_limits(lanes);
         let columns = fill!(sql.claimed_columns, self.lease_id, self.payload_max);
@@ -118,10 +133,12 @@ impl LeaseTerms {
         for lane in &by_key {
             let due =
                 due_with_keys(session, lane, window_size(&by_key, ArrangeMode::Idle), lapses_max, pick, starts).await?;
-            let with_slot: Vec<Uuid> = due.iter().filter(|message| message.has_turn).map(|message| message.id).collect();
+            let with_slot: Vec<Uuid> =
+                due.iter().filter(|message| message.has_turn).map(|message| message.id).collect();
             // Another relay may have locked some of these messages, so continue with the next ones
             // until the lane is full.
-            let (mut remaining, rows_max) = (&with_slot[..], rows.len() + lane.slots as usize);
+            let mut remaining = &with_slot[..];
+            let rows_max = rows.len() + lane.slots as usize;
             while rows.len() < rows_max && !remaining.is_empty() {
                 let room = rows_max - rows.len();
                 let (next, later) = remaining.split_at(remaining.len().min(room));
@@ -132,7 +149,8 @@ impl LeaseTerms {
         }
         // The other lanes need one statement each, and share a round trip.
         for lane in plain {
-            let (only_first, start) = (self.claim.only_first(), from_position(sql, starts.of(&lane.topic)));
+            let only_first = self.claim.only_first();
+            let start = from_position(sql, starts.of(&lane.topic));
             session.queue(fill!(sql.claim, columns, lane.topic, lane.slots, lapses_max, only_first, start));
         }
         rows.extend(session.send().await?);
@@ -149,8 +167,13 @@ impl LeaseTerms {
 
     /// Leases messages one by one. Those that an application's constraint or trigger rejects are
     /// *quarantined*: they become dead letters or are delayed, so that claims can get past them.
-    async fn lease_each(self, session: &mut Session<'_>, claims: Vec<ClaimedMessage>) -> sqlx::Result<Vec<ClaimedMessage>> {
-        let (mut leased, mut refused) = (Vec::new(), Vec::new());
+    async fn lease_each(
+        self,
+        session: &mut Session<'_>,
+        claims: Vec<ClaimedMessage>,
+    ) -> sqlx::Result<Vec<ClaimedMessage>> {
+        let mut leased = Vec::new();
+        let mut refused = Vec::new();
         for claim in claims {
             self.lease(session, std::slice::from_ref(&claim));
             match send_and_catch_rejection(session).await? {

@@ -8,10 +8,11 @@ use sqlx::mysql::{MySqlConnection, MySqlRow};
 use super::Statements;
 use super::driver::{MySqlConnector, connector};
 use super::literal::{Sql, fill};
-use super::session::{Readable, IDLE_TIMEOUT_S, Session, server_error, whole_seconds};
+use super::session::{IDLE_TIMEOUT_S, Readable, Session, server_error, whole_seconds};
 use super::wake::NewMessagePoll;
 use crate::admin::purge::Undeletable;
 use crate::claiming::ClaimState;
+use crate::connection_health::ConnectionHealth;
 use crate::connections::{Connections, Opener, SETTLE_LOCK_TIMEOUT};
 use crate::effects::BinaryGate;
 use crate::error::mysql_error;
@@ -22,7 +23,6 @@ use crate::servers::admission::Class;
 use crate::servers::poll::Member;
 use crate::statement::Names;
 use crate::wake::Signal;
-use crate::connection_health::ConnectionHealth;
 use crate::{Notify, OnDelivered, Privileges, StoreError, StoreOptions};
 
 /// The delay before retrying a transaction that timed out on a lock or lost a deadlock.
@@ -64,7 +64,8 @@ pub(crate) struct MySql {
 impl MySql {
     /// Creates the store without connecting. Connections are opened when statements need them.
     pub(crate) fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
-        let (sql, connector) = (Arc::new(Statements::new(&Names::mysql(&options.table))), connector(options)?);
+        let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
+        let connector = connector(options)?;
         let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
         let group = |options: &StoreOptions, _: Class| Group::new(options, connector.clone(), &sql, &health);
         let no_shared_poll = None;
@@ -121,7 +122,12 @@ pub(super) struct Group {
 }
 
 impl Group {
-    fn new(options: &StoreOptions, connector: MySqlConnector, sql: &Arc<Statements>, health: &ConnectionHealth) -> Self {
+    fn new(
+        options: &StoreOptions,
+        connector: MySqlConnector,
+        sql: &Arc<Statements>,
+        health: &ConnectionHealth,
+    ) -> Self {
         let StoreOptions { statement_timeout, lock_timeout, connections_max, .. } = *options;
         let statements = sql.clone();
         let settings = settings(sql, statement_timeout, lock_timeout);
@@ -135,7 +141,11 @@ impl Group {
                 Ok(connection)
             })
         });
-        Group::with_connections(Connections::new(open, health.clone(), connections_max, options.client_timeout()), options, sql)
+        Group::with_connections(
+            Connections::new(open, health.clone(), connections_max, options.client_timeout()),
+            options,
+            sql,
+        )
     }
 
     pub(super) fn with_connections(
@@ -160,11 +170,13 @@ impl Group {
     }
 
     async fn run_job(&self, mut work: RepeatableJob) -> Result<Output, StoreError> {
-        let (sql, lock_timeout) = (self.sql.clone(), self.lock_timeout);
+        let sql = self.sql.clone();
+        let lock_timeout = self.lock_timeout;
         // Below, returning `Err(..)` closes the connection, while `Ok(Err(..))` keeps it open.
         let running = self.connections.run(move |connection| {
             Box::pin(async move {
-                let (mut session, started) = (Session::new(connection, &sql), Instant::now());
+                let mut session = Session::new(connection, &sql);
+                let started = Instant::now();
                 loop {
                     let result = match work(&mut session).await {
                         Ok(output) => session.send_raw().await.map(|_| output),
@@ -238,7 +250,8 @@ impl Group {
 /// Returns the SQL that applies a session's settings. The statement timeout is passed twice: in
 /// milliseconds for itself, and in whole seconds for the server's network timeouts.
 pub(super) fn settings(sql: &Statements, statement_timeout: Duration, lock_timeout: Duration) -> Sql {
-    let (statement_s, lock_s) = (whole_seconds(statement_timeout), whole_seconds(lock_timeout));
+    let statement_s = whole_seconds(statement_timeout);
+    let lock_s = whole_seconds(lock_timeout);
     fill!(
         sql.set_up_session,
         milliseconds(statement_timeout).clamp(1, i32::MAX.into()),

@@ -40,7 +40,8 @@ impl MySql {
             (fill!("false"), 1)
         };
         let is_large = Sql::any(large.iter().map(Phase::condition));
-        let stats = fill!(self.sql.stats, COUNTED_MAX, in_sample, scale, select_undelivered, has_many_delivered, is_large);
+        let stats =
+            fill!(self.sql.stats, COUNTED_MAX, in_sample, scale, select_undelivered, has_many_delivered, is_large);
         let mut rows: Vec<StatsRow> = self.admin.rows(stats).await?;
         for phase in &large {
             if let Some(row) = rows.iter_mut().find(|row| row.topic.0.as_bytes() == phase.topic) {
@@ -80,7 +81,13 @@ impl MySql {
         for phase in &large {
             for operator in ["<=", ">"] {
                 let range = fill!("?1 and m.available_at ?2 utc_timestamp(6)", phase.condition(), fill!(operator));
-                query = fill!("?1 union all (?2 ?3 limit ?4)", query, select_by_index("due", range), order, LARGE_PHASE_ROWS_READ);
+                query = fill!(
+                    "?1 union all (?2 ?3 limit ?4)",
+                    query,
+                    select_by_index("due", range),
+                    order,
+                    LARGE_PHASE_ROWS_READ
+                );
             }
         }
         Ok((query, large))

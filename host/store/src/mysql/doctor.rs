@@ -54,7 +54,11 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
 
 /// Adds the findings of all checks. After an error, `findings` keeps those that were made before
 /// it.
-async fn run_checks(options: &StoreOptions, snapshot_max: Duration, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+async fn run_checks(
+    options: &StoreOptions,
+    snapshot_max: Duration,
+    findings: &mut Vec<Finding>,
+) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::mysql(&options.table));
     let mut connection = connector(options)?.open().await?.connection;
     let session = &mut Session::new(&mut connection, &sql);

@@ -25,7 +25,9 @@ pub(super) fn publish(session: &mut Session<'_>, effects: &Effects, is_leased: i
         session.queue(fill!(sql.free_dedup_keys, rows, dedup_key));
         session.queue(fill!(sql.publish_copies, rows, dedup_key));
     }
-    for (_, Draft { topic, key, payload, headers, delay }) in effects.drafts.iter().filter(|(lease, _)| is_leased(lease)) {
+    for (_, Draft { topic, key, payload, headers, delay }) in
+        effects.drafts.iter().filter(|(lease, _)| is_leased(lease))
+    {
         session.queue(fill!(
             sql.publish_follow_up,
             topic,

@@ -25,10 +25,11 @@ use super::Statements;
 use super::literal::{Sql, fill, list};
 use super::session::Session;
 use crate::from_row::from_row;
-use crate::key_updates::{KeyUpdate, StoredKey};
 use crate::key_slots::{
-    ArrangeMode, KeyChange, KeyRow, LOCKED_KEY, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size,
+    ArrangeMode, KeyChange, KeyRow, LOCKED_KEY, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max,
+    window_size,
 };
+use crate::key_updates::{KeyUpdate, StoredKey};
 
 /// The most free keys of a topic that are read at once, so that the statements fit into a packet.
 const FREE_KEYS_MAX: i64 = 1000;
@@ -126,7 +127,8 @@ pub(super) async fn due_with_keys(
     if window == 0 {
         return Ok(Vec::new());
     }
-    let (has_slot, only_first) = (has_slot(session.sql, lane), pick == Pick::FirstAttempts);
+    let has_slot = has_slot(session.sql, lane);
+    let only_first = pick == Pick::FirstAttempts;
     let start = from_position(session.sql, starts.of(&lane.topic));
     session.rows(fill!(session.sql.due_with_keys, lane.topic, window, lapses_max, has_slot, only_first, start)).await
 }
@@ -153,9 +155,11 @@ pub(super) async fn arrange_lanes(
     starts: &Starts,
     free_from: &Starts,
 ) -> sqlx::Result<u64> {
-    let (sql, mut changed) = (session.sql, 0);
+    let sql = session.sql;
+    let mut changed = 0;
     for lane in lanes {
-        let (mut to_arrange, mut new_keys) = (KeysToArrange::default(), BTreeSet::new());
+        let mut to_arrange = KeysToArrange::default();
+        let mut new_keys = BTreeSet::new();
         // Collect the keys of the due messages, however many leases those have lost.
         let lapses_max = u32::MAX;
         for message in due_with_keys(session, lane, window_size(lanes, mode), lapses_max, pick, starts).await? {
@@ -284,7 +288,11 @@ fn key_at<'a>(keys: &'a [LockedKey], place: &str) -> Option<&'a LockedKey> {
 
 /// Locks the messages that are in one of `states`, except those that another transaction has
 /// locked. Returns their IDs in hexadecimal.
-async fn try_lock_messages(session: &mut Session<'_>, ids: Vec<Uuid>, states: &[&str]) -> sqlx::Result<HashSet<String>> {
+async fn try_lock_messages(
+    session: &mut Session<'_>,
+    ids: Vec<Uuid>,
+    states: &[&str],
+) -> sqlx::Result<HashSet<String>> {
     let lock = fill!(session.sql.lock_messages, list(ids), list(states), fill!("skip locked"));
     Ok(session.column(lock).await?.into_iter().map(hex).collect())
 }
@@ -297,7 +305,8 @@ async fn read_messages(
     keys: &[LockedKey],
     due: Vec<Uuid>,
 ) -> sqlx::Result<Vec<KeyMessage>> {
-    let (sql, per_key) = (session.sql, per_key_max(lane));
+    let sql = session.sql;
+    let per_key = per_key_max(lane);
     let mut ids = due;
     ids.extend(keys.iter().flat_map(LockedKey::slot_holders).filter_map(|id| unhex(&id)));
     if !lane.is_empty() {
@@ -327,7 +336,9 @@ async fn write_messages(
         return Ok(Arranged { changed: changes.len() as u64, given: Vec::new() });
     }
     let locked_by_us = try_lock_messages(session, ids, &["pending", "processing", "held"]).await?;
-    let (mut given, mut held, mut changed_count) = (Vec::new(), Vec::new(), 0);
+    let mut given = Vec::new();
+    let mut held = Vec::new();
+    let mut changed_count = 0;
     for change in changes {
         // Take back the slots that were given to messages which we couldn't lock.
         if change.given.iter().any(|id| !locked_by_us.contains(id)) {
@@ -353,11 +364,13 @@ async fn write_messages(
 /// Queues the writes of the changed keys, and deletes the keys that have no unfinished message left.
 fn write_keys(session: &mut Session<'_>, topic: &[u8], keys: &[LockedKey], changes: Vec<KeyChange>) {
     const ROW: &str = "(?1, ?2, ?3, ?4, timestamp '1970-01-01 00:00:00' + interval ?5 * 1000 microsecond, ?6, ?7)";
-    let (mut to_delete, mut rows) = (Vec::new(), Vec::new());
+    let mut to_delete = Vec::new();
+    let mut rows = Vec::new();
     for change in changes {
         let Some(LockedKey { key, .. }) = key_at(keys, &change.place) else { continue };
         let StoredKey { head, turns, free_at, failures, cause } = change.key;
-        let (head, turns) = (head.as_deref().and_then(unhex), json!(turns).to_string());
+        let head = head.as_deref().and_then(unhex);
+        let turns = json!(turns).to_string();
         if change.is_over {
             to_delete.push(key);
         } else {

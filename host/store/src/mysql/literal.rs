@@ -30,7 +30,8 @@ impl Sql {
     /// Replaces the placeholders with the values, and removes `--` comments. Names in backticks are
     /// copied unchanged.
     pub(super) fn new(text: &str, values: &[&dyn Literal]) -> Self {
-        let (mut sql, mut rest) = (String::with_capacity(text.len()), text);
+        let mut sql = String::with_capacity(text.len());
+        let mut rest = text;
         while let Some(at) = rest.find(['?', '`', '-']) {
             sql.push_str(&rest[..at]);
             rest = &rest[at..];

@@ -79,7 +79,8 @@ const VERSIONS_TABLE: (&str, &str) = ("{versions}", "works_with");
 
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
     let (migrated, _procedures) =
-        with_session(options, async |session| update_schema(session, &options.table, Caller::StartingRelay).await).await?;
+        with_session(options, async |session| update_schema(session, &options.table, Caller::StartingRelay).await)
+            .await?;
     Ok(migrated)
 }
 
@@ -89,7 +90,8 @@ pub(crate) async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrat
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
     let (migrated, _procedures) =
-        with_session(options, async |session| update_schema(session, &options.table, Caller::VersionCheck).await).await?;
+        with_session(options, async |session| update_schema(session, &options.table, Caller::VersionCheck).await)
+            .await?;
     Ok(migrated)
 }
 
@@ -149,7 +151,8 @@ async fn update_schema(
     let comparison = compare(session, table).await?;
     // A migration creates the versions table first and fills it last, so an empty one means that
     // it was interrupted. A missing one doesn't: a restore in progress creates that table last.
-    let was_interrupted = !comparison.is_recorded && own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await?;
+    let was_interrupted =
+        !comparison.is_recorded && own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await?;
     let may_migrate = caller != Caller::VersionCheck;
     let migrated = if may_migrate && was_interrupted {
         apply(session, table).await?
@@ -207,7 +210,11 @@ async fn replace_outdated_views(session: &mut Session<'_>, table: &TableName) ->
 }
 
 /// Waits for other migrations of the table. The lock is held until the connection closes.
-pub(super) async fn lock_migrations(session: &mut Session<'_>, table: &TableName, wait_s: u64) -> Result<(), StoreError> {
+pub(super) async fn lock_migrations(
+    session: &mut Session<'_>,
+    table: &TableName,
+    wait_s: u64,
+) -> Result<(), StoreError> {
     // If this process freezes, the server closes its connection after 20 seconds, which releases
     // the lock.
     session.queue(fill!("set wait_timeout = 20"));
@@ -219,7 +226,8 @@ pub(super) async fn lock_migrations(session: &mut Session<'_>, table: &TableName
 
 /// Runs the migrations that are missing.
 async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated, StoreError> {
-    let (sql, names) = (session.sql, Names::mysql(table));
+    let sql = session.sql;
+    let names = Names::mysql(table);
     lock_migrations(session, table, LOCK_WAIT_S).await?;
     // This fails if an application's table has one of the names.
     for own_table in OWN_TABLES {
@@ -240,11 +248,7 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
     // Record the newest version first. Otherwise an interruption could make a new outbox look like
     // an upgraded one, without the features that new outboxes start with.
     for migration in missing.iter().rev() {
-        session.queue(fill!(
-            sql.record_migration,
-            migration.version,
-            migration.works_with_after(is_new)
-        ));
+        session.queue(fill!(sql.record_migration, migration.version, migration.works_with_after(is_new)));
     }
     if !missing.is_empty() {
         session.queue(fill!(replace_views_sql(table)));
@@ -276,7 +280,11 @@ pub(super) async fn read_schema_version(
 
 /// Returns whether one of outboxd's tables exists. Fails if the table lacks `column`, and is
 /// therefore an application's.
-async fn own_table_exists(session: &mut Session<'_>, names: &Names, (table, column): (&str, &str)) -> Result<bool, StoreError> {
+async fn own_table_exists(
+    session: &mut Session<'_>,
+    names: &Names,
+    (table, column): (&str, &str),
+) -> Result<bool, StoreError> {
     let table = names.render(table);
     match session.column::<Text>(fill!("show columns from ?1", fill!(table))).await {
         Ok(columns) if columns.iter().any(|name| name.0 == column) => Ok(true),
@@ -305,10 +313,15 @@ pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let names = Names::mysql(table);
     let sql = Statements::new(&names);
     let tables = migrations().map(|migration| migration.text).join("\n");
-    let (tables, records) = (names.render(&tables), names.render(RECORD_PRINTED));
-    let definitions = format!("{tables}\n{};\n\n{}\n{records}", replace_views_sql(table), procedures::definitions(table));
-    let statements =
-        format!("{};\n\n{definitions}{}", sql.create_versions_table.trim_end(), procedures::record_revisions(&sql, table));
+    let tables = names.render(&tables);
+    let records = names.render(RECORD_PRINTED);
+    let definitions =
+        format!("{tables}\n{};\n\n{}\n{records}", replace_views_sql(table), procedures::definitions(table));
+    let statements = format!(
+        "{};\n\n{definitions}{}",
+        sql.create_versions_table.trim_end(),
+        procedures::record_revisions(&sql, table)
+    );
     let statements = procedures::with_sql_mode(&sql, table, &statements);
     match printed {
         Printed::Statements => statements,

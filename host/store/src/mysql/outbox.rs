@@ -18,17 +18,17 @@ use uuid::Uuid;
 use super::MySql;
 use super::claim::claim_successors;
 use super::effects::publish;
-use super::literal::{Sql, fill, list};
 use super::key_slots::{LockedMessage, from_position, hex, update_keys};
+use super::literal::{Sql, fill, list};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
+use crate::key_slots::lanes_with_freed_slots;
 use crate::key_updates::KeyUpdate;
 use crate::polling;
 use crate::row::{fence, milliseconds};
-use crate::key_slots::lanes_with_freed_slots;
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 /// The most history entries in one statement, since each row scans all of them for its own.
@@ -134,18 +134,23 @@ impl DeliveryStore for MySql {
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        Ok(self.write_changes(released, Change::for_release(released, notes)?, &Effects::default(), None).await?.statuses)
+        Ok(self
+            .write_changes(released, Change::for_release(released, notes)?, &Effects::default(), None)
+            .await?
+            .statuses)
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
-        let (Position { due_us, id }, within_ms) = (page.start(), milliseconds(page.within));
+        let Position { due_us, id } = page.start();
+        let within_ms = milliseconds(page.within);
         let delayed = fill!(self.sql.delayed_messages, page.topic, due_us, id.0, within_ms, page.limit, kind.reason());
         kind.page(self.admin.rows(delayed).await?, page.limit)
     }
 
     /// Makes these delayed messages due now, unless they are locked or their due time has changed.
     async fn wake(&self, _topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        let (ids, due_us) = (list(messages.iter().map(|message| message.id.0)), list(messages.iter().map(|message| message.due_us)));
+        let ids = list(messages.iter().map(|message| message.id.0));
+        let due_us = list(messages.iter().map(|message| message.due_us));
         let lock = fill!(self.sql.lock_delayed, ids, due_us);
         let woken = self.claims.transact(move |session| {
             Box::pin(async move {
@@ -189,7 +194,8 @@ impl MySql {
         };
         // An idle relay only reads, so without this check it would stay connected to a primary that
         // was demoted.
-        let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_other_topic, subqueries));
+        let due =
+            fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_other_topic, subqueries));
         // A long poll needs connections with a longer statement timeout.
         let group = if poll.is_long() { &self.long_sweeps } else { &*self.claims };
         let topics = polling::run(&self.claim_state.bounds, poll, group.rows(due)).await?;
@@ -217,15 +223,22 @@ impl MySql {
             }
         }
         let held: Vec<Held> = settlements.iter().map(fence).collect();
-        let (statements, effects) = (self.statements(&changes), effects.clone());
+        let statements = self.statements(&changes);
+        let effects = effects.clone();
         let successors = successors.cloned();
-        self.write_if_leased(&held, Writes { statements, effects, key_updates, freed_lanes: lanes_with_freed_slots(settlements), successors }).await
+        self.write_if_leased(
+            &held,
+            Writes { statements, effects, key_updates, freed_lanes: lanes_with_freed_slots(settlements), successors },
+        )
+        .await
     }
 
     /// Builds a settle's statements. Changes that differ only in their history entries share one.
     fn statements(&self, changes: &[Change]) -> Vec<Sql> {
         let ids = |changes: &[&Change]| list(changes.iter().map(|change| change.id.0));
-        let groups = group_by(changes, |change| (change.lease_id.0, change.state, change.after_ms, change.reason, &change.error));
+        let groups = group_by(changes, |change| {
+            (change.lease_id.0, change.state, change.after_ms, change.reason, &change.error)
+        });
         let mut statements = vec![fill!(self.sql.set_settle_time)];
         for ((lease_id, state, after_ms, reason, error), similar) in groups {
             if state == DELETED {
@@ -258,7 +271,8 @@ impl MySql {
     async fn write_if_leased(&self, held: &[Held], writes: Writes) -> Result<Settled, StoreError> {
         let locks: Vec<Sql> =
             by_lease(held).map(|(lease_id, ids)| fill!(self.sql.lock_leased, ids, lease_id)).collect();
-        let (writes, idle_timeout) = (Arc::new(writes), self.idle_timeout);
+        let writes = Arc::new(writes);
+        let idle_timeout = self.idle_timeout;
         let payload_max = self.payload_max;
         let written = self.settles.run(move |session| {
             Box::pin(async move {

@@ -6,10 +6,10 @@ use std::sync::LazyLock;
 use outboxd_core::TableName;
 
 use super::literal::{fill, readable_literal};
-use super::migrate::{LOCK_WAIT_S, VIEWS, with_session, lock_migrations, migrations, read_schema_version};
+use super::migrate::{LOCK_WAIT_S, VIEWS, lock_migrations, migrations, read_schema_version, with_session};
 use super::session::{Session, server_error};
 use crate::error::MYSQL_TABLE_MISSING;
-use crate::objects::{self, Comparison, CatalogRow, Object};
+use crate::objects::{self, CatalogRow, Comparison, Object};
 use crate::schema::REPEATABLE_VERSION;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
@@ -28,10 +28,12 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
 
 /// Compares the catalog with [`OBJECTS`].
 pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Result<Comparison, StoreError> {
-    let (recorded_version, wanted_names) = (read_schema_version(session, table).await?, Comparison::names_to_look_up(&OBJECTS, table));
+    let recorded_version = read_schema_version(session, table).await?;
+    let wanted_names = Comparison::names_to_look_up(&OBJECTS, table);
     let list = wanted_names.iter().map(|name| readable_literal(name).to_string()).collect::<Vec<_>>().join(", ");
     // `fill!` puts values into a statement. The inner call marks `list` as SQL, so it isn't quoted.
-    let found: Vec<CatalogRow> = session.rows(fill!(session.sql.catalog, table.schema().map(readable_literal), fill!(list))).await?;
+    let found: Vec<CatalogRow> =
+        session.rows(fill!(session.sql.catalog, table.schema().map(readable_literal), fill!(list))).await?;
     // The catalog omits tables on which the account has no privilege, so query each omitted one.
     // Unless the server says that it doesn't exist, it counts as hidden and not as missing.
     let mut hidden = Vec::new();
@@ -54,7 +56,8 @@ pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Res
 /// Repairs the schema, and returns a description of what was wrong, if anything. If the table
 /// of schema versions lacks a row, the migration that runs after the repair adds it.
 pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
-    let (table, names) = (&options.table, Names::mysql(&options.table));
+    let table = &options.table;
+    let names = Names::mysql(&options.table);
     with_session(options, async |session| {
         lock_migrations(session, table, LOCK_WAIT_S).await?;
         let comparison = compare(session, table).await?;

@@ -76,7 +76,8 @@ impl MySql {
         let direction = fill!(search.direction());
         // Besides the matches, the statement returns the window's last row and the row after it,
         // which say where to continue.
-        let (examined_max, returned_max) = (window + 1, limit + 2);
+        let examined_max = window + 1;
+        let returned_max = limit + 2;
         let scan = fill!(
             self.sql.scan,
             window,

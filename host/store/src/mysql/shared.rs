@@ -12,6 +12,7 @@ use super::driver::connector;
 use super::literal::{Sql, fill};
 use super::wake::POLL_INTERVAL;
 use super::{MySql, Statements};
+use crate::connection_health::ConnectionHealth;
 use crate::connections::{Connections, Opener};
 use crate::row::milliseconds;
 use crate::servers::SharedDatabase;
@@ -21,7 +22,6 @@ use crate::servers::poll::{Member, POLL_LOCK_TIMEOUT, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
 use crate::text::Text;
-use crate::connection_health::ConnectionHealth;
 use crate::{Notify, Store, StoreError, StoreOptions};
 
 /// The delay between two new connections for polls, when the server has more databases than the
@@ -78,7 +78,8 @@ fn borrowing_group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, o
 impl SharedDatabase for Shared {
     /// Creates an outbox's store. `member` represents the outbox in the batched poll.
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
-        let (outbox_id, sql) = (new_id(), Arc::new(Statements::new(&Names::mysql(&options.table))));
+        let outbox_id = new_id();
+        let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
         self.poller.add(&member, sql.batched_poll.clone());
         let group = |options: &StoreOptions, class| borrowing_group(&self.pool, options, &sql, outbox_id, class);
         Ok(Store::from_backend(Arc::new(MySql::assemble(options, sql.clone(), Some(member), group))))

@@ -81,7 +81,8 @@ pub(crate) struct Comparison {
 impl Comparison {
     /// The names that `catalog.sql` has to look for.
     pub(crate) fn names_to_look_up(objects: &[Object], table: &TableName) -> Vec<String> {
-        let (names, top_level) = (Names::unquoted(table), objects.iter().filter(|object| object.table.is_empty()));
+        let names = Names::unquoted(table);
+        let top_level = objects.iter().filter(|object| object.table.is_empty());
         let others = [RAILS_TABLE.into(), table.derived(CITUS_ROUTINE)];
         top_level.map(|object| names.render(&object.name).to_string()).chain(others).collect()
     }
@@ -207,7 +208,8 @@ impl Comparison {
         };
         // Claims need the index of due messages. MySQL's statements also fail without an index that
         // is created with its table, because they name it.
-        let is_required = |damage: &Damage| is_index(damage) && (damage.object.name == "{due_index}" || damage.object.is_inline);
+        let is_required =
+            |damage: &Damage| is_index(damage) && (damage.object.name == "{due_index}" || damage.object.is_inline);
         let indexes = match self.describe(is_index) {
             Some(found) if self.damage.iter().any(is_required) => Finding::fail("indexes", found, ADVICE),
             Some(found) => Finding::warn("indexes", found, ADVICE),
@@ -281,7 +283,8 @@ fn infer_version(objects: &[Object], catalog: &[CatalogRow], unquoted: &Names) -
     if !is_outbox {
         return None;
     }
-    let existing = objects.iter().filter(|object| object.kind.holds_data() && !rows_of(object, catalog, unquoted).is_empty());
+    let existing =
+        objects.iter().filter(|object| object.kind.holds_data() && !rows_of(object, catalog, unquoted).is_empty());
     let version = existing.map(|object| object.version).max()?;
     // `works_with` is the oldest version whose relays may use the outbox, and features that they
     // would mishandle stay off. Every relay records the version, so an outbox without a record has
@@ -356,9 +359,10 @@ pub(crate) fn normalized_body(mut body: &str) -> String {
 
 /// Whether a routine's body names anything in the outbox's schema.
 fn refers_to_schema(body: &str, table: &TableName) -> bool {
-    let (body, prefix) =
-        (body.replace(['"', '\''], ""), format!("{}.", table.schema_or_default().replace(['"', '\''], "")));
-    let starts_a_name = |(at, _)| !body[..at].ends_with(|character: char| character.is_alphanumeric() || character == '_');
+    let body = body.replace(['"', '\''], "");
+    let prefix = format!("{}.", table.schema_or_default().replace(['"', '\''], ""));
+    let starts_a_name =
+        |(at, _)| !body[..at].ends_with(|character: char| character.is_alphanumeric() || character == '_');
     body.match_indices(&prefix).any(starts_a_name)
 }
 

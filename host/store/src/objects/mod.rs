@@ -9,7 +9,7 @@
 
 mod comparison;
 
-pub(crate) use comparison::{Comparison, CatalogRow, Problem, normalized_body};
+pub(crate) use comparison::{CatalogRow, Comparison, Problem, normalized_body};
 
 /// The dollar quote around the body of a routine on PostgreSQL.
 const BODY_QUOTE: &str = "$outboxd_body$";
@@ -108,7 +108,8 @@ pub(crate) fn read<'a>(files: impl IntoIterator<Item = (i64, &'a str)>) -> Vec<O
 /// Returns the statements that begin a line with `create` or `alter table`, without their last semicolon.
 fn statements(text: &str) -> Vec<String> {
     let starts_statement = |line: &&str| line.trim().starts_with("create ") || line.trim().starts_with("alter table ");
-    let (mut statements, mut lines) = (Vec::new(), text.lines());
+    let mut statements = Vec::new();
+    let mut lines = text.lines();
     while let Some(first) = lines.find(starts_statement) {
         let mut statement = first.trim().to_owned();
         // The bodies of triggers and routines contain semicolons that don't end the statement.
@@ -211,7 +212,10 @@ fn words(sql: &str) -> Vec<&str> {
 /// Splits a list at the commas that are outside parentheses. The list ends at the first unmatched
 /// closing parenthesis.
 fn split_list(list: &str) -> Vec<&str> {
-    let (mut items, mut start, mut end, mut depth) = (Vec::new(), 0, list.len(), 0);
+    let mut items = Vec::new();
+    let mut start = 0;
+    let mut end = list.len();
+    let mut depth = 0;
     for (at, character) in list.char_indices() {
         match character {
             '(' => depth += 1,
@@ -245,7 +249,8 @@ create trigger {t} after insert on {keys_unqualified}\nbegin\n    select 1;\nend
 
         let objects = read([(1, first), (2, second)]);
 
-        let line = |object: &Object| format!("{} {} {} {}", object.version, object.kind.as_str(), object.table, object.name);
+        let line =
+            |object: &Object| format!("{} {} {} {}", object.version, object.kind.as_str(), object.table, object.name);
         assert_eq!(
             Vec::from_iter(objects.iter().map(line)),
             [

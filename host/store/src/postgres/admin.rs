@@ -63,7 +63,8 @@ impl Database for Postgres {
 
     /// Runs `then` only if `first` has matched a row, in one transaction. Returns whether it has.
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
-        let (first, then) = (self.bind_parameters(first), self.bind_parameters(then));
+        let first = self.bind_parameters(first);
+        let then = self.bind_parameters(then);
         let written = self.admin.transact(move |connection| {
             Box::pin(async move {
                 let has_matched = first.execute(&mut *connection).await?.rows_affected() > 0;
@@ -159,7 +160,8 @@ impl Database for Postgres {
         let rows: Vec<FailureRow> = self.fetch(Reader::Operator, scan).await?;
         let scanned = read_scan(rows.iter().map(|row| (row.id, row.position, row.is_match)), window, limit);
         // `read_scan` stops at the limit or at the window's end, so leave out the later matches too.
-        let listed = rows.into_iter().filter(|row| row.is_match).take(scanned.ids.len()).map(|row| row.listed).collect();
+        let listed =
+            rows.into_iter().filter(|row| row.is_match).take(scanned.ids.len()).map(|row| row.listed).collect();
         Ok(Some((scanned, listed)))
     }
 
@@ -235,7 +237,11 @@ impl Postgres {
         })
     }
 
-    async fn fetch<T: for<'r> FromRow<'r, PgRow>>(&self, reader: Reader, query: BoundQuery) -> Result<Vec<T>, StoreError> {
+    async fn fetch<T: for<'r> FromRow<'r, PgRow>>(
+        &self,
+        reader: Reader,
+        query: BoundQuery,
+    ) -> Result<Vec<T>, StoreError> {
         Ok(self.fetch_raw(reader, query).await?.iter().map(T::from_row).collect::<Result<_, _>>()?)
     }
 
@@ -324,6 +330,11 @@ impl FromRow<'_, PgRow> for FailureRow {
             unanswered: row.try_get::<Option<bool>, _>(11)? == Some(true),
             ..HistoryEntry::default()
         };
-        Ok(FailureRow { id, position, is_match, listed: Listed { summary, last: Some(last), payload_start: String::new() } })
+        Ok(FailureRow {
+            id,
+            position,
+            is_match,
+            listed: Listed { summary, last: Some(last), payload_start: String::new() },
+        })
     }
 }

@@ -145,7 +145,9 @@ fn wrong_type(column: &Column, expected: &str, default: Option<&str>) -> ColumnP
     };
     ColumnProblem {
         found: format!("{name} is of type {kind}{why}, not {expected}{zone}"),
-        fix: format!("alter table {{table}} {drop_default}alter column {name} type {expected} using {using}{set_default}"),
+        fix: format!(
+            "alter table {{table}} {drop_default}alter column {name} type {expected} using {using}{set_default}"
+        ),
         fixed_by: FixedBy::Operator,
     }
 }
@@ -199,11 +201,18 @@ pub(super) async fn reject_unsuitable_table(
 }
 
 /// Reads the columns of the outbox table, and returns their problems.
-pub(super) async fn column_problems(connection: &mut PgConnection, names: &Names) -> Result<Vec<ColumnProblem>, StoreError> {
+pub(super) async fn column_problems(
+    connection: &mut PgConnection,
+    names: &Names,
+) -> Result<Vec<ColumnProblem>, StoreError> {
     Ok(find_problems(&read_columns(connection, names, vec![names.render("{table}").to_string()]).await?))
 }
 
-async fn read_columns(connection: &mut PgConnection, names: &Names, tables: Vec<String>) -> Result<Vec<Column>, StoreError> {
+async fn read_columns(
+    connection: &mut PgConnection,
+    names: &Names,
+    tables: Vec<String>,
+) -> Result<Vec<Column>, StoreError> {
     let sql = AssertSqlSafe(Statements::new(names).table_columns.clone());
     Ok(sqlx::query_as(sql).bind(tables).persistent(false).fetch_all(connection).await?)
 }
@@ -231,7 +240,8 @@ mod tests {
 
     #[test]
     fn a_migration_fixes_a_missing_default_and_an_operator_a_different_one() {
-        let problems = find_problems(&[column("attempts", "integer", None), column("state", "text", Some("'new'::text"))]);
+        let problems =
+            find_problems(&[column("attempts", "integer", None), column("state", "text", Some("'new'::text"))]);
 
         let fixes: Vec<_> = problems.iter().map(|problem| (problem.fix.as_str(), problem.fixed_by)).collect();
         assert_eq!(

@@ -6,17 +6,17 @@ use std::time::Instant;
 use super::Statements;
 use super::driver::connector;
 use super::group::Group;
+use super::listener::Listener;
 use super::settings::Purpose;
 use super::vacuum::Vacuum;
-use super::listener::Listener;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
 use crate::claiming::ClaimState;
+use crate::connection_health::ConnectionHealth;
 use crate::effects::BinaryGate;
 use crate::refusals::RefusalLog;
 use crate::servers::poll::Member;
 use crate::wake::Signal;
-use crate::connection_health::ConnectionHealth;
 use crate::{OnDelivered, Privileges, StoreError, StoreOptions};
 
 /// An outbox in PostgreSQL.

@@ -47,8 +47,8 @@ async fn with_password(
     // Percent-encode it for the URL.
     let password: String = password.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let is_tls_optional = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
-    let (separator, tls) =
-        (if url.contains('?') { '&' } else { '?' }, if is_tls_optional { "&sslmode=require" } else { "" });
+    let separator = if url.contains('?') { '&' } else { '?' };
+    let tls = if is_tls_optional { "&sslmode=require" } else { "" };
     server(format!("{url}{separator}password={password}{tls}"))
 }
 

@@ -45,7 +45,11 @@ fn names(table: &TableName, scope: Scope) -> Names {
     names
 }
 
-async fn find(connection: &mut PgConnection, table: &TableName, scope: Scope) -> Result<Option<ExposedPrivileges>, StoreError> {
+async fn find(
+    connection: &mut PgConnection,
+    table: &TableName,
+    scope: Scope,
+) -> Result<Option<ExposedPrivileges>, StoreError> {
     let query = sqlx::query_as(AssertSqlSafe(names(table, scope).render("{exposed_privileges}"))).persistent(false);
     // Each row has some roles, and a statement that revokes their privileges.
     let (roles, fixes): (Vec<Vec<String>>, Vec<String>) = query.fetch_all(connection).await?.into_iter().unzip();

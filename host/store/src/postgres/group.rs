@@ -13,9 +13,9 @@ use super::citus::guard::{Connect, Guard};
 use super::driver::{PgConnector, application_name, connector};
 use super::session::{Session, opener};
 use super::settings::{self, Purpose};
+use crate::connection_health::ConnectionHealth;
 use crate::connections::Connections;
 use crate::job::{Job, Output, Work, job};
-use crate::connection_health::ConnectionHealth;
 use crate::{StoreError, StoreOptions};
 
 /// Connections with the same settings.
@@ -35,7 +35,12 @@ enum Transaction {
 }
 
 impl Group {
-    pub(super) fn new(options: &StoreOptions, connector: PgConnector, health: &ConnectionHealth, purpose: Purpose) -> Self {
+    pub(super) fn new(
+        options: &StoreOptions,
+        connector: PgConnector,
+        health: &ConnectionHealth,
+        purpose: Purpose,
+    ) -> Self {
         let name = if purpose == Purpose::Vacuum { "outboxd vacuum" } else { application_name() };
         let open = opener(connector, options.pooler, name, settings::session_sql(options, purpose));
         let connections =
@@ -43,7 +48,11 @@ impl Group {
         Group::with_connections(connections, options, purpose)
     }
 
-    pub(super) fn with_connections(connections: Connections<Session>, options: &StoreOptions, purpose: Purpose) -> Self {
+    pub(super) fn with_connections(
+        connections: Connections<Session>,
+        options: &StoreOptions,
+        purpose: Purpose,
+    ) -> Self {
         Group { connections, begin: settings::begin_sql(options, purpose), guard: None }
     }
 

@@ -23,7 +23,9 @@ use sqlx::AssertSqlSafe;
 use super::Postgres;
 use super::outbox::start_columns;
 use crate::StoreError;
-use crate::key_slots::{ArrangeMode, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size};
+use crate::key_slots::{
+    ArrangeMode, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size,
+};
 
 impl Postgres {
     /// Arranges the keys of the topics in `lanes`, and returns how many keys changed.
@@ -73,8 +75,11 @@ impl Postgres {
         // Due messages are read from `starts` on. Free keys are read from the position that the
         // store remembers for each topic, which skips old row versions.
         let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
-        let (_, free_from_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
-        let (due_max, free_keys_max, per_key) = (window_size(lanes, mode), keys_max(lanes), per_key_max(lanes));
+        let (_, free_from_us, _) =
+            start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
+        let due_max = window_size(lanes, mode);
+        let free_keys_max = keys_max(lanes);
+        let per_key = per_key_max(lanes);
         let are_ordered = are_ordered(lanes);
         let sql = AssertSqlSafe(self.sql.read_key_slots.clone());
         self.claims

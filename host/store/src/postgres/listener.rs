@@ -26,11 +26,11 @@ use uuid::Uuid;
 use super::Statements;
 use super::driver::{PgConnector, listen_connector};
 use super::subscription::Subscription;
+use crate::connection_health::ROTATION_RETRY_DELAY;
 use crate::error::with_timeout;
 use crate::row::milliseconds;
 use crate::statement::Names;
 use crate::wake::Signal;
-use crate::connection_health::ROTATION_RETRY_DELAY;
 use crate::{Listening, StoreError, StoreOptions};
 
 /// How often the listener writes to its connection. A half-open connection reports no error until
@@ -118,10 +118,7 @@ impl Listener {
     }
 
     /// Spawns `task`, and passes it a channel that says whether the relay is idle.
-    pub(super) fn with_task<F>(
-        state: watch::Receiver<Listening>,
-        task: impl FnOnce(watch::Receiver<bool>) -> F,
-    ) -> Self
+    pub(super) fn with_task<F>(state: watch::Receiver<Listening>, task: impl FnOnce(watch::Receiver<bool>) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -187,7 +184,8 @@ impl BusyTracker {
 
     /// Counts a claim, and returns how long the relay has been claiming continuously.
     fn record_claim(&mut self, now: Instant) -> Duration {
-        if self.waiting_since.take().is_some_and(|since| now.saturating_duration_since(since) > GAP_IN_BUSY_PERIOD_MAX) {
+        if self.waiting_since.take().is_some_and(|since| now.saturating_duration_since(since) > GAP_IN_BUSY_PERIOD_MAX)
+        {
             self.busy_since = None;
         }
         now.saturating_duration_since(*self.busy_since.get_or_insert(now))
@@ -399,7 +397,8 @@ mod tests {
 
     #[test]
     fn a_relay_that_never_waits_is_busy_however_rarely_it_claims() {
-        let (mut tracker, start) = (BusyTracker::default(), Instant::now());
+        let mut tracker = BusyTracker::default();
+        let start = Instant::now();
 
         assert_eq!(tracker.record_claim(start), Duration::ZERO);
         assert_eq!(tracker.record_claim(start + 20 * MS), 20 * MS);
@@ -408,7 +407,8 @@ mod tests {
 
     #[test]
     fn only_a_long_wait_ends_the_busy_period() {
-        let (mut tracker, start) = (BusyTracker::default(), Instant::now());
+        let mut tracker = BusyTracker::default();
+        let start = Instant::now();
         tracker.record_claim(start);
 
         tracker.record_wait(start + 10 * MS);
@@ -419,7 +419,8 @@ mod tests {
 
     #[test]
     fn waits_without_a_claim_between_them_count_as_one() {
-        let (mut tracker, start) = (BusyTracker::default(), Instant::now());
+        let mut tracker = BusyTracker::default();
+        let start = Instant::now();
         tracker.record_claim(start);
 
         tracker.record_wait(start + 10 * MS);

@@ -198,9 +198,11 @@ pub(super) fn require_supported_server(version: Option<u32>) -> Result<(), Store
 /// features, unless `is_enabled` says that they already are.
 pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) -> Result<(), StoreError> {
     let names = Names::postgres(&options.table);
-    let (sql, _lock) = (Statements::new(&names), lock_index_builds(options).await?);
+    let sql = Statements::new(&names);
+    let _lock = lock_index_builds(options).await?;
     let mut connection = connector(options)?.open().await?.connection;
-    let index: Option<(bool,)> = super::session::fetch_in_transaction(&mut connection, sql.endpoint_index_invalid.clone()).await?;
+    let index: Option<(bool,)> =
+        super::session::fetch_in_transaction(&mut connection, sql.endpoint_index_invalid.clone()).await?;
     let is_missing = index.is_none();
     let is_invalid = index == Some((true,));
     // A concurrent build that was interrupted leaves an invalid index behind.
@@ -242,9 +244,12 @@ async fn lock_index_builds(options: &StoreOptions) -> Result<PgConnection, Store
 
 /// Builds the optional index by key, if it is missing or invalid.
 pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
-    let (names, _lock) = (Names::postgres(&options.table), lock_index_builds(options).await?);
-    let (sql, mut connection) = (Statements::new(&names), connector(options)?.open().await?.connection);
-    let valid_indexes: Option<(i64,)> = super::session::fetch_in_transaction(&mut connection, sql.has_key_index.clone()).await?;
+    let names = Names::postgres(&options.table);
+    let _lock = lock_index_builds(options).await?;
+    let sql = Statements::new(&names);
+    let mut connection = connector(options)?.open().await?.connection;
+    let valid_indexes: Option<(i64,)> =
+        super::session::fetch_in_transaction(&mut connection, sql.has_key_index.clone()).await?;
     if valid_indexes == Some((0,)) {
         // A concurrent build that was interrupted leaves an invalid index behind.
         execute(&mut connection, names.render("drop index concurrently if exists {schema}.{key_index}")).await?;
@@ -279,7 +284,11 @@ pub(super) async fn inspect_schema(connection: &mut PgConnection, table: &TableN
     Ok(comparison)
 }
 
-pub(super) async fn table_exists(connection: &mut PgConnection, names: &Names, table: &str) -> Result<bool, StoreError> {
+pub(super) async fn table_exists(
+    connection: &mut PgConnection,
+    names: &Names,
+    table: &str,
+) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar("select to_regclass($1) is not null").bind(names.render(table).to_string());
     Ok(query.persistent(false).fetch_one(connection).await?)
 }
@@ -320,7 +329,9 @@ mod tests {
 
     #[test]
     fn an_old_server_is_rejected_with_the_required_version() {
-        let Err(StoreError::Broken(error)) = require_supported_server(Some(140_023)) else { panic!("the server is accepted") };
+        let Err(StoreError::Broken(error)) = require_supported_server(Some(140_023)) else {
+            panic!("the server is accepted")
+        };
 
         assert_eq!(error, "the server says that it is PostgreSQL 14.23; outboxd needs PostgreSQL 15 or later");
         assert!(require_supported_server(Some(150_000)).is_ok() && require_supported_server(None).is_ok());

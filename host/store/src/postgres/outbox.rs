@@ -24,14 +24,14 @@ use uuid::Uuid;
 use super::key_slots::are_ordered;
 use super::{Postgres, claim_row};
 use crate::change::{Change, only_deletes};
-use crate::claiming::{ClaimState, ClaimOperations, ClaimedMessage, split_by_key_limits, claim};
+use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::database::{Database, query};
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
+use crate::key_slots::{ArrangeMode, window_size};
 use crate::lookahead::Edge;
 use crate::polling;
-use crate::row::{LeaseRow, fence, sorted_by_id, milliseconds, finish_claims, lease_statuses};
-use crate::key_slots::{ArrangeMode, window_size};
+use crate::row::{LeaseRow, fence, finish_claims, lease_statuses, milliseconds, sorted_by_id};
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -44,7 +44,8 @@ impl DeliveryStore for Postgres {
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
         let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
             sorted_by_id(held).iter().map(|held| (held.id.0, held.lease_id.0)).unzip();
-        let (sql, lease_ms) = (AssertSqlSafe(self.sql.renew.clone()), lease_ms(lease));
+        let sql = AssertSqlSafe(self.sql.renew.clone());
+        let lease_ms = lease_ms(lease);
         let rows: Vec<LeaseRow<Uuid>> = self
             .settles
             .run(move |connection| {
@@ -143,7 +144,8 @@ impl DeliveryStore for Postgres {
         // claims successors just fails, since the relay then repeats it without them.
         let written = match written {
             Err(StoreError::Refused(error)) if successors.is_none() => {
-                let changes = self.simplify_changes(Change::for_settle(settlements, OnDelivered::Keep, notes)?, &error).await?;
+                let changes =
+                    self.simplify_changes(Change::for_settle(settlements, OnDelivered::Keep, notes)?, &error).await?;
                 self.settle_any(settlements, changes, &effects, None).await?
             }
             // A permanent error, such as a missing insert privilege, becomes `Refused` if the
@@ -197,7 +199,8 @@ impl DeliveryStore for Postgres {
 
     /// Makes delayed messages due now.
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        let (ids, due_us): (Vec<Uuid>, Vec<i64>) = messages.iter().map(|message| (message.id.0, message.due_us)).unzip();
+        let (ids, due_us): (Vec<Uuid>, Vec<i64>) =
+            messages.iter().map(|message| (message.id.0, message.due_us)).unzip();
         let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone()));
         let query = query.bind(ids).bind(due_us);
         let woken = self.claims.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
@@ -208,7 +211,12 @@ impl DeliveryStore for Postgres {
 
 #[async_trait]
 impl ClaimOperations for Postgres {
-    async fn lease_due(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<ClaimedMessage>, StoreError> {
+    async fn lease_due(
+        &self,
+        lanes: &[Lane],
+        terms: ClaimTerms,
+        starts: &Starts,
+    ) -> Result<Vec<ClaimedMessage>, StoreError> {
         let mut rows = Vec::new();
         let (plain, by_key) = split_by_key_limits(lanes);
         for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
@@ -283,7 +291,9 @@ impl Postgres {
         let slots: Vec<i64> = lanes.iter().map(|lane| i64::from(lane.slots)).collect();
         let is_by_key = lanes.iter().any(|lane| lane.order != Order::None);
         let ordered_flags = is_by_key.then(|| are_ordered(lanes));
-        let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), lease_ms(terms.lease), self.payload_max);
+        let sql = AssertSqlSafe(sql.clone());
+        let lease_ms = lease_ms(terms.lease);
+        let payload_max = self.payload_max;
         // A claim by key reads at most this many due messages of each topic.
         let window = window_size(lanes, ArrangeMode::Idle);
         self.claims

@@ -70,7 +70,8 @@ impl Postgres {
     /// if none of its messages can be claimed, since none is then at fault. The next claim takes
     /// the others.
     async fn quarantine_unclaimable(&self, lane: &Lane, error: &str) -> Result<(), StoreError> {
-        let (topic, sql) = (lane.topic.to_string(), AssertSqlSafe(self.sql.quarantine_unclaimable.clone()));
+        let topic = lane.topic.to_string();
+        let sql = AssertSqlSafe(self.sql.quarantine_unclaimable.clone());
         warn!("a message of topic {topic:?} cannot be claimed and is set aside: {error}");
         let quarantining = self.claims.transact(move |connection| {
             Box::pin(async move {

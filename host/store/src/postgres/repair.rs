@@ -66,8 +66,10 @@ pub(super) async fn install_routines(connection: &mut PgConnection, table: &Tabl
 
 /// Repairs the schema, and returns a description of what was wrong, if anything.
 pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
-    let (table, names) = (&options.table, Names::postgres_schema(&options.table));
-    let (mut connection, started) = (within_a_minute(open(options)).await?, Instant::now());
+    let table = &options.table;
+    let names = Names::postgres_schema(&options.table);
+    let mut connection = within_a_minute(open(options)).await?;
+    let started = Instant::now();
     // Try again for a while if a table is locked.
     let (description, remaining) = loop {
         let result = within_a_minute(repair_in_transaction(&mut connection, table, &names)).await;
@@ -79,11 +81,8 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
     // Building an index reads the whole table, so it runs concurrently and producers continue. An
     // interrupted build leaves an invalid index, which is dropped first.
     for index in remaining.to_repair()?.iter().map(|damage| damage.object).filter(|object| object.kind == Kind::Index) {
-        execute(
-            &mut connection,
-            names.render(&format!("drop index concurrently if exists {{schema}}.{}", index.name)),
-        )
-        .await?;
+        execute(&mut connection, names.render(&format!("drop index concurrently if exists {{schema}}.{}", index.name)))
+            .await?;
         let create = index.definition.replacen("index if not exists", "index concurrently if not exists", 1);
         execute(&mut connection, names.render(&create)).await?;
     }

@@ -24,7 +24,9 @@ pub(super) fn finding(last_value: i64, highest: i64, sequence: &str) -> Finding 
     }
     Finding::fail(
         CHECK,
-        format!("{sequence} is at {last_value} and the table at {highest}: new messages overtake older ones of their key"),
+        format!(
+            "{sequence} is at {last_value} and the table at {highest}: new messages overtake older ones of their key"
+        ),
         format!("run: select setval('{}', {})", sequence.replace('\'', "''"), highest + MARGIN),
     )
 }

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::driver::PgConnector;
-use crate::connections::{Opener, DatabaseConnection};
+use crate::connections::{DatabaseConnection, Opener};
 use crate::connector::Opened;
 use crate::table::literal;
 use crate::{Pooler, StoreError};
@@ -93,8 +93,9 @@ impl Session {
                 }
             }
             // Other poolers rotate their backends, which shows if this connection asks twice in a row.
-            is_shared =
-                is_shared || backend_pid(&mut self.connection).await? != own_pid || backend_pid(&mut self.connection).await? != own_pid;
+            is_shared = is_shared
+                || backend_pid(&mut self.connection).await? != own_pid
+                || backend_pid(&mut self.connection).await? != own_pid;
             if is_shared {
                 break;
             }
@@ -155,7 +156,10 @@ async fn backend_pid(connection: &mut PgConnection) -> Result<i32, sqlx::Error> 
 /// Runs a query without parameters in its own transaction, and returns its first row. Without the
 /// transaction, a pooler might lend the backend to another client between the protocol messages of
 /// the query.
-pub(super) async fn fetch_in_transaction<T>(connection: &mut PgConnection, sql: Arc<str>) -> Result<Option<T>, StoreError>
+pub(super) async fn fetch_in_transaction<T>(
+    connection: &mut PgConnection,
+    sql: Arc<str>,
+) -> Result<Option<T>, StoreError>
 where
     T: for<'r> FromRow<'r, PgRow> + Send + Unpin,
 {

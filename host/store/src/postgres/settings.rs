@@ -24,8 +24,15 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    const ALL: [Purpose; 7] =
-        [Self::Claims, Self::Settles, Self::Checkpoints, Self::Admin, Self::Vacuum, Self::Polls, Self::IdleRegistrations];
+    const ALL: [Purpose; 7] = [
+        Self::Claims,
+        Self::Settles,
+        Self::Checkpoints,
+        Self::Admin,
+        Self::Vacuum,
+        Self::Polls,
+        Self::IdleRegistrations,
+    ];
 
     /// The most connections that one outbox uses for this purpose. Settles get one more, so that
     /// settles and renewals continue while others wait for a lock.

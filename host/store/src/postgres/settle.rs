@@ -88,7 +88,8 @@ impl Postgres {
         settlements.sort_unstable_by_key(|settlement| settlement.id);
         let (ids, lease_ids) = settlements.iter().map(|settlement| (settlement.id.0, settlement.lease_id.0)).unzip();
         let query = if settlements.iter().any(|settlement| settlement.has_key) {
-            let is_ordered = Vec::from_iter(settlements.iter().map(|settlement| matches!(settlement.order, Order::ByKey { .. })));
+            let is_ordered =
+                Vec::from_iter(settlements.iter().map(|settlement| matches!(settlement.order, Order::ByKey { .. })));
             self.bind_successors(self.fenced_by(&self.sql.settle_delete, ids, lease_ids), successors).bind(is_ordered)
         } else {
             self.fenced_by(&self.sql.settle_delete_keyless, ids, lease_ids)

@@ -12,12 +12,13 @@ use tracing::{Instrument as _, Span};
 use super::connect::Parts;
 use super::driver::{PgConnector, application_name, connector, listen_connector};
 use super::group::Group;
-use super::migrate::{inspect_schema, are_routines_outdated};
+use super::migrate::{are_routines_outdated, inspect_schema};
 use super::session::{Session, opener};
 use super::settings::{Purpose, switch_sql};
 use super::shared_listener::SharedListener;
 use super::vacuum::Vacuum;
 use super::{Postgres, Statements, startup_checks};
+use crate::connection_health::ConnectionHealth;
 use crate::connections::Connections;
 use crate::error::READ_ONLY;
 use crate::migrate::require_version_min;
@@ -28,7 +29,6 @@ use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
-use crate::connection_health::ConnectionHealth;
 use crate::{Migrated, Pooler, Prepare, Store, StoreError, StoreOptions};
 
 /// The delay between two new connections for polls, when the server has more databases than the
@@ -137,7 +137,8 @@ impl SharedDatabase for Shared {
     /// Creates an outbox's store. `member` represents the outbox in the batched poll, which wakes
     /// it through `member.signal`.
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
-        let (outbox_id, sql) = (new_id(), Statements::of(options));
+        let outbox_id = new_id();
+        let sql = Statements::of(options);
         self.poller.add(&member, sql.batched_poll.clone());
         // A vacuum can't run in a transaction, so it needs a direct connection.
         let unpooled = StoreOptions { pooler: Pooler::None, ..options.clone() };
@@ -149,7 +150,8 @@ impl SharedDatabase for Shared {
             member: Some(member),
             sql,
         };
-        let store = Postgres::assemble(options, parts, |options, purpose| group(&self.pool, options, outbox_id, purpose));
+        let store =
+            Postgres::assemble(options, parts, |options, purpose| group(&self.pool, options, outbox_id, purpose));
         Ok(Store::from_backend(Arc::new(store)))
     }
 
@@ -175,8 +177,13 @@ impl SharedDatabase for Shared {
         Ok(format!("postgres {:?}", (database, options.table.schema_or_default(), options.table.table(), shard)))
     }
 
-    async fn prepare_without_migration(&self, options: &StoreOptions, prepare: Prepare) -> Result<Option<Migrated>, StoreError> {
-        let (connections, options) = (self.startup_connections(options), options.clone());
+    async fn prepare_without_migration(
+        &self,
+        options: &StoreOptions,
+        prepare: Prepare,
+    ) -> Result<Option<Migrated>, StoreError> {
+        let connections = self.startup_connections(options);
+        let options = options.clone();
         // The warnings are logged in the statement's task, and must name the outbox.
         let span = Span::current();
         let checked = connections.run(move |Session { connection, .. }| {
@@ -205,7 +212,8 @@ async fn version_if_up_to_date(
     // The block keeps an error from skipping the rollback.
     let inspected = async {
         let comparison = inspect_schema(&mut transaction, &options.table).await?;
-        let (plan, names) = (comparison.plan()?, Names::postgres(&options.table));
+        let plan = comparison.plan()?;
+        let names = Names::postgres(&options.table);
         let is_behind = plan.from < plan.to;
         let needs_migration =
             prepare == Prepare::Migrate && (is_behind || are_routines_outdated(&mut transaction, &names).await?);

@@ -27,9 +27,9 @@ use uuid::Uuid;
 use super::Statements;
 use super::driver::{PgConnector, listen_connector};
 use super::group::Group;
+use super::listener::{BACKOFF_MAX, BACKOFF_MIN, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT, Listener, RECHECK_DELAYS_MS};
 use super::session::Session;
 use super::subscription::Subscription;
-use super::listener::{BACKOFF_MAX, BACKOFF_MIN, RECHECK_DELAYS_MS, Listener, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT};
 use crate::connector::{Driver, server_name};
 use crate::error::with_timeout;
 use crate::row::milliseconds;
@@ -148,7 +148,8 @@ impl SharedState {
         if was_lost {
             info!("listening to {} again", self.description);
         }
-        let (expires_at, mut heartbeat_at) = (Instant::now() + self.age_max, Instant::now() + HEARTBEAT_INTERVAL);
+        let expires_at = Instant::now() + self.age_max;
+        let mut heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
         loop {
             tokio::select! {
                 // This is safe to cancel, since it never consumes part of a notification.
@@ -227,11 +228,13 @@ impl Registration {
         // Have the listening task subscribe to this outbox's channel.
         self.shared.signals.lock().entry(self.channel.clone()).or_default().push(Arc::downgrade(&self.signal));
         self.shared.channel_added.notify_one();
-        let (mut listening, mut was_busy) = (self.shared.listening.subscribe(), false);
+        let mut listening = self.shared.listening.subscribe();
+        let mut was_busy = false;
         // Notifications are useless without a listener, so each write waits until there is one.
         while listening.wait_for(|state| *state == Listening::Yes).await.is_ok() {
             let connections = self.shared.registrations.lock().await;
-            let (is_idle, renewal_interval) = (*idle.borrow_and_update(), self.shared.renewal_interval());
+            let is_idle = *idle.borrow_and_update();
+            let renewal_interval = self.shared.renewal_interval();
             let valid_for = 3 * renewal_interval;
             if let Err(error) = self.write(&connections, is_idle, valid_for).await {
                 debug!("cannot tell the producers of {} whether to notify: {error}", self.channel);

@@ -103,7 +103,8 @@ from_row! {
 /// Checks whether row level security applies to the outbox's tables. Returns `None` if it doesn't.
 pub(super) async fn row_security(connection: &mut PgConnection, names: &Names) -> Result<Option<Finding>, StoreError> {
     let sql = AssertSqlSafe(Statements::new(names).row_security.clone());
-    let secured: Vec<SecuredTable> = sqlx::query_as(sql).bind(table_names(names)).persistent(false).fetch_all(connection).await?;
+    let secured: Vec<SecuredTable> =
+        sqlx::query_as(sql).bind(table_names(names)).persistent(false).fetch_all(connection).await?;
     Ok(row_security_finding(&secured))
 }
 
@@ -151,15 +152,17 @@ fn columns(column_problems: &[adopt::ColumnProblem], names: &Names) -> Finding {
 fn search_path(options: &StoreOptions, first_schema: Option<&str>) -> Finding {
     const CHECK: &str = "search path";
     match first_schema {
-        Some(first_schema) if options.table.schema().is_none() && first_schema != options.table.schema_or_default() => Finding::warn(
-            CHECK,
-            format!(
-                "it begins with {first_schema:?}, but outboxd ignores it: the outbox is {}.{}",
-                options.table.schema_or_default(),
-                options.table
-            ),
-            format!("write table = \"{first_schema}.{}\" if the outbox should be in that schema", options.table),
-        ),
+        Some(first_schema) if options.table.schema().is_none() && first_schema != options.table.schema_or_default() => {
+            Finding::warn(
+                CHECK,
+                format!(
+                    "it begins with {first_schema:?}, but outboxd ignores it: the outbox is {}.{}",
+                    options.table.schema_or_default(),
+                    options.table
+                ),
+                format!("write table = \"{first_schema}.{}\" if the outbox should be in that schema", options.table),
+            )
+        }
         _ => Finding::ok(CHECK, "no conflict with the outbox's schema"),
     }
 }
@@ -167,7 +170,8 @@ fn search_path(options: &StoreOptions, first_schema: Option<&str>) -> Finding {
 /// Warns if the URL names a root certificate, but its `sslmode` doesn't verify the server.
 fn encryption(url: &str, mode: &PgSslMode) -> Finding {
     const CHECK: &str = "encryption";
-    let has_root_certificate = ["sslrootcert=", "ssl-root-cert=", "ssl-ca="].iter().any(|parameter| url.contains(parameter));
+    let has_root_certificate =
+        ["sslrootcert=", "ssl-root-cert=", "ssl-ca="].iter().any(|parameter| url.contains(parameter));
     match mode {
         PgSslMode::Require | PgSslMode::Prefer | PgSslMode::Allow if has_root_certificate => Finding::warn(
             CHECK,

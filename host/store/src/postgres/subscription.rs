@@ -32,7 +32,11 @@ impl Subscription {
     /// Connects without listening on a channel yet. Behind a pooler, [`check_can_listen`] briefly
     /// needs a second connection. Outboxes that share a server's connection limit keep one spare
     /// connection for that, and `spare_lock` guards it.
-    pub(super) async fn connect(connector: &PgConnector, name: &str, spare_lock: &Mutex<()>) -> Result<Self, StoreError> {
+    pub(super) async fn connect(
+        connector: &PgConnector,
+        name: &str,
+        spare_lock: &Mutex<()>,
+    ) -> Result<Self, StoreError> {
         let (mut session, options) = Session::probe(connector, application_name()).await?;
         let checked = check_can_listen(&mut session, &options, spare_lock).await;
         session.close_without_waiting();
@@ -55,7 +59,11 @@ impl Subscription {
 
 /// Fails if listening would be useless, because the server is read-only or behind a pooler in
 /// transaction mode. Such a pooler would pass the notifications to other clients.
-async fn check_can_listen(session: &mut Session, options: &PgConnectOptions, spare_lock: &Mutex<()>) -> Result<(), StoreError> {
+async fn check_can_listen(
+    session: &mut Session,
+    options: &PgConnectOptions,
+    spare_lock: &Mutex<()>,
+) -> Result<(), StoreError> {
     if !session.is_writable().await? {
         return Err(StoreError::Unavailable(READ_ONLY.into()));
     }

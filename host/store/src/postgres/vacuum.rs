@@ -163,12 +163,17 @@ mod tests {
     /// number of pages that all vacuums visited.
     fn simulate(live: u64, rows_per_page: u64, deaths: u64, snapshot: Snapshot) -> (u64, u64) {
         const BATCH: u64 = 100;
-        let (mut pages, mut visited, mut dead, mut since_vacuum) = (live.div_ceil(rows_per_page), 0, 0, 0);
+        let mut pages = live.div_ceil(rows_per_page);
+        let mut visited = 0;
+        let mut dead = 0;
+        let mut since_vacuum = 0;
         for _ in 0..deaths / BATCH {
-            (dead, since_vacuum) = (dead + BATCH, since_vacuum + BATCH);
+            dead += BATCH;
+            since_vacuum += BATCH;
             pages = pages.max((live + dead).div_ceil(rows_per_page));
             if since_vacuum >= dead_rows_for_vacuum(pages) {
-                (visited, since_vacuum) = (visited + pages, 0);
+                visited += pages;
+                since_vacuum = 0;
                 if snapshot == Snapshot::None {
                     dead = 0;
                 }

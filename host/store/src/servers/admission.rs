@@ -60,7 +60,11 @@ pub(crate) fn admits(slots: usize, active: &[Request], request: Request) -> bool
     // Settles compete only with other settles, and all other statements only with each other. Count
     // the competing requests, and how many of them share this one's class, database and outbox.
     let is_settle = request.class == Class::Settle;
-    let (mut listeners, mut competing, mut same_class, mut same_database, mut same_outbox) = (0, 0, 0, 0, 0);
+    let mut listeners = 0;
+    let mut competing = 0;
+    let mut same_class = 0;
+    let mut same_database = 0;
+    let mut same_outbox = 0;
     for other in active {
         if other.class == Class::Listen {
             listeners += 1;
@@ -117,7 +121,8 @@ mod tests {
     #[test]
     fn a_settle_is_admitted_whatever_else_is_stuck() {
         for slots in 3..60 {
-            let others = (0..100).flat_map(|id| CLASSES.into_iter().take(5).map(move |class| request_for(class, id, id)));
+            let others =
+                (0..100).flat_map(|id| CLASSES.into_iter().take(5).map(move |class| request_for(class, id, id)));
 
             assert!(admits(slots, &fill_slots(slots, others), request_for(Class::Settle, 0, 0)), "{slots}");
         }

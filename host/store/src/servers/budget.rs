@@ -114,7 +114,9 @@ impl Slot {
             other_active.swap_remove(index);
         }
         queue.waiting.iter().any(|(other, sender)| {
-            other.database != self.request.database && !sender.is_closed() && admits(self.budget.slots, &other_active, *other)
+            other.database != self.request.database
+                && !sender.is_closed()
+                && admits(self.budget.slots, &other_active, *other)
         })
     }
 }
@@ -149,10 +151,11 @@ mod tests {
     async fn a_settle_goes_before_older_requests_and_a_cancelled_one_holds_nothing() {
         let budget = Budget::new(4);
         let first = budget.acquire(request_for(Class::Claim, 1)).await;
-        let _others = (budget.acquire(request_for(Class::Claim, 2)).await, budget.acquire(request_for(Class::Settle, 3)).await);
+        let _others =
+            (budget.acquire(request_for(Class::Claim, 2)).await, budget.acquire(request_for(Class::Settle, 3)).await);
         assert!(budget.acquire(request_for(Class::Settle, 4)).now_or_never().is_none());
-        let (mut claim, mut settle) =
-            (Box::pin(budget.acquire(request_for(Class::Claim, 5))), Box::pin(budget.acquire(request_for(Class::Settle, 6))));
+        let mut claim = Box::pin(budget.acquire(request_for(Class::Claim, 5)));
+        let mut settle = Box::pin(budget.acquire(request_for(Class::Settle, 6)));
         assert!((&mut claim).now_or_never().is_none() && (&mut settle).now_or_never().is_none());
 
         drop(first);

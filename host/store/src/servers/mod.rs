@@ -136,7 +136,11 @@ pub(crate) trait SharedDatabase: Send + Sync {
     /// Does what `prepare` asks for and returns the schema's version, or returns `None` if a
     /// migration is needed. This step is separate so that an outbox that is up to date doesn't wait
     /// for the migrations of others.
-    async fn prepare_without_migration(&self, options: &StoreOptions, prepare: Prepare) -> Result<Option<Migrated>, StoreError> {
+    async fn prepare_without_migration(
+        &self,
+        options: &StoreOptions,
+        prepare: Prepare,
+    ) -> Result<Option<Migrated>, StoreError> {
         let _slot = self.reserve_slot(Class::Admin).await;
         match crate::check_version(options).await {
             checked if prepare == Prepare::Check => checked.map(Some),
@@ -239,8 +243,10 @@ impl Servers {
         let mut permit = entry.database.budget().opens.acquire().await;
         // Each try uses a short lock timeout, and goes to the back of the queue if that expires.
         // The tries together may take the configured lock timeout.
-        let (mut options_per_try, started) = (options.clone(), Instant::now());
-        let configured_timeout = std::mem::replace(entry.database.lock_timeout(&mut options_per_try), OPEN_LOCK_TIMEOUT);
+        let mut options_per_try = options.clone();
+        let started = Instant::now();
+        let configured_timeout =
+            std::mem::replace(entry.database.lock_timeout(&mut options_per_try), OPEN_LOCK_TIMEOUT);
         loop {
             let tried_at = Instant::now();
             match entry.database.prepare_without_migration(&options_per_try, prepare).await {
@@ -263,7 +269,11 @@ impl Servers {
     }
 
     /// Creates the store of an outbox, and adds it to its database's shared poll.
-    async fn add_outbox(&self, entry: &Arc<DatabaseEntry>, options: &StoreOptions) -> Result<(Store, Arc<Member>), StoreError> {
+    async fn add_outbox(
+        &self,
+        entry: &Arc<DatabaseEntry>,
+        options: &StoreOptions,
+    ) -> Result<(Store, Arc<Member>), StoreError> {
         let addresses = entry.addresses.get_or_try_init(|| connect::addresses(options)).await?.clone();
         let member = Member::new(self.0.options.poll_interval, entry.clone());
         let store = entry.database.store(options, member.clone())?;
@@ -271,7 +281,12 @@ impl Servers {
     }
 
     /// Like `add_outbox`, but fails if another outbox already has the same table.
-    async fn add_named_outbox(&self, name: &str, entry: &Arc<DatabaseEntry>, options: &StoreOptions) -> Result<Store, StoreError> {
+    async fn add_named_outbox(
+        &self,
+        name: &str,
+        entry: &Arc<DatabaseEntry>,
+        options: &StoreOptions,
+    ) -> Result<Store, StoreError> {
         let identity = entry.database.identity(options).await?;
         // A restart or a failover changes identities, so a duplicate would no longer match the stored
         // one. If this name was rejected before, read the identity of the other outbox again.
@@ -294,8 +309,10 @@ impl Servers {
             )));
         }
         self.0.duplicate_of.lock().remove(name);
-        let (entry, member) = (Arc::downgrade(entry), Arc::downgrade(&member));
-        by_identity.insert(identity, Arc::new(NamedOutbox { name: name.to_owned(), options: options.clone(), entry, member }));
+        let entry = Arc::downgrade(entry);
+        let member = Arc::downgrade(&member);
+        by_identity
+            .insert(identity, Arc::new(NamedOutbox { name: name.to_owned(), options: options.clone(), entry, member }));
         Ok(store)
     }
 
@@ -322,7 +339,8 @@ impl Servers {
                 )?),
                 DatabaseKind::Sqlite => {
                     // All files count as one server, which has no name.
-                    let files = self.0.sqlite.get_or_create(String::new(), || Ok(sqlite::Files::new(*poll_interval)))?;
+                    let files =
+                        self.0.sqlite.get_or_create(String::new(), || Ok(sqlite::Files::new(*poll_interval)))?;
                     Box::new(sqlite::Shared::new(options, files)?)
                 }
             };

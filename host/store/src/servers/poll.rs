@@ -147,7 +147,8 @@ impl<P: Probe> Poller<P> {
 
     /// The outbox is polled from its first wait until it is dropped.
     pub(crate) fn add(&self, member: &Arc<Member>, part: P::Part) {
-        let (mut members, new) = (self.members.lock(), (Arc::downgrade(member), part));
+        let mut members = self.members.lock();
+        let new = (Arc::downgrade(member), part);
         match members.iter().position(|(member, _)| member.strong_count() == 0) {
             Some(free) => members[free] = new,
             None => members.push(new),
@@ -158,7 +159,8 @@ impl<P: Probe> Poller<P> {
 /// Runs rounds, each of which polls all batches.
 async fn poll_forever<P: Probe>(probe: P, members: Arc<Members<P::Part>>, poll_interval: Duration) {
     loop {
-        let (started, count) = (Instant::now(), members.lock().len());
+        let started = Instant::now();
+        let count = members.lock().len();
         let interval = probe.interval(count).min(poll_interval);
         let batch_starts = (0..count).step_by(BATCH_SIZE);
         let has_outboxes = batch_starts.clone().any(|first| !batch(&members, first).members.is_empty());
@@ -242,7 +244,9 @@ mod tests {
 
     #[test]
     fn new_work_wakes_the_outbox_at_once_and_the_same_work_only_after_a_delay() {
-        let (mut state, start, second) = (PollState::default(), Instant::now(), Duration::from_secs(1));
+        let mut state = PollState::default();
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
 
         assert!(state.should_wake(1, start, second));
         assert!(!state.should_wake(1, start + second / 10, second));

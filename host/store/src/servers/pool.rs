@@ -25,9 +25,9 @@ use self::check::{Checks, Responses};
 use super::admission::{Class, Request};
 use super::budget::{Budget, Slot};
 use crate::StoreError;
-use crate::connections::{Opener, DatabaseConnection, close_after_error, rotate};
+use crate::connection_health::{ConnectionHealth, ConnectionTimes};
+use crate::connections::{DatabaseConnection, Opener, close_after_error, rotate};
 use crate::job::{Job, Output};
-use crate::connection_health::{ConnectionTimes, ConnectionHealth};
 
 /// After a statement that took this long, the next one of its outbox and purpose is in [`Class::Slow`].
 const SLOW: Duration = Duration::from_millis(500);
@@ -112,7 +112,12 @@ pub(crate) struct DatabasePool<C: DatabaseConnection> {
 }
 
 impl<C: DatabaseConnection> DatabasePool<C> {
-    pub(crate) fn new(server: Arc<ServerPool<C>>, open: Opener<C>, health: ConnectionHealth, client_timeout: Duration) -> Arc<Self> {
+    pub(crate) fn new(
+        server: Arc<ServerPool<C>>,
+        open: Opener<C>,
+        health: ConnectionHealth,
+        client_timeout: Duration,
+    ) -> Arc<Self> {
         server.database_count.fetch_add(1, Relaxed);
         Arc::new(DatabasePool {
             id: new_id(),
@@ -159,7 +164,8 @@ impl<C: DatabaseConnection> DatabasePool<C> {
     /// Closes the idle connections.
     pub(crate) fn close(&self) {
         let mut idle = self.server.idle.lock();
-        idle.extract_if(.., |pooled| pooled.database == self.id).for_each(|pooled| pooled.connection.close_without_waiting());
+        idle.extract_if(.., |pooled| pooled.database == self.id)
+            .for_each(|pooled| pooled.connection.close_without_waiting());
     }
 
     /// Returns an idle connection, preferably one that already has these settings. It first closes
@@ -173,7 +179,8 @@ impl<C: DatabaseConnection> DatabasePool<C> {
         // purpose's statements, so opening a new one is better until half of the budget is open. A
         // poll's connection has a query plan for every outbox, so it is switched only if the budget
         // has no room for a new one.
-        let (open_count, slots) = (idle.len() + self.server.budget.in_use(), self.server.budget.slots);
+        let open_count = idle.len() + self.server.budget.in_use();
+        let slots = self.server.budget.slots;
         let may_switch = |pooled: &Pooled<C>| {
             let threshold = if pooled.last_ran_poll { slots } else { slots / 2 };
             open_count > threshold
@@ -270,7 +277,8 @@ impl<C: DatabaseConnection> Borrower<C> {
 
     /// Runs `work` in a task that owns its connection.
     pub(crate) async fn run(self: &Arc<Self>, work: Job<C>) -> Result<Output, StoreError> {
-        let (pool, class) = (&self.pool, self.usual_request.class);
+        let pool = &self.pool;
+        let class = self.usual_request.class;
         // Get a slot. If the database might hang and so block the server's other databases, first
         // run a trivial query as a health check. Start over if the database stops responding during
         // the wait, or if a slow check gives up its slot to another database and returns `None`.

@@ -16,12 +16,12 @@ use crate::admin::purge::Undeletable;
 use crate::admin::record_rows::read_scan;
 use crate::admin::replay::{ignore_missing_checkpoint_column, requeue_json};
 use crate::database::{AnyRow, Database, Parameter, Query, Reader, query};
+use crate::key_slots::ArrangeMode;
 use crate::key_updates::KeyUpdate;
 use crate::refusals::RefusalLog;
 use crate::row::SummaryRow;
 use crate::statement::CommonStatements;
 use crate::text::Text;
-use crate::key_slots::ArrangeMode;
 use crate::{Finished, MessageFilter, Period, RecipientSearch, Requeue, Scanned, Search, StoreError, Tally};
 
 /// The limit at which count_backlog.sql stops counting.
@@ -91,7 +91,8 @@ impl Database for Sqlite {
     }
 
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
-        let (sql, states) = (self.sql.clone(), Vec::from_iter(states.iter().map(State::to_string)));
+        let sql = self.sql.clone();
+        let states = Vec::from_iter(states.iter().map(State::to_string));
         let discard = bind_parameters(query!(sql.discard, ids, states, limit));
         let discarded = self.write(move |connection| {
             Box::pin(async move {
@@ -123,8 +124,8 @@ impl Database for Sqlite {
     }
 
     async fn unhold_topic(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        let (unhold, delete_keys) =
-            (query!(self.sql.unhold_topic, topic, limit), query!(self.sql.delete_unused_keys, topic, limit));
+        let unhold = query!(self.sql.unhold_topic, topic, limit);
+        let delete_keys = query!(self.sql.delete_unused_keys, topic, limit);
         // The keys are deleted only once no held messages remain.
         let was_last_batch = move |unheld: u64| unheld < u64::from(limit);
         let (unheld, deleted) = self.execute_both(unhold, was_last_batch, delete_keys).await?;

@@ -13,6 +13,7 @@ use super::wake::WalWatch;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
 use crate::claiming::ClaimState;
+use crate::connection_health::ConnectionHealth;
 use crate::connections::{Connections, Opener};
 use crate::effects::BinaryGate;
 use crate::job::Work;
@@ -21,7 +22,6 @@ use crate::servers::admission::Class;
 use crate::servers::poll::Member;
 use crate::statement::Names;
 use crate::wake::Signal;
-use crate::connection_health::ConnectionHealth;
 use crate::{Notify, OnDelivered, SqliteSynchronous, StoreError, StoreOptions};
 
 /// The number of rows that a connection buffers, which is more than a claim returns with the usual
@@ -74,7 +74,9 @@ impl Sqlite {
         // The connections don't share their health, since an error on one connection to a file says
         // little about the others.
         let connections_max = 1;
-        let connections_for = |_: Class| Connections::new(opener(&connect), ConnectionHealth::for_file(), connections_max, options.client_timeout());
+        let connections_for = |_: Class| {
+            Connections::new(opener(&connect), ConnectionHealth::for_file(), connections_max, options.client_timeout())
+        };
         Self::assemble(options, connect.get_filename(), None, connections_for)
     }
 

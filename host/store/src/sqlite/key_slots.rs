@@ -16,8 +16,10 @@ use serde_json::json;
 use sqlx::{AssertSqlSafe, SqliteConnection};
 
 use super::Statements;
+use crate::key_slots::{
+    ArrangeMode, KeyChange, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size,
+};
 use crate::key_updates::KeyUpdate;
-use crate::key_slots::{ArrangeMode, KeyChange, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size};
 
 /// Applies results to their keys, gives free slots to waiting messages, and holds the other due ones. Returns the
 /// changed keys. It must run before a finished message is updated or deleted.
@@ -33,15 +35,23 @@ pub(super) async fn arrange_keys(
     (pick, starts): (Pick, &Starts),
     updates: HashMap<String, KeyUpdate<String>>,
 ) -> sqlx::Result<Vec<KeyChange>> {
-    let (lanes_parameter, due_messages_max, only_first_attempts) = (lanes_json(lanes, starts), window_size(lanes, mode), pick == Pick::FirstAttempts);
+    let lanes_parameter = lanes_json(lanes, starts);
+    let due_messages_max = window_size(lanes, mode);
+    let only_first_attempts = pick == Pick::FirstAttempts;
     // Give each due message's key a row. After freeing slots, only existing keys matter.
     if mode != ArrangeMode::SlotsFreed {
-        let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone())).bind(&lanes_parameter).bind(due_messages_max).bind(only_first_attempts);
+        let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone()))
+            .bind(&lanes_parameter)
+            .bind(due_messages_max)
+            .bind(only_first_attempts);
         add.execute(&mut *connection).await?;
     }
     // Read the keys with their messages. A settle arranges only the keys that it updates.
     let free_keys_max = if updates.is_empty() { keys_max(lanes) } else { 0 };
-    let read = sqlx::query_as(AssertSqlSafe(sql.read_key_slots.clone())).bind(&lanes_parameter).bind(due_messages_max).bind(free_keys_max);
+    let read = sqlx::query_as(AssertSqlSafe(sql.read_key_slots.clone()))
+        .bind(&lanes_parameter)
+        .bind(due_messages_max)
+        .bind(free_keys_max);
     // An idle relay also reads keys without a free slot, to hold their due messages.
     let includes_full_keys = mode == ArrangeMode::Idle;
     let read = read

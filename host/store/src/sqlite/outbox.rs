@@ -21,15 +21,15 @@ use tracing::warn;
 use super::Sqlite;
 use super::key_slots::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
 use crate::change::{Change, only_deletes};
-use crate::claiming::{ClaimState, ClaimOperations, ClaimedMessage, split_by_key_limits, claim};
+use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::database::{Database, query};
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
+use crate::key_slots::{ArrangeMode, frees_slot, lanes_with_freed_slots, slots_max, window_size};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
-use crate::row::{ClaimRow, LeaseRow, fence, sorted_by_id, milliseconds, finish_claims, lease_statuses};
-use crate::key_slots::{ArrangeMode, lanes_with_freed_slots, frees_slot, slots_max, window_size};
+use crate::row::{ClaimRow, LeaseRow, fence, finish_claims, lease_statuses, milliseconds, sorted_by_id};
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -43,8 +43,9 @@ impl DeliveryStore for Sqlite {
             .iter()
             .map(|held| json!({ "id": held.id.to_string(), "lease_id": lease_text(held.lease_id) }))
             .collect();
-        let (sql, pairs, lease_ms) =
-            (AssertSqlSafe(self.sql.renew.clone()), json!(pairs).to_string(), milliseconds(lease));
+        let sql = AssertSqlSafe(self.sql.renew.clone());
+        let pairs = json!(pairs).to_string();
+        let lease_ms = milliseconds(lease);
         let rows: Vec<LeaseRow<String>> = self
             .write(move |connection| Box::pin(sqlx::query_as(sql).bind(pairs).bind(lease_ms).fetch_all(connection)))
             .await?;
@@ -136,7 +137,8 @@ impl DeliveryStore for Sqlite {
     ) -> Result<Settled, StoreError> {
         // Effects are the messages to publish and the checkpoints to delete with these results.
         // A binary follow-up is rejected unless the outbox has enabled that feature.
-        let (freed_lanes, effects) = (lanes_with_freed_slots(settlements), Effects::of(settlements, notes));
+        let freed_lanes = lanes_with_freed_slots(settlements);
+        let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
         let deletes_all = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
@@ -152,19 +154,20 @@ impl DeliveryStore for Sqlite {
         }
         let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
         let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
-        let (held, successor_rows) = match self.write_changes(&changes, statements.clone(), &freed_lanes, &effects, successors).await {
-            // If the database rejects deleting a message, retry and keep it as delivered. A settle
-            // that claims successors just fails, since the relay then repeats it without them.
-            Err(StoreError::Refused(error)) if successors.is_none() => {
-                let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
-                let written = self.write_changes(&changes, statements, &freed_lanes, &effects, None).await?;
-                self.refusals.log("a delivered message cannot be deleted and is kept", &error);
-                written
-            }
-            // If the results publish messages, a permanent error such as a missing table becomes
-            // `Refused`. The relay then isolates those results, and writes the others.
-            written => written.map_err(|error| effects.refusal(error))?,
-        };
+        let (held, successor_rows) =
+            match self.write_changes(&changes, statements.clone(), &freed_lanes, &effects, successors).await {
+                // If the database rejects deleting a message, retry and keep it as delivered. A settle
+                // that claims successors just fails, since the relay then repeats it without them.
+                Err(StoreError::Refused(error)) if successors.is_none() => {
+                    let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
+                    let written = self.write_changes(&changes, statements, &freed_lanes, &effects, None).await?;
+                    self.refusals.log("a delivered message cannot be deleted and is kept", &error);
+                    written
+                }
+                // If the results publish messages, a permanent error such as a missing table becomes
+                // `Refused`. The relay then isolates those results, and writes the others.
+                written => written.map_err(|error| effects.refusal(error))?,
+            };
         let settled = Settled {
             statuses: lease_statuses(settlements.iter().map(fence), held)?,
             successors: self.read_claims(successor_rows, &freed_lanes),
@@ -194,7 +197,8 @@ impl DeliveryStore for Sqlite {
 
     /// Makes delayed messages due now.
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        let due_us: HashMap<String, i64> = messages.iter().map(|message| (message.id.to_string(), message.due_us)).collect();
+        let due_us: HashMap<String, i64> =
+            messages.iter().map(|message| (message.id.to_string(), message.due_us)).collect();
         let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone())).bind(json!(due_us).to_string());
         Ok(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
@@ -202,7 +206,12 @@ impl DeliveryStore for Sqlite {
 
 #[async_trait]
 impl ClaimOperations for Sqlite {
-    async fn lease_due(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<ClaimedMessage>, StoreError> {
+    async fn lease_due(
+        &self,
+        lanes: &[Lane],
+        terms: ClaimTerms,
+        starts: &Starts,
+    ) -> Result<Vec<ClaimedMessage>, StoreError> {
         let mut rows = Vec::new();
         let (plain, by_key) = split_by_key_limits(lanes);
         for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
@@ -222,7 +231,9 @@ impl ClaimOperations for Sqlite {
     /// Gives the free slots of keys to waiting messages, and puts the other due messages in the
     /// state `held`. Returns the number of changed keys.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
-        let (sql, lanes, starts) = (self.sql.clone(), lanes.to_vec(), starts.clone());
+        let sql = self.sql.clone();
+        let lanes = lanes.to_vec();
+        let starts = starts.clone();
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
@@ -240,7 +251,8 @@ impl ClaimOperations for Sqlite {
     /// a number of messages after `start`, or before the end, as `edge` says. Returns `None` if too
     /// few messages are due.
     async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
-        let ((direction, offset), (due_ms, id)) = (edge.order(), start_columns(start));
+        let (direction, offset) = edge.order();
+        let (due_ms, id) = start_columns(start);
         let query = sqlx::query_as(AssertSqlSafe(self.sql.window_start.with([("direction", direction.into())])));
         let query = query.bind(topic.to_owned()).bind(due_ms).bind(id).bind(offset);
         let found: Option<(i64, String)> =
@@ -257,7 +269,8 @@ impl Sqlite {
     /// Decodes claimed rows. A row that can't be decoded is logged and skipped, because failing the
     /// claim would let the other messages' leases expire.
     fn read_claims(&self, rows: Vec<ClaimRow>, lanes: &[Lane]) -> Vec<ClaimedMessage> {
-        let decode_row = |row: ClaimRow| row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
+        let decode_row =
+            |row: ClaimRow| row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
         finish_claims(rows.into_iter().filter_map(decode_row).collect(), lanes, self.payload_max as u64)
     }
 
@@ -270,10 +283,13 @@ impl Sqlite {
         terms: ClaimTerms,
         starts: &Starts,
     ) -> Result<Vec<ClaimRow>, StoreError> {
-        let (slots_max, window) = (slots_max(lanes), window_size(lanes, ArrangeMode::Idle));
+        let slots_max = slots_max(lanes);
+        let window = window_size(lanes, ArrangeMode::Idle);
         let by_key = lanes.iter().any(|lane| lane.order != Order::None);
         let lanes = lanes_json(lanes, starts);
-        let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), milliseconds(terms.lease), self.payload_max);
+        let sql = AssertSqlSafe(sql.clone());
+        let lease_ms = milliseconds(terms.lease);
+        let payload_max = self.payload_max;
         self.write(move |connection| {
             let query = sqlx::query_as(sql).bind(lanes).bind(slots_max).bind(lease_ms).bind(payload_max);
             let query = query.bind(i64::from(terms.lapses_max));
@@ -289,9 +305,12 @@ impl Sqlite {
     /// whether it deleted them. The statement only counts its rows, since returning them would cost
     /// more than deleting them.
     async fn delete_all(&self, settlements: &[Settlement]) -> Result<bool, StoreError> {
-        let leases: serde_json::Map<String, serde_json::Value> =
-            settlements.iter().map(|settlement| (settlement.id.to_string(), lease_text(settlement.lease_id).into())).collect();
-        let (leases, count) = (json!(leases).to_string(), settlements.len() as u64);
+        let leases: serde_json::Map<String, serde_json::Value> = settlements
+            .iter()
+            .map(|settlement| (settlement.id.to_string(), lease_text(settlement.lease_id).into()))
+            .collect();
+        let leases = json!(leases).to_string();
+        let count = settlements.len() as u64;
         let sql = AssertSqlSafe(self.sql.settle_delete_slotless.clone());
         self.write(move |connection| {
             Box::pin(async move {
@@ -322,7 +341,9 @@ impl Sqlite {
         let updates = changes.iter().filter(|change| change.updates_key());
         let mut updates: HashMap<String, KeyUpdate<String>> =
             updates.map(|change| (change.id.to_string(), KeyUpdate::of(change.id.to_string(), change))).collect();
-        let (changes, sql, freed_lanes) = (changes_json(changes), self.sql.clone(), freed_lanes.to_vec());
+        let changes = changes_json(changes);
+        let sql = self.sql.clone();
+        let freed_lanes = freed_lanes.to_vec();
         let effects = super::effects::statements(&sql, effects);
         let successors = successors.cloned();
         let payload_max = self.payload_max;
@@ -341,8 +362,15 @@ impl Sqlite {
                 let mut given_a_slot = Vec::new();
                 if !updates.is_empty() {
                     let oldest_first = (Pick::OLDEST, &Starts::default());
-                    let keys =
-                        arrange_keys(&mut transaction, &sql, &freed_lanes, ArrangeMode::SlotsFreed, oldest_first, updates).await?;
+                    let keys = arrange_keys(
+                        &mut transaction,
+                        &sql,
+                        &freed_lanes,
+                        ArrangeMode::SlotsFreed,
+                        oldest_first,
+                        updates,
+                    )
+                    .await?;
                     given_a_slot.extend(keys.into_iter().flat_map(|key| key.given));
                 }
                 // Write the messages' new states.

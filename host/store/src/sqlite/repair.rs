@@ -35,7 +35,8 @@ pub(super) async fn compare(connection: &mut SqliteConnection, table: &TableName
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let recorded = read_schema_version(connection, table, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone()));
-    let found = catalog.bind(json!(Comparison::names_to_look_up(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
+    let found =
+        catalog.bind(json!(Comparison::names_to_look_up(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
     // Unlike MySQL, SQLite hides no table from its catalog.
     let is_visible = |_table: &str| true;
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &found, &is_visible))

@@ -19,13 +19,13 @@ use tokio::task::spawn_blocking;
 use super::Sqlite;
 use super::connect::{connect_options, opener};
 use super::file::{resolve_links, wal_path};
+use crate::connection_health::ConnectionHealth;
 use crate::connections::Connections;
 use crate::servers::SharedDatabase;
 use crate::servers::admission::Class;
 use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
-use crate::connection_health::ConnectionHealth;
 use crate::{Store, StoreError, StoreOptions};
 
 /// The most connections to all files together. Each takes a thread and three file descriptors.
@@ -63,7 +63,12 @@ impl Shared {
     /// Creates the shared resources without opening the file.
     pub(crate) fn new(options: &StoreOptions, files: Arc<Files>) -> Result<Self, StoreError> {
         let connect = connect_options(options)?;
-        let pool = DatabasePool::new(files.pool.clone(), opener(&connect), ConnectionHealth::for_file(), options.client_timeout());
+        let pool = DatabasePool::new(
+            files.pool.clone(),
+            opener(&connect),
+            ConnectionHealth::for_file(),
+            options.client_timeout(),
+        );
         Ok(Shared { files, path: connect.get_filename().to_owned(), pool })
     }
 }
@@ -76,8 +81,9 @@ impl SharedDatabase for Shared {
         let outbox_id = new_id();
         // Each class of statement, such as claims or settles, borrows at most one connection from
         // the file's pool. The empty string means that it needs no session settings.
-        let connections_for =
-            |class| Connections::Shared(Borrower::new(&self.pool, outbox_id, class, "".into(), 1, options.client_timeout()));
+        let connections_for = |class| {
+            Connections::Shared(Borrower::new(&self.pool, outbox_id, class, "".into(), 1, options.client_timeout()))
+        };
         Ok(Store::from_backend(Arc::new(Sqlite::assemble(options, &self.path, Some(member), connections_for)?)))
     }
 
@@ -120,7 +126,13 @@ struct FileChanges {
 
 impl FileChanges {
     fn of(path: &Path) -> Self {
-        FileChanges { paths: [path.to_owned(), wal_path(path)], states: None, changed_at: Instant::now(), rechecks: 0, mark: 0 }
+        FileChanges {
+            paths: [path.to_owned(), wal_path(path)],
+            states: None,
+            changed_at: Instant::now(),
+            rechecks: 0,
+            mark: 0,
+        }
     }
 
     /// Returns a new mark if the outbox should be woken, because a file has changed or a recheck is
@@ -133,7 +145,8 @@ impl FileChanges {
         });
         let previous_states = self.states.replace(states);
         if previous_states != Some(states) {
-            (self.changed_at, self.rechecks) = (now, 0);
+            self.changed_at = now;
+            self.rechecks = 0;
         } else {
             let passed = RECHECK_AFTER.iter().filter(|after| self.changed_at + **after <= now).count();
             let is_recheck_due = passed != self.rechecks;

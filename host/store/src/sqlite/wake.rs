@@ -88,7 +88,9 @@ impl WalWatch {
 
     /// Watches the folder, since the WAL file is created and deleted as connections open and close.
     fn start(&self) -> notify::Result<RecommendedWatcher> {
-        let (wal, signal, rechecks) = (self.wal.clone(), self.signal.clone(), self.rechecks.clone());
+        let wal = self.wal.clone();
+        let signal = self.signal.clone();
+        let rechecks = self.rechecks.clone();
         let mut watcher = notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
             let Ok(event) = event else { return };
             if is_write(&event.kind) && event.paths.iter().any(|path| path.file_name() == Some(&wal)) {

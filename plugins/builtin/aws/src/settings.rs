@@ -59,7 +59,8 @@ impl Settings {
         let [(service, name, address)] = &addresses[..] else {
             return Err("[settings] of the manifest need either `queue_url` for SQS or `topic_arn` for SNS".into());
         };
-        (settings.service, settings.address) = (*service, Template::setting(name, address)?);
+        settings.address = Template::setting(name, address)?;
+        settings.service = *service;
         // Check the address now. Otherwise a mistake in it would dead-letter every message.
         settings.target_at(address).map_err(|why| format!("setting `{name}`: {why}"))?;
         Ok(settings)

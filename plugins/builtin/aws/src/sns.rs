@@ -67,7 +67,8 @@ pub fn receipt(response: &Answer) -> Result<(), Refusal> {
 /// leaves out is retried.
 pub fn receipts(response: &Answer, count: usize) -> Receipts {
     let text = response.text();
-    let (failed, successful) = (element(&text, "Failed"), element(&text, "Successful"));
+    let failed = element(&text, "Failed");
+    let successful = element(&text, "Successful");
     if response.status != 200 || failed.or(successful).is_none() {
         return Err(Refusal::of(response.status, &text));
     }

@@ -39,8 +39,9 @@ impl Target {
             Service::Sqs => parse_queue_url(address)?,
             Service::Sns => parse_topic_arn(address)?,
         };
-        let region =
-            region.or(implied_region).ok_or_else(|| format!("{address:?} names no region; add the setting `region`"))?;
+        let region = region
+            .or(implied_region)
+            .ok_or_else(|| format!("{address:?} names no region; add the setting `region`"))?;
         if region.is_empty() || !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
             return Err(format!("{region:?} is not a valid region; write it as in \"eu-west-1\""));
         }

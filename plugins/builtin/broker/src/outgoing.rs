@@ -170,7 +170,8 @@ mod tests {
 
     #[test]
     fn null_is_a_tombstone_only_if_the_settings_say_so() {
-        let (null, tombstones) = (Message { payload: " null".into(), ..order() }, [("tombstones", "true")]);
+        let null = Message { payload: " null".into(), ..order() };
+        let tombstones = [("tombstones", "true")];
 
         assert_eq!(sent(&null, &tombstones, Protocol::Kafka).body, None);
         assert_eq!(sent(&null, &[], Protocol::Kafka).body, Some(" null".into()));

@@ -49,7 +49,8 @@ impl<S: Read + Write> Connection<S> {
         }
         // Flatten nested arrays. `remaining` counts the values still to read, and each array's
         // header adds its length.
-        let (mut items, mut remaining) = (vec![], 1_usize);
+        let mut items = vec![];
+        let mut remaining = 1_usize;
         loop {
             remaining -= 1;
             match line.strip_prefix('*') {

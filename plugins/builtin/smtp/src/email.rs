@@ -41,8 +41,8 @@ pub fn outgoing(message: &Message, settings: &Settings) -> Result<Outgoing, Stri
 /// all recipients, and if they have `text` or `html`, all content. So a payload that happens to
 /// have a field `bcc` or `html` adds nothing.
 fn add_from_payload(fields: &mut BTreeMap<&str, Box<RawValue>>, payload: &[u8]) -> Result<(), String> {
-    let (has_recipients, has_content) =
-        (fields.contains_key("to"), fields.contains_key("text") || fields.contains_key("html"));
+    let has_recipients = fields.contains_key("to");
+    let has_content = fields.contains_key("text") || fields.contains_key("html");
     let payload: Object<'_> = match serde_json::from_slice(payload) {
         Ok(payload) => payload,
         Err(_) if has_recipients && has_content => return Ok(()),
@@ -94,7 +94,9 @@ mod tests {
     }
 
     fn message(payload: &str) -> Message {
-        let (id, topic, payload) = ("m-1".into(), "orders".into(), payload.into());
+        let id = "m-1".into();
+        let topic = "orders".into();
+        let payload = payload.into();
         Message { id, topic, key: None, payload, headers: vec![], attempt: 1, created_at_ms: 0 }
     }
 

@@ -28,8 +28,12 @@ pub struct Mailbox {
 impl Settings {
     /// An unknown key is an error, because a misspelled `to` would let the payload choose the recipients.
     pub fn parse(entries: impl IntoIterator<Item = (String, String)>) -> Result<Settings, String> {
-        let (mut broker, mut from, mut attachments) = (None, None, None);
-        let (mut addresses, mut texts, mut headers) = (vec![], vec![], vec![]);
+        let mut broker = None;
+        let mut from = None;
+        let mut attachments = None;
+        let mut addresses = vec![];
+        let mut texts = vec![];
+        let mut headers = vec![];
         for (name, value) in entries {
             match name.as_str() {
                 "broker" => broker = Some(value),

@@ -142,7 +142,8 @@ impl Template {
             Ok(value.to_owned())
         })?;
         // A literal brace could also form `{{` with what follows it.
-        let host_placeholders = self.0.iter().filter(|piece| matches!(piece, Piece::Text(text) if text.starts_with("{{")));
+        let host_placeholders =
+            self.0.iter().filter(|piece| matches!(piece, Piece::Text(text) if text.starts_with("{{")));
         if self.0.contains(&Piece::Brace) && header.matches("{{").count() > host_placeholders.count() {
             return Err("a literal brace cannot be followed by another in a header".into());
         }

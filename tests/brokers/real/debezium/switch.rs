@@ -151,7 +151,8 @@ fn content(record: &Stored) -> Value {
 #[ignore = "tests/long debezium runs it"]
 fn a_switch_a_rollback_and_a_second_switch_lose_nothing_and_send_nothing_stale() {
     let switch = Switch::start();
-    let (migration, produced) = (&switch.migration, AtomicUsize::new(0));
+    let migration = &switch.migration;
+    let produced = AtomicUsize::new(0);
     let count = || produced.load(Ordering::Relaxed);
     let wait_for_events = || {
         let goal = count() + 3 * KEYS;
@@ -209,7 +210,8 @@ fn a_switch_a_rollback_and_a_second_switch_lose_nothing_and_send_nothing_stale()
 #[ignore = "tests/long debezium runs it"]
 fn both_systems_write_the_same_records_with_each_converter() {
     let switch = Switch::start();
-    let (migration, json) = (&switch.migration, block(GUIDE, "JsonConverter"));
+    let migration = &switch.migration;
+    let json = block(GUIDE, "JsonConverter");
     let json_converter = "org.apache.kafka.connect.json.JsonConverter";
     let with_schemas = [json, block(GUIDE, "Schemas")].concat();
     execute(&migration.stage.database, migration.trigger());

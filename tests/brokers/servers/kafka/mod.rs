@@ -68,8 +68,8 @@ impl Listener {
     }
 
     fn logins(&self) -> String {
-        let (prefix, package) =
-            (format!("listener.name.{}", self.name.to_lowercase()), "org.apache.kafka.common.security");
+        let prefix = format!("listener.name.{}", self.name.to_lowercase());
+        let package = "org.apache.kafka.common.security";
         let users = format!("user_shop=\"{PASSWORD}\" user_admin=\"admin-password\"");
         format!(
             "{prefix}.ssl.client.auth=required

@@ -30,7 +30,8 @@ impl Kafka {
 
     /// Returns when each partition's leader responds.
     pub fn create(&self, topic: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) {
-        let (client, count) = (self.client(), replicas.len() as i32);
+        let client = self.client();
+        let count = replicas.len() as i32;
         let new =
             NewTopic { config: settings.into(), ..NewTopic::new(topic, count, TopicReplication::Variable(replicas)) };
         block_on(client.create_topics([&new], &options())).expect("a response").remove(0).expect("a new topic");

@@ -26,8 +26,8 @@ use crate::operations::format::{cause_title, counted, number, sentence};
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::ui::chart::sparkline;
 use crate::ui::context::url;
-use crate::ui::frame::{Page, ErrorPage, PageResult};
-use crate::ui::layout::{link, link_with, timestamp, period_switch, text};
+use crate::ui::frame::{ErrorPage, Page, PageResult};
+use crate::ui::layout::{link, link_with, period_switch, text, timestamp};
 use crate::{Admin, topics, ui};
 
 type QueryResult<T> = Result<Query<T>, QueryRejection>;
@@ -61,9 +61,12 @@ fn outbox_links(mut counts: Vec<(&String, u64)>, path: &str, terms: &Terms) -> M
 }
 
 pub async fn messages(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> PageResult {
-    let (Query(fields), mut across) = (fields?, selection.across());
+    let Query(fields) = fields?;
+    let mut across = selection.across();
     let search = ui::messages::MessageSearch::parse(&fields, &selection.routing())?;
-    let (terms, filter, after) = (&search.terms, &search.filter, search.after);
+    let terms = &search.terms;
+    let filter = &search.filter;
+    let after = search.after;
     let limit = ui::messages::PAGE_SIZE;
     let found = across
         .search(limit, |admin: Admin| async move {
@@ -122,10 +125,12 @@ pub async fn message(
 }
 
 pub async fn failures(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> PageResult {
-    let (Query(fields), mut across) = (fields?, selection.across());
+    let Query(fields) = fields?;
+    let mut across = selection.across();
     fields.reject_unknown(&[&["topic", "plugin", "cause", "period", "at"]])?;
-    let (period, filter, at) =
-        (fields.period()?, &fields.filter(&selection.routing())?, ui::failures::selected_time(&fields)?);
+    let period = fields.period()?;
+    let filter = &fields.filter(&selection.routing())?;
+    let at = ui::failures::selected_time(&fields)?;
     let mut found = across
         .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _)| causes) })
         .await?;
@@ -168,9 +173,14 @@ fn failure_row(group: &Group, terms: &Terms) -> Markup {
     }
 }
 
-pub async fn keys(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>, query: QueryResult<KeysQuery>) -> PageResult {
+pub async fn keys(
+    Extension(selection): Extension<SelectedOutboxes>,
+    fields: QueryResult<Fields>,
+    query: QueryResult<KeysQuery>,
+) -> PageResult {
     fields?.reject_unknown(&[&["topic", "state"]])?;
-    let (Query(query), mut across) = (query?, selection.across());
+    let Query(query) = query?;
+    let mut across = selection.across();
     let filter = query.filter()?;
     let keys = across.keys(&filter, ROWS_MAX as u32 + 1).await?;
     let body = html! {

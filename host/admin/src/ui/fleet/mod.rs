@@ -11,7 +11,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use maud::html;
 
-use super::frame::{self, Page, ErrorPage};
+use super::frame::{self, ErrorPage, Page};
 use super::layout::hidden;
 use crate::RelayInfo;
 use crate::fleet::{FleetAdmin, SelectedOutboxes};

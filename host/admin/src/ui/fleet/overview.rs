@@ -31,11 +31,13 @@ pub async fn show(
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
     let Query(fields) = fields?;
-    let (period, name_filter) = (fields.period()?, fields.get("name"));
+    let period = fields.period()?;
+    let name_filter = fields.get("name");
     let page = fields.get("page").map_or(Ok(1), str::parse::<usize>);
     let page = page.map_err(|_| RequestError::BadRequest("page must be a number".into()))?.max(1);
     let activity = activity_of_this_relay(&selection, period);
-    let (loaded_plugins, brokers) = ((fleet.plugins)(), fleet.brokers.list());
+    let loaded_plugins = (fleet.plugins)();
+    let brokers = fleet.brokers.list();
     // A plugin's page only exists within an outbox, so its link uses any open one.
     let any_outbox = selection.outboxes.iter().find(|outbox| outbox.admin.is_ok()).map(|outbox| &*outbox.name);
     let mut outboxes: Vec<OutboxStatus> = selection.outboxes.iter().map(|outbox| outbox.status()).collect();

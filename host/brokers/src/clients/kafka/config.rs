@@ -35,7 +35,9 @@ impl Config {
 }
 
 fn properties(route: &Route) -> Result<ClientConfig, SendError> {
-    let (options, tls, login) = (&route.options, route.tls()?, route.options.current_login());
+    let options = &route.options;
+    let tls = route.tls()?;
+    let login = route.options.current_login();
     // Time out before the relay does, so that the error can name the reason.
     let message_timeout = options.timeout * 3 / 4;
     let socket_timeout_ms = route.response_limit().as_millis().to_string();

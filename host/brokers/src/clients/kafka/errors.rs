@@ -31,7 +31,8 @@ pub(super) fn connection_error(line: &str, is_authentication_error: bool) -> Sen
     });
     let reason = server_and_reason.map_or(line, |(_, reason)| reason);
     // librdkafka also reports a connection that breaks during the SASL handshake as an authentication error.
-    let is_transport_failure = ["Local: Broker transport failure", "Local: Timed out"].iter().any(|words| reason.contains(words));
+    let is_transport_failure =
+        ["Local: Broker transport failure", "Local: Timed out"].iter().any(|words| reason.contains(words));
     let error = if is_authentication_error && !is_transport_failure {
         SendError::Denied(format!("{LOGIN_REFUSED}: {reason}"))
     } else if may_require_login {

@@ -134,7 +134,10 @@ impl Kafka {
             let brokers = metadata.brokers().iter();
             brokers.map(|broker| Server { host: broker.host().into(), port: broker.port() as u16 }).collect()
         };
-        check_addresses(&self.route, &servers).await.map(drop).map_err(|error| error.at("the cluster's advertised.listeners"))
+        check_addresses(&self.route, &servers)
+            .await
+            .map(drop)
+            .map_err(|error| error.at("the cluster's advertised.listeners"))
     }
 
     fn update_circuit_breakers(&self, topic: &str, metadata: &Metadata) {
@@ -159,7 +162,9 @@ impl Kafka {
 
     /// Sends a record through its partition's circuit breaker, and creates its topic if that is missing.
     async fn send_with(&self, producer: &Producer, record: &Record<'_>) -> Result<(), SendError> {
-        let (topic, creation_limit, started) = (&record.message.destination, self.route.options.timeout / 4, Instant::now());
+        let topic = &record.message.destination;
+        let creation_limit = self.route.options.timeout / 4;
+        let started = Instant::now();
         let at_topic = |error: SendError| error.at(format_args!("topic {topic:?}"));
         let plan = self.partitions.lock().plan(topic, record.partition, record.key.as_deref(), fastrand::usize(..));
         // Without a partition, librdkafka chooses one. A probe keeps its permit until it returns.
@@ -214,7 +219,8 @@ impl Connection for Kafka {
         let record = Record::of(message)?;
         let bytes = message.body().len();
         // Wait for room for at most half of the timeout, which leaves the rest for the send.
-        let window_permit = self.window.acquire(bytes, self.route.options.timeout / 2, || self.batching.throttle()).await;
+        let window_permit =
+            self.window.acquire(bytes, self.route.options.timeout / 2, || self.batching.throttle()).await;
         if window_permit.is_none() {
             let why = "Kafka has not acknowledged the earlier records yet; check this client's quota";
             // Mark the error as throttling, so that the relay slows down.

@@ -110,7 +110,9 @@ impl Partitions {
         }
         let Some(leader) = topic.leader(number) else { return };
         for Topic { replicas, timeouts, .. } in self.0.values_mut() {
-            timeouts.retain(|number, _| replicas.get(*number as usize).is_none_or(|partition| partition.leader != Some(leader)));
+            timeouts.retain(|number, _| {
+                replicas.get(*number as usize).is_none_or(|partition| partition.leader != Some(leader))
+            });
         }
     }
 
@@ -124,7 +126,8 @@ impl Partitions {
     pub(super) fn record_metadata(&mut self, name: &str, replicas: Vec<Replicas>, now: Instant) {
         let mut topic = self.0.remove(name).unwrap_or_default();
         topic.timeouts.retain(|number, timeouts| {
-            let (before, current) = (topic.replicas.get(*number as usize), replicas.get(*number as usize));
+            let before = topic.replicas.get(*number as usize);
+            let current = replicas.get(*number as usize);
             let still_exists = current.is_some();
             let has_changed = before.is_some() && before != current;
             let is_recent = now - timeouts.last < TIMEOUT_LIFETIME;
@@ -149,7 +152,8 @@ impl Partitions {
             let leader = replicas.get(*number as usize).and_then(|partition| partition.leader);
             let is_misdirected = leader.zip(in_use.get(number)).is_some_and(|(leader, used)| leader != *used);
             timeouts.misdirected_since = if is_misdirected { timeouts.misdirected_since.or(Some(now)) } else { None };
-            timeouts.stays_misdirected = timeouts.misdirected_since.is_some_and(|since| now - since >= LEADER_CHANGE_MAX);
+            timeouts.stays_misdirected =
+                timeouts.misdirected_since.is_some_and(|since| now - since >= LEADER_CHANGE_MAX);
         }
     }
 

@@ -190,7 +190,8 @@ impl Producer {
     /// Fetches the metadata of one topic, or of all. librdkafka's call blocks, and shutdown must
     /// not wait for it, so it runs on a thread outside the runtime.
     pub(super) async fn metadata(&self, topic: Option<String>, time_limit: Duration) -> Result<Metadata, SendError> {
-        let (producer, (sender, response)) = (self.client().clone(), oneshot::channel());
+        let producer = self.client().clone();
+        let (sender, response) = oneshot::channel();
         let awaits_login = self.awaits_login.swap(false, Ordering::Relaxed);
         // Before its first request, a client with SASL gets half of the time to connect. The
         // channel is closed once the caller has given up.

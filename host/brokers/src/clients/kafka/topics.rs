@@ -38,7 +38,8 @@ impl TopicRequests {
             requests.entry(topic.into()).or_insert_with(new).clone()
         };
         // Only the first message makes the request. The others wait for its result.
-        let try_create = || async { matches!(timeout(limit, create_and_wait(topic, producer, config, limit)).await, Ok(Ok(()))) };
+        let try_create =
+            || async { matches!(timeout(limit, create_and_wait(topic, producer, config, limit)).await, Ok(Ok(()))) };
         *request.exists.get_or_init(try_create).await
     }
 }

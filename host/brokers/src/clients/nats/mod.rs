@@ -59,8 +59,10 @@ pub(super) async fn connect(route: &Route) -> Result<Nats, SendError> {
 /// Connects to one address, which SSRF protection has checked. The client ignores other addresses
 /// that the server announces.
 async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats, SendError> {
-    let (events, inbox_denial) = (broadcast::Sender::new(EVENTS_MAX), Arc::new(OnceLock::new()));
-    let (callback_events, callback_denial) = (events.clone(), inbox_denial.clone());
+    let events = broadcast::Sender::new(EVENTS_MAX);
+    let inbox_denial = Arc::new(OnceLock::new());
+    let callback_events = events.clone();
+    let callback_denial = inbox_denial.clone();
     let inbox = route.options.nats.inbox_prefix.clone();
     let mut options = options_with_login(&route.options.current_login())?
         .name("outboxd")
@@ -159,7 +161,8 @@ impl Nats {
         // Skip the check if another one started while this message waited for the lock.
         if *checked_at < since {
             *checked_at = Instant::now();
-            let is_higher = connect(&self.route).await.is_ok_and(|new| new.client.max_payload() > self.client.max_payload());
+            let is_higher =
+                connect(&self.route).await.is_ok_and(|new| new.client.max_payload() > self.client.max_payload());
             if is_higher {
                 self.has_outdated_limit.store(true, Ordering::Relaxed);
             }
@@ -218,9 +221,10 @@ impl Connection for Nats {
 fn headers(message: &Outgoing) -> Result<HeaderMap, SendError> {
     for _ in 0..SHUFFLES_MAX {
         let headers = header_map(message)?;
-        let first_mention = headers.iter().map(|(name, values)| (AsRef::<str>::as_ref(name), values)).find(|(name, values)| {
-            name.contains(NATS_ID) || values.iter().any(|value| value.as_str().contains(NATS_ID))
-        });
+        let first_mention =
+            headers.iter().map(|(name, values)| (AsRef::<str>::as_ref(name), values)).find(|(name, values)| {
+                name.contains(NATS_ID) || values.iter().any(|value| value.as_str().contains(NATS_ID))
+            });
         if first_mention.is_some_and(|(name, _)| name == NATS_ID) {
             return Ok(headers);
         }

@@ -85,13 +85,16 @@ pub(super) async fn open(route: &Route, login_gate: &LoginGate) -> Result<SmtpCo
 
 /// Returns the connection, encrypted unless TLS is turned off, and the server's reply to EHLO.
 async fn greet(route: &Route, server: Server, address: SocketAddr) -> Result<(Wire, Reply), SendError> {
-    let (options, tls) = (&route.options.smtp, route.tls()?.map(|tls| TlsConnector::from(Arc::new(tls.config))));
+    let options = &route.options.smtp;
+    let tls = route.tls()?.map(|tls| TlsConnector::from(Arc::new(tls.config)));
     let tcp = TcpStream::connect(address).await.map_err(connection_error)?;
     tcp.set_nodelay(true).ok();
     let own_ip = tcp.local_addr().map_err(connection_error)?.ip();
     let ehlo = format!("EHLO {}", options.ehlo_name.clone().unwrap_or_else(|| address_literal(own_ip)));
     let mut wire = Wire::new(tcp);
-    if options.tls_first && let Some(tls) = &tls {
+    if options.tls_first
+        && let Some(tls) = &tls
+    {
         wire = wire.encrypted(tls, &server.host).await.map_err(connection_error)?;
     }
     // Time out before the caller does, so that the error can name the reason.
@@ -129,7 +132,8 @@ async fn log_in(
     let lines = match wanted.iter().find(|mechanism| offered.iter().any(|name| name == *mechanism)) {
         // The server describes a rejected token in a challenge, which takes an empty response.
         Some(&"XOAUTH2") => {
-            [auth_lines("XOAUTH2", format!("user={user}\x01auth=Bearer {secret}\x01\x01")), vec![String::new()]].concat()
+            [auth_lines("XOAUTH2", format!("user={user}\x01auth=Bearer {secret}\x01\x01")), vec![String::new()]]
+                .concat()
         }
         Some(&"PLAIN") => auth_lines("PLAIN", format!("\0{user}\0{secret}")),
         Some(_) => vec!["AUTH LOGIN".into(), STANDARD.encode(user), STANDARD.encode(secret)],
@@ -205,7 +209,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn connections_that_open_together_try_a_rejected_password_once() {
-        let (last, logins) = (LoginGate::default(), AtomicU32::new(0));
+        let last = LoginGate::default();
+        let logins = AtomicU32::new(0);
         let login = || async {
             logins.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_secs(1)).await;

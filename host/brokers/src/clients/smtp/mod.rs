@@ -116,7 +116,8 @@ impl Smtp {
     /// recipients that are skipped.
     async fn prepare(&self, mail: &Mail) -> Result<(PooledConnection<'_>, Option<String>), SendError> {
         let mut pooled = self.start_email(mail).await?;
-        match send_recipients(&mut pooled.connection, &mail.recipients, self.route.options.smtp.partial_delivery).await {
+        match send_recipients(&mut pooled.connection, &mail.recipients, self.route.options.smtp.partial_delivery).await
+        {
             Ok(skipped) => Ok((pooled, skipped)),
             Err(error) => Err(self.release_after_error(pooled, error).await),
         }
@@ -151,7 +152,11 @@ impl Smtp {
 /// Names the recipients and sends `DATA`. If one recipient must be retried, nobody gets the email yet, because the
 /// retry would be a duplicate for the others. With `may_skip`, the email is sent without the
 /// recipients that the server rejects, and their errors are returned as one string.
-async fn send_recipients(connection: &mut SmtpConnection, recipients: &[Address], may_skip: bool) -> Result<Option<String>, SendError> {
+async fn send_recipients(
+    connection: &mut SmtpConnection,
+    recipients: &[Address],
+    may_skip: bool,
+) -> Result<Option<String>, SendError> {
     let wire = &mut connection.wire;
     let mut replies = Recipients::new(may_skip);
     // A round trip for each of many recipients would use up the time limit.
@@ -185,7 +190,8 @@ async fn send_recipients(connection: &mut SmtpConnection, recipients: &[Address]
 impl Connection for Smtp {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         // The first phase gets half of the timeout.
-        let (mail, limit) = (Mail::of(message)?, self.route.options.timeout / 2);
+        let mail = Mail::of(message)?;
+        let limit = self.route.options.timeout / 2;
         let not_ready = |_| {
             let limit = humantime::format_duration(limit);
             SendError::Unavailable(format!("the server was not ready in {limit}; if it is slow, raise timeout"))
@@ -193,8 +199,9 @@ impl Connection for Smtp {
         let (mut pooled, skipped) = timeout(limit, self.prepare(&mail)).await.map_err(not_ready)??;
         // The second phase. From here on, a broken connection leaves the result unknown.
         let reply = pooled.connection.wire.content(&mail.formatted()).await;
-        let reply =
-            reply.map_err(|error| SendError::Unknown(format!("{} before it confirmed the email", describe_io_error(&error))))?;
+        let reply = reply.map_err(|error| {
+            SendError::Unknown(format!("{} before it confirmed the email", describe_io_error(&error)))
+        })?;
         if !reply.is_success() {
             return Err(self.release_after_error(pooled, reply.error(Step::Content, "the email")).await);
         }

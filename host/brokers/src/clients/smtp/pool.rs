@@ -149,7 +149,13 @@ mod tests {
         let wire = Wire::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
         let (mut server, _) = listener.accept().await.unwrap();
         let pool = Pool::new(
-            SmtpConnection { wire, supports_utf8: false, supports_pipelining: false, emails_sent: 0, was_deferred: false },
+            SmtpConnection {
+                wire,
+                supports_utf8: false,
+                supports_pipelining: false,
+                emails_sent: 0,
+                was_deferred: false,
+            },
             1,
         );
 

@@ -73,7 +73,8 @@ impl Wire {
 
 /// Reads one reply. It can have several lines, of which all but the last have a `-` after the code.
 pub(super) async fn read_reply(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Reply> {
-    let (mut limited, mut lines) = (from.take(REPLY_BYTES_MAX), vec![]);
+    let mut limited = from.take(REPLY_BYTES_MAX);
+    let mut lines = vec![];
     loop {
         let mut line = vec![];
         limited.read_until(b'\n', &mut line).await?;

@@ -22,9 +22,9 @@ use http::header::{AUTHORIZATION, HeaderMap};
 use outboxd_core::safe_text;
 use sigv4::{AwsSigner, PLACEHOLDER_PREFIX};
 
-use super::body::{RequestBody, full, buffer_body};
-use crate::call::state::CallEgress;
+use super::body::{RequestBody, buffer_body, full};
 use crate::call::error::EgressError;
+use crate::call::state::CallEgress;
 use crate::guard::destination::Destination;
 
 impl CallEgress {
@@ -36,7 +36,9 @@ impl CallEgress {
         destination: &Destination,
     ) -> Result<Option<AwsSigner>, EgressError> {
         let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let Some(arguments) = authorization.and_then(|value| value.strip_prefix(PLACEHOLDER_PREFIX)) else { return Ok(None) };
+        let Some(arguments) = authorization.and_then(|value| value.strip_prefix(PLACEHOLDER_PREFIX)) else {
+            return Ok(None);
+        };
         // The errors below quote parts of the header, so it must not contain a secret that was
         // filled in.
         let has_secret = headers[AUTHORIZATION].is_sensitive();
@@ -50,12 +52,14 @@ impl CallEgress {
         // so any grant will do.
         self.check_secret_grant(key_id_name, destination)?;
         if !self.gateway.policy.secrets.contains_key(secret_key_name) {
-            let (name, manifest) = (safe_text(secret_key_name, 64), &self.gateway.policy.manifest);
+            let name = safe_text(secret_key_name, 64);
+            let manifest = &self.gateway.policy.manifest;
             return Err(EgressError::Denied(format!(
                 "secret {name:?} is not granted; to sign with it, add `{name} = []` to [grants.secrets] of {manifest}"
             )));
         }
-        let (key_id, secret_key) = (self.secret(key_id_name)?, self.secret(secret_key_name)?);
+        let key_id = self.secret(key_id_name)?;
+        let secret_key = self.secret(secret_key_name)?;
         self.redactor.watch_secret(&key_id);
         Ok(Some(AwsSigner { region: region.into(), service: service.into(), key_id, secret_key }))
     }
@@ -66,7 +70,8 @@ impl CallEgress {
 fn parse_fields(arguments: &str) -> Option<[&str; 4]> {
     let fields: [&str; 4] = arguments.strip_suffix("}}")?.split(':').collect::<Vec<_>>().try_into().ok()?;
     let [region, service, _, _] = fields;
-    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let is_word =
+        |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     (is_word(region) && is_word(service)).then_some(fields)
 }
 

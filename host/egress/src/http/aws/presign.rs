@@ -40,8 +40,8 @@ fn presigned(
     let time = humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "");
     let date = &time[.."YYYYMMDD".len()];
     let scope = format!("{date}/{region}/{service}/aws4_request");
-    let (credential, expires) =
-        (format!("{}/{scope}", keys.key_id.expose_secret().trim()), VALID_FOR.as_secs().to_string());
+    let credential = format!("{}/{scope}", keys.key_id.expose_secret().trim());
+    let expires = VALID_FOR.as_secs().to_string();
     let mut pairs = parameters.to_vec();
     pairs.extend([
         ("X-Amz-Algorithm", ALGORITHM),

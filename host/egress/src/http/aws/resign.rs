@@ -170,7 +170,8 @@ mod tests {
     #[test]
     fn the_scope_comes_from_a_signature_a_placeholder_or_the_grant() {
         let scope = |authorization: &str, region: Option<&str>| {
-            let (services, region) = (vec!["s3".into()], region.map(str::to_owned));
+            let services = vec!["s3".into()];
+            let region = region.map(str::to_owned);
             let grant = CredentialGrant { services, region, ..CredentialGrant::default() };
             let scope = Scope::of(&headers(&[("authorization", authorization)]), &grant, &ManifestName::default());
             scope.map_or_else(|error| error, |scope| scope.region)

@@ -52,7 +52,8 @@ impl AwsSigner {
         let key = scope.split('/').fold(secret, |key, part| mac(&key, part));
         let signature = hex::encode(mac(&key, &format!("{ALGORITHM}\n{time}\n{scope}\n{request_hash}")));
 
-        let (key_id, names) = (self.key_id.expose_secret().trim(), names.join(";"));
+        let key_id = self.key_id.expose_secret().trim();
+        let names = names.join(";");
         let mut authorization: HeaderValue =
             format!("{ALGORITHM} Credential={key_id}/{scope}, SignedHeaders={names}, Signature={signature}").parse()?;
         authorization.set_sensitive(true);
@@ -67,11 +68,8 @@ impl AwsSigner {
     fn canonical_request(&self, head: &Parts, names: &[&str], body_hash: &str) -> String {
         // S3 signs the path as it is, encoded once. The other services normalize it, and encode it
         // a second time.
-        let path = if self.is_s3() {
-            percent::decoded(head.uri.path())
-        } else {
-            normalize_path(head.uri.path()).into_bytes()
-        };
+        let path =
+            if self.is_s3() { percent::decoded(head.uri.path()) } else { normalize_path(head.uri.path()).into_bytes() };
         let path = percent::encoded(&path, b"-._~/");
         let query = canonical_query(head.uri.query().unwrap_or_default());
         let headers: String = names.iter().map(|name| canonical_header(&head.headers, name)).collect();
@@ -137,7 +135,8 @@ mod tests {
             ("sqs", "/?b=2&a-b=%2F&a=z&a=x%20y&c", "9257d86a71f26c77528f5c321879b29465289e8fe1dd12f38bedfdb4a8b746ea"),
             ("s3", "/a%20b//c", "78f590022c84363d753b82dd181a081b3969ea53ca6c9e19c71c589268c2d2f1"),
         ] {
-            let (key_id, secret_key) = ("KEYID\n".into(), "dummy\n".into());
+            let key_id = "KEYID\n".into();
+            let secret_key = "dummy\n".into();
             let signer = AwsSigner { region: "eu-west-1".into(), service: service.into(), key_id, secret_key };
             let request = http::Request::post(format!("https://aws.example:8443{path}"))
                 .header("x-amz-meta", "a   b")

@@ -48,9 +48,9 @@ impl ProxyException {
     pub(super) fn matches(&self, host: &Host, port: u16) -> bool {
         let is_host = match (&self.hosts, host) {
             (Hosts::All, _) => true,
-            (Hosts::Domain(domain), Host::Name(name)) => {
-                name.strip_suffix(domain.as_str()).is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.'))
-            }
+            (Hosts::Domain(domain), Host::Name(name)) => name
+                .strip_suffix(domain.as_str())
+                .is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.')),
             (Hosts::Network(network), Host::Ip(ip)) => network.contains(&ip.to_canonical()),
             (Hosts::Domain(_), Host::Ip(_)) | (Hosts::Network(_), Host::Name(_)) | (Hosts::None, _) => false,
         };

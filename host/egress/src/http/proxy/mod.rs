@@ -46,7 +46,8 @@ impl Proxies {
 
     /// Returns the proxy for one checked address of the destination, or `None` to connect directly.
     pub(crate) fn for_address(&self, destination: &Destination, address: SocketAddr) -> Option<&Proxy> {
-        let (proxy, ip) = (self.for_destination(destination)?, address.ip().to_canonical());
+        let proxy = self.for_destination(destination)?;
+        let ip = address.ip().to_canonical();
         // Through a proxy on another machine, a link-local or loopback address would lead to that
         // machine's services and credentials. So a link-local address is always reached directly,
         // and a loopback address unless the proxy is on this machine.
@@ -114,7 +115,8 @@ mod tests {
 
     #[test]
     fn an_address_of_this_machine_is_not_given_to_another() {
-        let (remote, local) = (proxies("proxy.test:3128", &[]), proxies("localhost:3128", &[]));
+        let remote = proxies("proxy.test:3128", &[]);
+        let local = proxies("localhost:3128", &[]);
 
         for address in ["127.0.0.1:443", "[::1]:443", "[::ffff:127.0.0.1]:443"] {
             assert!(!is_proxied(&remote, "https://a.test", address), "{address}");

@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn a_rejection_delays_only_the_same_password_for_the_same_target() {
-        let (mut rejections, now) = (Rejections::default(), Instant::now());
+        let mut rejections = Rejections::default();
+        let now = Instant::now();
 
         rejections.note("wrong", "a:443", 407, now);
 

@@ -33,7 +33,9 @@ impl Proxy {
         const EXPECTED_FORM: &str = r#"must look like "http://HOST:PORT""#;
         let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
         if !scheme.eq_ignore_ascii_case("http") {
-            return Err(format!("{EXPECTED_FORM}, also for https targets; SOCKS and TLS to the proxy are not supported"));
+            return Err(format!(
+                "{EXPECTED_FORM}, also for https targets; SOCKS and TLS to the proxy are not supported"
+            ));
         }
         let (user_info, authority) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (host, port) = split_port(authority.trim_end_matches('/')).map_err(|_| EXPECTED_FORM)?;
@@ -56,13 +58,15 @@ impl Proxy {
 
     /// Replaces the password. `file` is where it came from.
     pub fn set_password(&mut self, password: SecretString, file: Option<PathBuf>) {
-        (self.password, self.password_file) = (Arc::new(Mutex::new(Some(password))), file);
+        self.password = Arc::new(Mutex::new(Some(password)));
+        self.password_file = file;
     }
 
     /// The value of `Proxy-Authorization`, if there are credentials.
     pub(super) fn authorization(&self) -> Option<String> {
         self.reread_password();
-        let (user, password) = (self.user.as_deref(), self.password());
+        let user = self.user.as_deref();
+        let password = self.password();
         let password = password.as_ref().map(|password| password.expose_secret());
         if user.is_none() && password.is_none() {
             return None;
@@ -76,7 +80,8 @@ impl Proxy {
     fn reread_password(&self) {
         let Some(file) = self.password_file.as_ref().filter(|file| file.is_file()) else { return };
         let text = input::text_file(file, SETTINGS_BYTES_MAX).unwrap_or_default();
-        let (text, mut known) = (text.trim_end_matches(['\r', '\n']), self.password.lock());
+        let text = text.trim_end_matches(['\r', '\n']);
+        let mut known = self.password.lock();
         if !text.is_empty() && known.as_ref().is_none_or(|known| known.expose_secret() != text) {
             // Keep the new password out of logs and errors.
             redact::configure([text]);

@@ -47,12 +47,15 @@ pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Res
         ConnectFailure::of_proxy(proxy, format_args!("{problem} (status {status}); {advice}"))
     };
     // If the proxy has just rejected these credentials, back off instead of sending them again.
-    let recent_rejection = authorization.as_ref().and_then(|value| proxy.rejections.lock().recent(value, target, Instant::now()));
+    let recent_rejection =
+        authorization.as_ref().and_then(|value| proxy.rejections.lock().recent(value, target, Instant::now()));
     if let Some(status) = recent_rejection {
         return Err(rejected(status));
     }
-    let authorization_line = authorization.as_ref().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
-    let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{authorization_line}\r\n");
+    let authorization_line =
+        authorization.as_ref().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
+    let request =
+        format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{authorization_line}\r\n");
     let response = exchange(&mut tcp, &request).await.map_err(|why| ConnectFailure::of_proxy(proxy, why))?;
     let Some(status) = response else { return Ok(None) };
     match status {

@@ -64,8 +64,9 @@ impl Scans {
         self.subscriptions.update(&Listing { manifests: &manifests, disabled: &disabled, code_hashes: code }, self.now);
         self.subscriptions.expire(self.now);
         let subscribers = self.subscriptions.declarations().into_iter().filter(Declaration::may_subscribe);
-        let names = subscribers
-            .map(|subscriber| String::from_iter(subscriber.former_names.into_iter().map(|former| former.name + ">")) + &subscriber.name);
+        let names = subscribers.map(|subscriber| {
+            String::from_iter(subscriber.former_names.into_iter().map(|former| former.name + ">")) + &subscriber.name
+        });
         Vec::from_iter(names).join(" ")
     }
 }

@@ -59,7 +59,8 @@ impl Handler for EndpointDelivery {
         // time since its failures began. The second is how much of that time this relay has kept
         // calling it, so that one failure weeks ago and another now don't look like a long outage.
         let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
-        let (observed_by_this_relay, max_attempts) = (self.observe_failing_time(&endpoint), self.version.manifest.retry.max_attempts);
+        let observed_by_this_relay = self.observe_failing_time(&endpoint);
+        let max_attempts = self.version.manifest.retry.max_attempts;
         let change = attempt.health_change_after(observed_by_this_relay, self.policy.disable_after, max_attempts);
         if let Some(change) = change.or_else(|| self.change_for_new_error(&endpoint, attempt)) {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
@@ -114,7 +115,8 @@ impl EndpointDelivery {
         // Treat the attempt as a first failure, because that change, `StartsFailing`, stores the
         // error. A first failure ignores `disable_after` and `max_attempts`, so any values will do.
         let as_first_failure = EndpointAttempt { failing_for: None, ..attempt };
-        let (disable_after, max_attempts) = (None, u32::MAX);
+        let disable_after = None;
+        let max_attempts = u32::MAX;
         let change = as_first_failure.health_change(disable_after, max_attempts)?;
         let (_, error, _) = attempt.outcome.parts();
         let is_new_error = self.failing_endpoints.lock().has_new_error(&endpoint.id, error.unwrap_or_default());
@@ -159,7 +161,8 @@ impl EndpointDelivery {
         endpoint: &Recipient,
         cause: DisableCause,
     ) -> Result<bool, String> {
-        let (Recipient { id, tenant, .. }, reason) = (endpoint, cause.as_str());
+        let Recipient { id, tenant, .. } = endpoint;
+        let reason = cause.as_str();
         let disabled = endpoints.disable(endpoint, reason, cause.notification(id, tenant, &self.policy.tenant)).await?;
         if disabled {
             counter!("outboxd_endpoints_disabled_total", "reason" => reason).increment(1);

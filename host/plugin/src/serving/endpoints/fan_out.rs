@@ -36,7 +36,8 @@ impl Handler for EndpointFanOut {
 
 impl EndpointFanOut {
     async fn fan_out(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        let (plugin, message) = (&*self.version.name, &claim.message);
+        let plugin = &*self.version.name;
+        let message = &claim.message;
         if is_dead_letter_event(message) {
             let response_excerpt = Some("a dead-letter event is never sent to customer endpoints".into());
             return Handled { response_excerpt, ..Handled::new(Outcome::Success) };
@@ -70,7 +71,8 @@ impl EndpointFanOut {
             Err(error) => return Handled::new(Outcome::Retry { error, after: None }),
         };
         if endpoints.len() > ENDPOINTS_PER_TENANT_MAX {
-            let (tenant, max) = (one_line(tenant, 80), ENDPOINTS_PER_TENANT_MAX);
+            let tenant = one_line(tenant, 80);
+            let max = ENDPOINTS_PER_TENANT_MAX;
             return dead_letter(
                 Reason::TooLarge,
                 format!("tenant {tenant:?} has more than {max} endpoints; delete some, and redrive"),

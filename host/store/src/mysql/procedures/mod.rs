@@ -12,7 +12,7 @@ mod script;
 use outboxd_core::TableName;
 
 use self::script::{PROCEDURES, Procedure, Script, comment_of, record_revision};
-pub(super) use self::script::{definitions, for_command_line, with_sql_mode, record_revisions};
+pub(super) use self::script::{definitions, for_command_line, record_revisions, with_sql_mode};
 use super::literal::{Sql, fill};
 use super::session::{Session, server_error};
 use crate::objects::normalized_body;
@@ -64,7 +64,8 @@ impl Status {
 /// Checks all procedures, for `doctor` and for a relay's start.
 pub(super) async fn examine(session: &mut Session<'_>, table: &TableName) -> Result<Finding, StoreError> {
     const CHECK: &str = "procedures";
-    let (mut problems, mut summary) = (Vec::new(), "up to date");
+    let mut problems = Vec::new();
+    let mut summary = "up to date";
     for procedure in PROCEDURES {
         let status = read_status(session, table, procedure).await?;
         problems.extend(status.problem().map(|problem| format!("procedure {} {problem}", procedure.name(table))));
@@ -75,7 +76,11 @@ pub(super) async fn examine(session: &mut Session<'_>, table: &TableName) -> Res
         }
     }
     let advice = "run \"outboxd migrate\" as the table's owner; this only affects producers that call the procedures";
-    Ok(if problems.is_empty() { Finding::ok(CHECK, summary) } else { Finding::warn(CHECK, problems.join(", "), advice) })
+    Ok(if problems.is_empty() {
+        Finding::ok(CHECK, summary)
+    } else {
+        Finding::warn(CHECK, problems.join(", "), advice)
+    })
 }
 
 /// Creates missing procedures and replaces outdated or changed ones, as far as this account can without losing a grant.
@@ -92,7 +97,8 @@ pub(super) async fn install(
     let mut reasons = Vec::new();
     let mut pending_sql = String::new();
     for procedure in PROCEDURES {
-        let (script, name) = (Script::new(session.sql, table, procedure), procedure.name(table));
+        let script = Script::new(session.sql, table, procedure);
+        let name = procedure.name(table);
         let before = read_status(session, table, procedure).await?;
         let should_install = match before {
             Status::Current | Status::Unreadable => false,

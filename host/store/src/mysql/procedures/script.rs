@@ -93,7 +93,8 @@ impl<'a> Script<'a> {
     /// Replaces the procedure and restores its grants. They are copied to a backup first, so an account that cannot read or
     /// grant them fails before the drop, and a second run completes an interrupted one.
     pub(super) fn replace_keeping_grants(&self) -> Sql {
-        let (name, backup) = (self.procedure.name(self.table), self.procedure.backup(self.table));
+        let name = self.procedure.name(self.table);
+        let backup = self.procedure.backup(self.table);
         // The backup only holds grants. Its body, `do 0`, does nothing.
         let create_backup =
             fill!("create procedure /*!80029 if not exists */ ?1() sql security invoker do 0", self.quoted(&backup));
@@ -117,9 +118,18 @@ impl<'a> Script<'a> {
     }
 
     fn copy_grants(&self, from: &str, to: &str) -> Sql {
-        let (schema, from, to) = (self.table.schema().map(readable_literal), readable_literal(from), readable_literal(&self.table.in_mysql(to)));
+        let schema = self.table.schema().map(readable_literal);
+        let from = readable_literal(from);
+        let to = readable_literal(&self.table.in_mysql(to));
         let [copy_execute, copy_alter, copy_grant_option] = PRIVILEGES.map(|(stored, granted)| {
-            fill!(self.sql.copy_grants.trim_end(), schema, from, to, readable_literal(stored), readable_literal(granted))
+            fill!(
+                self.sql.copy_grants.trim_end(),
+                schema,
+                from,
+                to,
+                readable_literal(stored),
+                readable_literal(granted)
+            )
         });
         fill!("?1;?2;?3", copy_execute, copy_alter, copy_grant_option)
     }

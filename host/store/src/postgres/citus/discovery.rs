@@ -145,8 +145,12 @@ mod tests {
     use super::*;
 
     fn row(id: i64, host: &str) -> ShardRow {
-        let (keys, interventions, tallies, control) = (Some(id + 10), Some(id + 20), Some(id + 30), Some(99));
-        let (host, port) = (host.to_owned(), 5432);
+        let keys = Some(id + 10);
+        let interventions = Some(id + 20);
+        let tallies = Some(id + 30);
+        let control = Some(99);
+        let host = host.to_owned();
+        let port = 5432;
         ShardRow { id, keys, interventions, tallies, control, host, port, is_here: false, has_metadata: true }
     }
 

@@ -18,10 +18,12 @@ const CHECK: &str = "citus";
 /// Checks on the coordinator that the outbox is co-located with the application's table.
 pub async fn examine_cluster(options: &StoreOptions, colocate_with: &TableName) -> Result<Finding, StoreError> {
     const CHECK: &str = "co-location";
-    let (table, names) = (&options.table, names_with_colocation(&options.table, colocate_with));
+    let table = &options.table;
+    let names = names_with_colocation(&options.table, colocate_with);
     let row: Option<(Option<bool>,)> = with_timeout(options.client_timeout(), async {
         let mut connection = connector(options)?.open().await?.connection;
-        let row = session::fetch_in_transaction(&mut connection, names.render(include_str!("sql/is_colocated.sql"))).await;
+        let row =
+            session::fetch_in_transaction(&mut connection, names.render(include_str!("sql/is_colocated.sql"))).await;
         let _ = connection.close().await;
         row
     })

@@ -97,7 +97,11 @@ impl Guard {
 
     /// Locks the shard, and runs `work` if this node has it. There is no rollback, because an error
     /// closes the connection, which ends the transaction too.
-    async fn try_on(&self, connections: &Connections<Session>, work: Job<PgConnection>) -> Result<NodeResult, StoreError> {
+    async fn try_on(
+        &self,
+        connections: &Connections<Session>,
+        work: Job<PgConnection>,
+    ) -> Result<NodeResult, StoreError> {
         let begin = self.begin.clone();
         let lock = self.lock.clone();
         connections
@@ -133,7 +137,8 @@ impl Guard {
 fn options_at(options: &StoreOptions, node: &Node) -> Result<StoreOptions, StoreError> {
     let url = node.url(&options.url).map_err(StoreError::invalid_url)?;
     let url_reader = options.url_reader.clone().map(|read| -> UrlReader {
-        let (node, fallback_url) = (node.clone(), url.clone());
+        let node = node.clone();
+        let fallback_url = url.clone();
         Arc::new(move || node.url(&read()).unwrap_or_else(|_| fallback_url.clone()))
     });
     Ok(StoreOptions { url, url_reader, pooler: Pooler::None, ..options.clone() })

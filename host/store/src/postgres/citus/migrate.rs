@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use super::discovery::require_citus;
 use super::statements::names_with_colocation;
 use crate::migrate::within_a_minute;
-use crate::postgres::migrate::{table_exists, read_schema_version, require_supported_server};
+use crate::postgres::migrate::{read_schema_version, require_supported_server, table_exists};
 use crate::postgres::{LOCK_TIMEOUT, connector};
 use crate::schema::{VERSION, plan};
 use crate::statement::Names;
@@ -82,7 +82,8 @@ pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Pr
 fn migrations_after(version: i64, mut names: Names) -> String {
     // A migration's `{is_new}` marks steps that are only safe if no older relay uses the outbox.
     names.set("is_new", (version == 0).to_string());
-    let missing = [(7, MIGRATION), (8, LIMITS)].into_iter().filter(|(migration_version, _)| *migration_version > version);
+    let missing =
+        [(7, MIGRATION), (8, LIMITS)].into_iter().filter(|(migration_version, _)| *migration_version > version);
     Vec::from_iter(missing.map(|(_, text)| names.render(text))).join("\n")
 }
 

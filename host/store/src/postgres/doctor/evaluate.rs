@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::super::migrate::SERVER_MIN;
-use super::{Server, Table, RelayVacuum};
+use super::{RelayVacuum, Server, Table};
 use crate::SnapshotHolder;
 use crate::admin::format_seconds;
 use crate::doctor::Finding;
@@ -111,10 +111,15 @@ pub(super) fn vacuum(server: &Server, table: &Table, relay_vacuum: RelayVacuum) 
     }
     let is_bloated = table.dead > DEAD_MAX && table.dead > 2 * table.live;
     if is_bloated {
-        let advice = format!("see \"snapshot\" for a transaction that blocks vacuum; else vacuum the table{extra_advice}");
+        let advice =
+            format!("see \"snapshot\" for a transaction that blocks vacuum; else vacuum the table{extra_advice}");
         return Finding::warn(CHECK, found, advice);
     }
-    if relay_vacuum == RelayVacuum::Unknown { Finding::warn(CHECK, found, "try again") } else { Finding::ok(CHECK, found) }
+    if relay_vacuum == RelayVacuum::Unknown {
+        Finding::warn(CHECK, found, "try again")
+    } else {
+        Finding::ok(CHECK, found)
+    }
 }
 
 /// Warns if the oldest snapshot is older than `age_max`, since it stops vacuum from removing dead

@@ -21,13 +21,13 @@ use super::migrate::inspect_schema;
 use super::objects::OBJECTS;
 use super::session::Session;
 use super::settings::{self, Purpose};
-use super::{citus, startup_checks, sequence, session};
+use super::{citus, sequence, session, startup_checks};
+use crate::connection_health::ConnectionHealth;
 use crate::connections::DatabaseConnection as _;
 use crate::doctor::{Finding, clock, comparison_findings, shard_indexes};
 use crate::from_row::from_row;
 use crate::objects::Kind;
 use crate::statement::Names;
-use crate::connection_health::ConnectionHealth;
 use crate::{Pooler, SnapshotHolder, StoreError, StoreOptions};
 
 /// The timeout of each check.
@@ -95,7 +95,9 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_age_max: Duration) 
         }
     };
     let mut findings = Vec::new();
-    if let Err(error) = run_checks(&mut session, &connect_options, options, snapshot_age_max, started, &mut findings).await {
+    if let Err(error) =
+        run_checks(&mut session, &connect_options, options, snapshot_age_max, started, &mut findings).await
+    {
         findings.push(Finding::fail("database", error.to_string(), "the remaining checks were skipped"));
     }
     // The findings are complete, so an error while closing is ignored.
@@ -105,10 +107,15 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_age_max: Duration) 
 
 /// Checks the privilege on the connection that relays use for vacuums, since the URL that bypasses
 /// a pooler may name another role.
-async fn may_vacuum(direct: PgConnector, options: &StoreOptions, vacuum_pages: Arc<str>) -> Result<RelayVacuum, StoreError> {
+async fn may_vacuum(
+    direct: PgConnector,
+    options: &StoreOptions,
+    vacuum_pages: Arc<str>,
+) -> Result<RelayVacuum, StoreError> {
     // A group is a set of connections with the same settings. This one runs a single query.
     let connection_age_max = Duration::MAX;
-    let group = Group::new(options, direct, &ConnectionHealth::for_server(connection_age_max, Instant::now()), Purpose::Vacuum);
+    let group =
+        Group::new(options, direct, &ConnectionHealth::for_server(connection_age_max, Instant::now()), Purpose::Vacuum);
     let query = sqlx::query_as(AssertSqlSafe(vacuum_pages));
     let (_pages, allowed): (i64, bool) = group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
     Ok(if allowed { RelayVacuum::Yes } else { RelayVacuum::NotAllowed })
@@ -132,15 +139,16 @@ async fn run_checks(
     }
     let connection = &mut session.connection;
     let sent_at = SystemTime::now();
-    let server: Server = match with_check_timeout(session::fetch_in_transaction(connection, sql.doctor_server.clone())).await {
-        Ok(Some(server)) => server,
-        Ok(None) => return Ok(()),
-        // A pooler may be the cause of the error.
-        Err(error) => {
-            findings.push(pooler_finding);
-            return Err(error);
-        }
-    };
+    let server: Server =
+        match with_check_timeout(session::fetch_in_transaction(connection, sql.doctor_server.clone())).await {
+            Ok(Some(server)) => server,
+            Ok(None) => return Ok(()),
+            // A pooler may be the cause of the error.
+            Err(error) => {
+                findings.push(pooler_finding);
+                return Err(error);
+            }
+        };
     let received_at = SystemTime::now();
     findings.push(evaluate::server(&server, started.elapsed()));
     if evaluate::is_old(&server) {
@@ -152,14 +160,17 @@ async fn run_checks(
     findings.push(clock(server.now_ms, sent_at, received_at));
     findings.push(pooler_finding);
     findings.extend(
-        with_check_timeout(probes::full_disk(connection)).await.unwrap_or_else(|error| Some(Finding::unknown("disk", &error))),
+        with_check_timeout(probes::full_disk(connection))
+            .await
+            .unwrap_or_else(|error| Some(Finding::unknown("disk", &error))),
     );
     findings.push(evaluate::notify_queue(&server));
     findings.push(probes::listener(connection, options, server.listeners).await);
 
     // Compare the database with the migrations. That gives a finding about the schema, followed by
     // one about its indexes if they could be checked.
-    let mut compared = comparison_findings(with_check_timeout(inspect_schema(connection, &options.table)).await).into_iter();
+    let mut compared =
+        comparison_findings(with_check_timeout(inspect_schema(connection, &options.table)).await).into_iter();
     let schema_finding = compared.next();
     let indexes_finding = compared.next();
     findings.extend(schema_finding);
@@ -181,9 +192,9 @@ async fn run_checks(
             findings.push(evaluate::unused_indexes(&table));
             let relay_vacuum = match direct_connector(options)? {
                 None => RelayVacuum::OnlyPooler,
-                Some(direct) => {
-                    with_check_timeout(may_vacuum(direct, options, sql.vacuum_pages.clone())).await.unwrap_or(RelayVacuum::Unknown)
-                }
+                Some(direct) => with_check_timeout(may_vacuum(direct, options, sql.vacuum_pages.clone()))
+                    .await
+                    .unwrap_or(RelayVacuum::Unknown),
             };
             findings.push(evaluate::vacuum(&server, &table, relay_vacuum));
         }
@@ -198,7 +209,11 @@ async fn run_checks(
 }
 
 /// Reads the facts about the outbox table, or returns `None` if it is missing.
-async fn read_table(connection: &mut PgConnection, options: &StoreOptions, sql: &Statements) -> Result<Option<Table>, StoreError> {
+async fn read_table(
+    connection: &mut PgConnection,
+    options: &StoreOptions,
+    sql: &Statements,
+) -> Result<Option<Table>, StoreError> {
     let indexes = expected_indexes(options);
     let query = sqlx::query_as(AssertSqlSafe(sql.doctor_table.clone())).bind(indexes).persistent(false);
     let mut transaction = connection.begin().await?;
@@ -234,7 +249,10 @@ async fn check_sequence(connection: &mut PgConnection, options: &StoreOptions, s
 }
 
 /// Finds out who holds the oldest snapshot.
-async fn read_snapshot_holder(connection: &mut PgConnection, sql: &Statements) -> Result<Option<SnapshotHolder>, StoreError> {
+async fn read_snapshot_holder(
+    connection: &mut PgConnection,
+    sql: &Statements,
+) -> Result<Option<SnapshotHolder>, StoreError> {
     match with_check_timeout(session::fetch_in_transaction(connection, sql.oldest_snapshot.clone())).await {
         // The statement estimates ages from the outbox, which is missing or may not be read.
         Err(StoreError::Broken(_)) => {

@@ -58,7 +58,8 @@ impl Responses {
     fn record_miss(&mut self, requested_at: Instant, now: Instant) {
         let last_recorded_at = self.responded_at.max(self.missed_at);
         if last_recorded_at.is_none_or(|at| at <= requested_at) {
-            (self.misses, self.missed_at) = (self.misses.saturating_add(1), Some(now));
+            self.misses = self.misses.saturating_add(1);
+            self.missed_at = Some(now);
         }
     }
 
@@ -276,7 +277,8 @@ mod tests {
 
     #[test]
     fn only_consecutive_misses_make_a_database_unresponsive() {
-        let (mut responses, start) = (Responses::default(), Instant::now());
+        let mut responses = Responses::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(responses.next_check(), Some(Class::Check));
 

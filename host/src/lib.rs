@@ -24,5 +24,7 @@ pub mod chores {
 
 /// [`outboxd_admin::operations`] under its released names.
 pub mod operator {
-    pub use outboxd_admin::operations::{actor as person, dry_run as trial, filter as terms, format as words, *};
+    pub use outboxd_admin::operations::{
+        actor as person, dry_run as trial, filter as terms, format as words, *,
+    };
 }

@@ -1,4 +1,5 @@
-//! Access to the admin UI and the API: the read-only token, forms behind a proxy, and the path prefix.
+//! Access to the admin UI and the API: the read-only token, forms behind a proxy, and the path
+//! prefix.
 
 use std::sync::Arc;
 
@@ -24,14 +25,20 @@ fn with_tokens() -> Admin {
 }
 
 async fn get(admin: &Admin, login: &str, path: &str) -> TestResponse {
-    let request = Request::get(path).header("host", "127.0.0.1:8787").header("authorization", login);
+    let request =
+        Request::get(path).header("host", "127.0.0.1:8787").header("authorization", login);
     send(admin, request.body(Body::empty()).expect("a request")).await
 }
 
 async fn post(admin: &Admin, path: &str, headers: [&str; 3], body: &str) -> TestResponse {
     let named = ["authorization", "origin", "content-type"].into_iter().zip(headers);
-    let request = named.fold(Request::post(path), |request, (name, value)| request.header(name, value));
-    send(admin, request.header("host", "127.0.0.1:8787").body(body.to_owned().into()).expect("a request")).await
+    let request =
+        named.fold(Request::post(path), |request, (name, value)| request.header(name, value));
+    send(
+        admin,
+        request.header("host", "127.0.0.1:8787").body(body.to_owned().into()).expect("a request"),
+    )
+    .await
 }
 
 async fn changes(admin: &Admin) -> usize {
@@ -42,7 +49,8 @@ async fn changes(admin: &Admin) -> usize {
 async fn the_read_only_token_reads_everything_and_changes_nothing() {
     let admin = with_tokens();
     let own = "http://127.0.0.1:8787";
-    for path in ["/", "/messages", "/failures", "/keys", "/changes", "/api/stats", "/api/messages"] {
+    for path in ["/", "/messages", "/failures", "/keys", "/changes", "/api/stats", "/api/messages"]
+    {
         assert_eq!(get(&admin, BOB, path).await.status, StatusCode::OK, "{path}");
     }
     assert_eq!(get(&admin, BOB, "/").await.texts("body.read-only .top .tag"), ["Read-only"]);
@@ -50,10 +58,19 @@ async fn the_read_only_token_reads_everything_and_changes_nothing() {
 
     for path in ["/do/topics/pause", "/do/messages/discard", "/do/keys/skip", "/try"] {
         let refused = post(&admin, path, [BOB, own, FORM], "topic=orders").await;
-        assert!(refused.status == StatusCode::FORBIDDEN && refused.text.contains("read-only"), "{path}");
+        assert!(
+            refused.status == StatusCode::FORBIDDEN && refused.text.contains("read-only"),
+            "{path}"
+        );
     }
     let pause = async |login| {
-        post(&admin, "/api/topics/actions/pause", [login, own, "application/json"], r#"{"topic": "orders"}"#).await
+        post(
+            &admin,
+            "/api/topics/actions/pause",
+            [login, own, "application/json"],
+            r#"{"topic": "orders"}"#,
+        )
+        .await
     };
     let refused = pause("Bearer look").await;
 
@@ -69,13 +86,21 @@ async fn a_form_behind_a_plain_http_proxy_needs_the_csrf_token_of_its_page() {
     let page = get(&admin, ADA, "/").await.text;
     let (_, token) = page.split_once(r#"name="csrf" value=""#).expect("a CSRF token");
     let form = format!("csrf={}&topic=orders", token.split('"').next().expect("its end"));
-    let pause =
-        async |login, body| post(&admin, "/do/topics/pause", [login, "http://outbox.example", FORM], body).await;
+    let pause = async |login, body| {
+        post(&admin, "/do/topics/pause", [login, "http://outbox.example", FORM], body).await
+    };
 
-    for (login, body) in [(ADA, "topic=orders"), (ADA, "csrf=&topic=orders"), (ADA, "csrf=a"), ("Bearer s3cret", &form)]
-    {
+    for (login, body) in [
+        (ADA, "topic=orders"),
+        (ADA, "csrf=&topic=orders"),
+        (ADA, "csrf=a"),
+        ("Bearer s3cret", &form),
+    ] {
         let refused = pause(login, body).await;
-        assert!(refused.status == StatusCode::FORBIDDEN && refused.text.contains("Host"), "{login} {body}");
+        assert!(
+            refused.status == StatusCode::FORBIDDEN && refused.text.contains("Host"),
+            "{login} {body}"
+        );
     }
 
     assert_eq!(changes(&admin).await, 0);
@@ -99,10 +124,17 @@ async fn routes_are_served_with_and_without_the_prefix() {
         ("/tools/outbox?period=day", 308, Some("./outbox/?period=day")),
         ("/tools/outboxkeys", 404, None),
     ] {
-        let request = Request::get(path).header("host", "localhost:9999").body(Body::empty()).expect("a request");
+        let request = Request::get(path)
+            .header("host", "localhost:9999")
+            .body(Body::empty())
+            .expect("a request");
         let response = mounted.clone().oneshot(request).await.expect("infallible");
 
         assert_eq!(response.status(), status, "{path}");
-        assert_eq!(response.headers().get("location").and_then(|to| to.to_str().ok()), location, "{path}");
+        assert_eq!(
+            response.headers().get("location").and_then(|to| to.to_str().ok()),
+            location,
+            "{path}"
+        );
     }
 }

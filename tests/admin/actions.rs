@@ -15,7 +15,12 @@ use crate::router::{admin, get, post_json, send, submit};
 
 fn put(store: &MemoryStore, topic: &str) -> MessageId {
     let delay = Duration::from_secs(3600);
-    store.put(MemoryMessage { topic: topic.into(), payload: b"{}".to_vec(), delay, ..MemoryMessage::default() })
+    store.put(MemoryMessage {
+        topic: topic.into(),
+        payload: b"{}".to_vec(),
+        delay,
+        ..MemoryMessage::default()
+    })
 }
 
 async fn dead(store: &MemoryStore, topic: &str) -> MessageId {
@@ -50,13 +55,16 @@ async fn a_form_acts_on_the_chosen_messages_and_redirects_back() {
 #[tokio::test]
 async fn repeating_a_limited_redrive_reaches_the_dead_letters_behind_those_that_died_again() {
     let store = MemoryStore::default();
-    let ids = [dead(&store, "orders").await, dead(&store, "orders").await, dead(&store, "orders").await];
+    let ids =
+        [dead(&store, "orders").await, dead(&store, "orders").await, dead(&store, "orders").await];
     let terms = [("reason", "discarded")].into_iter().collect();
     let plan = Plan::of_terms(Action::Redrive, &terms, 0).expect("a valid filter");
 
     let first = plan.select(&store, 2).await.expect("in memory");
     let redriven = Selection::Ids(first.ids.clone());
-    bulk::change(&store, Change::Redrive { spacing: Duration::ZERO }, &redriven, 2, &|_| ()).await.expect("in memory");
+    bulk::change(&store, Change::Redrive { spacing: Duration::ZERO }, &redriven, 2, &|_| ())
+        .await
+        .expect("in memory");
     store.advance(Duration::from_secs(1));
     store.discard(&redriven, 2).await.expect("in memory");
     let second = plan.select(&store, 2).await.expect("in memory");
@@ -89,7 +97,8 @@ async fn a_filter_takes_every_match_and_nothing_else() {
     // An operator discarded these messages, so a redrive must name that reason.
     let put_away = json!({ "topic": "orders", "reason": "discarded" });
     let redriven = post_json(&admin, "/api/messages/actions/redrive", put_away).await;
-    let discarded = post_json(&admin, "/api/messages/actions/discard", json!({ "topic": "orders" })).await;
+    let discarded =
+        post_json(&admin, "/api/messages/actions/discard", json!({ "topic": "orders" })).await;
 
     assert_eq!(redriven.text, r#"{"changed":1100,"more":false}"#);
     assert_eq!(discarded.text, r#"{"changed":1100,"more":false}"#);
@@ -113,7 +122,10 @@ async fn a_request_that_names_no_message_changes_nothing() {
         assert_eq!(answer.status, StatusCode::BAD_REQUEST, "{body}: {}", answer.text);
         assert!(error_of(&answer.text).len() > 10, "{}", answer.text);
     }
-    assert_eq!(submit(&admin, "/do/messages/redrive", "back=/&topic=&reason=").await.status, StatusCode::BAD_REQUEST);
+    assert_eq!(
+        submit(&admin, "/do/messages/redrive", "back=/&topic=&reason=").await.status,
+        StatusCode::BAD_REQUEST
+    );
     assert_eq!(state_of(&store, id).await, "dead");
 }
 
@@ -133,14 +145,25 @@ async fn unknown_paths_of_the_api_are_errors_as_json() {
         assert_eq!(answer.status, StatusCode::NOT_FOUND, "{}", answer.text);
         assert!(!error_of(&answer.text).is_empty());
     }
-    assert_eq!(submit(&admin, "/do/messages/explode", "all=true").await.status, StatusCode::NOT_FOUND);
-    let elsewhere = Request::get("/api/none").header("host", "evil.example").body(Body::empty()).expect("a request");
-    assert_eq!(send(&admin, elsewhere).await.status, StatusCode::FORBIDDEN, "it is guarded as all the rest");
+    assert_eq!(
+        submit(&admin, "/do/messages/explode", "all=true").await.status,
+        StatusCode::NOT_FOUND
+    );
+    let elsewhere = Request::get("/api/none")
+        .header("host", "evil.example")
+        .body(Body::empty())
+        .expect("a request");
+    assert_eq!(
+        send(&admin, elsewhere).await.status,
+        StatusCode::FORBIDDEN,
+        "it is guarded as all the rest"
+    );
 }
 
 /// The error text in a response of the API.
 fn error_of(text: &str) -> String {
-    let answer: Value = serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"));
+    let answer: Value =
+        serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"));
     answer["error"].as_str().unwrap_or_else(|| panic!("no error: {text}")).to_owned()
 }
 
@@ -149,7 +172,9 @@ async fn a_request_changes_ten_thousand_at_most_and_says_that_more_may_match() {
     let store = Arc::new(MemoryStore::default());
     let ids: Vec<MessageId> = (0..10_001).map(|_| put(&store, "orders")).collect();
     let admin = admin(store.clone(), vec![], vec![]);
-    let due_at = async |id| store.show(id).await.expect("in memory").expect("is there").summary.available_at_ms;
+    let due_at = async |id| {
+        store.show(id).await.expect("in memory").expect("is there").summary.available_at_ms
+    };
 
     for (action, reason, notice) in [
         ("retry-now", "", "Due now: 10000. More messages may match: repeat the action."),
@@ -160,32 +185,47 @@ async fn a_request_changes_ten_thousand_at_most_and_says_that_more_may_match() {
             "Redriven: 10000. They will be delivered again, 100 per second. More messages may match: repeat the action.",
         ),
     ] {
-        let first =
-            submit(&admin, &format!("/do/messages/{action}"), &format!("topic=orders&reason={reason}&back=/messages"))
-                .await;
+        let first = submit(
+            &admin,
+            &format!("/do/messages/{action}"),
+            &format!("topic=orders&reason={reason}&back=/messages"),
+        )
+        .await;
         assert!(get(&admin, &first.location).await.text.contains(notice), "{}", first.location);
         if action == "redrive" {
-            assert_eq!(due_at(ids[9_999]).await - due_at(ids[0]).await, 99_990, "they are spread, 100 a second");
+            assert_eq!(
+                due_at(ids[9_999]).await - due_at(ids[0]).await,
+                99_990,
+                "they are spread, 100 a second"
+            );
         }
         let rest = match reason {
             "" => json!({ "topic": "orders" }),
             reason => json!({ "topic": "orders", "reason": reason }),
         };
         let second = post_json(&admin, &format!("/api/messages/actions/{action}"), rest).await;
-        assert_eq!([&second.json()["changed"], &second.json()["more"]], [&json!(1), &json!(false)], "{action}");
+        assert_eq!(
+            [&second.json()["changed"], &second.json()["more"]],
+            [&json!(1), &json!(false)],
+            "{action}"
+        );
     }
 }
 
 #[tokio::test]
 async fn a_message_that_is_due_already_keeps_its_place() {
     let store = Arc::new(MemoryStore::default());
-    let overdue =
-        store.put(MemoryMessage { topic: "orders".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+    let overdue = store.put(MemoryMessage {
+        topic: "orders".into(),
+        payload: b"{}".to_vec(),
+        ..MemoryMessage::default()
+    });
     store.advance(Duration::from_secs(600));
     let waiting = put(&store, "orders");
     let admin = admin(store.clone(), vec![], vec![]);
 
-    let by_filter = post_json(&admin, "/api/messages/actions/retry-now", json!({ "all": true })).await;
+    let by_filter =
+        post_json(&admin, "/api/messages/actions/retry-now", json!({ "all": true })).await;
     let ids = json!({ "ids": [overdue.to_string(), waiting.to_string()] });
     let by_id = post_json(&admin, "/api/messages/actions/retry-now", ids).await;
 
@@ -200,13 +240,15 @@ async fn a_message_can_be_retried_now_and_discarded() {
     let store = Arc::new(MemoryStore::default());
     let id = put(&store, "orders");
     let admin = admin(store.clone(), vec![], vec![]);
-    let due_at = store.show(id).await.expect("in memory").expect("is there").summary.available_at_ms;
+    let due_at =
+        store.show(id).await.expect("in memory").expect("is there").summary.available_at_ms;
 
     submit(&admin, "/do/messages/retry-now", &format!("id={id}")).await;
     let message = store.show(id).await.expect("in memory").expect("is there").summary;
     assert!(message.available_at_ms < due_at - 3_000_000, "it was due in an hour");
 
-    let answer = submit(&admin, "/do/messages/discard", &format!("id={id}&back=/messages/{id}")).await;
+    let answer =
+        submit(&admin, "/do/messages/discard", &format!("id={id}&back=/messages/{id}")).await;
     assert_eq!(state_of(&store, id).await, "dead");
     assert!(get(&admin, &answer.location).await.text.contains("discarded by an operator"));
 }
@@ -239,7 +281,9 @@ async fn pages_of_a_list_show_each_message_once() {
         let page = scraper::Html::parse_document(&get(&admin, &path).await.text);
         let attributes = |css: &str, name: &str| -> Vec<String> {
             let selector = scraper::Selector::parse(css).expect("a selector");
-            page.select(&selector).map(|element| element.attr(name).expect("it has one").to_owned()).collect()
+            page.select(&selector)
+                .map(|element| element.attr(name).expect("it has one").to_owned())
+                .collect()
         };
         seen.extend(attributes(".rows input[name=id]", "value"));
         next = attributes("a[rel=next]", "href").pop();
@@ -271,16 +315,24 @@ async fn the_api_lists_and_shows_as_the_command_line_does() {
     put(&store, "orders");
     let admin = admin(store.clone(), vec![], vec![]);
 
-    let list: Value = serde_json::from_str(&get(&admin, "/api/messages?state=dead").await.text).expect("JSON");
-    let shown: Value = serde_json::from_str(&get(&admin, &format!("/api/messages/{id}")).await.text).expect("JSON");
+    let list: Value =
+        serde_json::from_str(&get(&admin, "/api/messages?state=dead").await.text).expect("JSON");
+    let shown: Value =
+        serde_json::from_str(&get(&admin, &format!("/api/messages/{id}")).await.text)
+            .expect("JSON");
 
     let filter = MessageFilter { state: Some(State::Dead), ..MessageFilter::default() };
     assert_eq!(list, json!(store.list(&filter, None, 10).await.expect("in memory")));
-    for (field, value) in json!(store.show(id).await.expect("in memory")).as_object().expect("an object") {
+    for (field, value) in
+        json!(store.show(id).await.expect("in memory")).as_object().expect("an object")
+    {
         assert_eq!(shown.get(field), Some(value), "{field}");
     }
     assert_eq!(get(&admin, "/api/messages?state=deaf").await.status, StatusCode::BAD_REQUEST);
-    assert_eq!(get(&admin, &format!("/api/messages/{}", uuid::Uuid::nil())).await.status, StatusCode::NOT_FOUND);
+    assert_eq!(
+        get(&admin, &format!("/api/messages/{}", uuid::Uuid::nil())).await.status,
+        StatusCode::NOT_FOUND
+    );
 }
 
 #[tokio::test]
@@ -293,7 +345,8 @@ async fn a_listing_of_the_api_has_a_thousand_messages_at_most() {
 
     for (query, expected) in [("", 100), ("?limit=7", 7), ("?limit=5000", 1000)] {
         let list: Value =
-            serde_json::from_str(&get(&admin, &format!("/api/messages{query}")).await.text).expect("JSON");
+            serde_json::from_str(&get(&admin, &format!("/api/messages{query}")).await.text)
+                .expect("JSON");
         assert_eq!(list.as_array().map(Vec::len), Some(expected), "{query}");
     }
 }
@@ -309,23 +362,36 @@ async fn a_cross_site_request_changes_nothing() {
     for headers in [
         vec![own, ("origin", "http://evil.example")],
         vec![own, ("origin", "null")],
-        vec![own, ("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", "document")],
+        vec![
+            own,
+            ("sec-fetch-site", "cross-site"),
+            ("sec-fetch-mode", "navigate"),
+            ("sec-fetch-dest", "document"),
+        ],
         vec![own, ("sec-fetch-site", "same-site"), ("origin", "http://127.0.0.1:9000")],
-        vec![("host", "evil.example:8787"), ("origin", "http://evil.example:8787"), ("sec-fetch-site", "same-origin")],
+        vec![
+            ("host", "evil.example:8787"),
+            ("origin", "http://evil.example:8787"),
+            ("sec-fetch-site", "same-origin"),
+        ],
     ] {
-        let request = headers
-            .iter()
-            .fold(Request::post("/do/messages/redrive").header("content-type", form), |request, (name, value)| {
-                request.header(*name, *value)
-            });
-        let answer = send(&admin, request.body(Body::from(format!("id={id}"))).expect("a request")).await;
+        let request = headers.iter().fold(
+            Request::post("/do/messages/redrive").header("content-type", form),
+            |request, (name, value)| request.header(*name, *value),
+        );
+        let answer =
+            send(&admin, request.body(Body::from(format!("id={id}"))).expect("a request")).await;
         assert_eq!(answer.status, StatusCode::FORBIDDEN, "{headers:?}");
     }
     // The first form does not name its site, the second is sent to the API.
     let bare = |path: &str| Request::post(path).header("host", own.1).header("content-type", form);
     let fields = Body::from(format!("id={id}"));
     let hidden = send(&admin, bare("/do/messages/redrive").body(fields).expect("a request")).await;
-    let simple = send(&admin, bare("/api/messages/actions/redrive").body(Body::from("{}")).expect("a request")).await;
+    let simple = send(
+        &admin,
+        bare("/api/messages/actions/redrive").body(Body::from("{}")).expect("a request"),
+    )
+    .await;
     assert_eq!((hidden.status, simple.status), (StatusCode::BAD_REQUEST, StatusCode::BAD_REQUEST));
     assert_eq!(state_of(&store, id).await, "dead");
 }
@@ -334,11 +400,20 @@ async fn a_cross_site_request_changes_nothing() {
 async fn a_form_never_redirects_to_another_site() {
     let admin = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
 
-    for back in
-        ["//evil.example", "https://evil.example/", "/%5Cevil.example", "%2F%2Fevil.example", "/a%0D%0Ax:+y", ""]
-    {
+    for back in [
+        "//evil.example",
+        "https://evil.example/",
+        "/%5Cevil.example",
+        "%2F%2Fevil.example",
+        "/a%0D%0Ax:+y",
+        "",
+    ] {
         let answer = submit(&admin, "/do/topics/pause", &format!("topic=a&back={back}")).await;
-        assert!(answer.location.starts_with("/?done=pause"), "{back:?} leads to {:?}", answer.location);
+        assert!(
+            answer.location.starts_with("/?done=pause"),
+            "{back:?} leads to {:?}",
+            answer.location
+        );
     }
 }
 
@@ -346,7 +421,9 @@ async fn a_form_never_redirects_to_another_site() {
 async fn wrong_paths_and_methods_are_refused() {
     let admin = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
 
-    for path in ["/assets/../Cargo.toml", "/assets/%2e%2e%2fCargo.toml", "/api/none", "/messages/1/2"] {
+    for path in
+        ["/assets/../Cargo.toml", "/assets/%2e%2e%2fCargo.toml", "/api/none", "/messages/1/2"]
+    {
         assert_eq!(get(&admin, path).await.status, StatusCode::NOT_FOUND, "{path}");
     }
     for path in ["/do/messages/redrive", "/do/topics/pause", "/api/messages/actions/redrive"] {
@@ -354,5 +431,8 @@ async fn wrong_paths_and_methods_are_refused() {
     }
     assert_eq!(submit(&admin, "/", "").await.status, StatusCode::METHOD_NOT_ALLOWED);
     let large = "a".repeat(300 << 10);
-    assert_ne!(submit(&admin, "/do/topics/pause", &format!("topic={large}")).await.status, StatusCode::SEE_OTHER);
+    assert_ne!(
+        submit(&admin, "/do/topics/pause", &format!("topic={large}")).await.status,
+        StatusCode::SEE_OTHER
+    );
 }

@@ -42,7 +42,10 @@ impl TestServer {
     /// Sends a request and returns its status.
     async fn status(&self, path: &str, authorization: &str) -> String {
         let mut stream = self.connect().await;
-        let head = format!("GET {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{authorization}\r\n", self.address);
+        let head = format!(
+            "GET {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{authorization}\r\n",
+            self.address
+        );
         stream.write_all(head.as_bytes()).await.expect("sent");
         status(&read_until_closed(&mut stream).await)
     }
@@ -70,7 +73,9 @@ fn status(answer: &str) -> String {
 async fn a_client_that_guesses_tokens_is_refused_for_a_while_even_with_the_right_one() {
     let server = TestServer::start().await;
     let bearer = |token: &str| format!("authorization: Bearer {token}\r\n");
-    let basic = |n| format!("authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("anyone:other{n}")));
+    let basic = |n| {
+        format!("authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("anyone:other{n}")))
+    };
     for _ in 0..20 {
         assert_eq!(server.status("/", "").await, "401", "to be asked for the token is no guess");
     }
@@ -82,7 +87,11 @@ async fn a_client_that_guesses_tokens_is_refused_for_a_while_even_with_the_right
     }
 
     assert_eq!(server.status("/", &bearer("wrong")).await, "429");
-    assert_eq!(server.status("/", &bearer(TOKEN)).await, "429", "else the guess that is right would be told apart");
+    assert_eq!(
+        server.status("/", &bearer(TOKEN)).await,
+        "429",
+        "else the guess that is right would be told apart"
+    );
     assert_eq!(server.status("/healthz", "").await, "200");
 }
 

@@ -18,12 +18,18 @@ const TOKEN: &str = "canaryCANARY0123456789";
 /// Adds an endpoint, and returns a successful request for each route.
 pub async fn requests(admin: &Admin) -> Vec<(String, Option<Value>)> {
     let new = json!({ "tenant": "acme", "url": "https://a.example/", "topics": ["*"], "headers": { "a": "b" } });
-    let id = post_json(admin, "/api/endpoints", new.clone()).await.json()["id"].as_str().unwrap().to_owned();
+    let id = post_json(admin, "/api/endpoints", new.clone()).await.json()["id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let own = |rest: &str, body| (format!("/api/endpoints/{id}{rest}"), body);
     vec![
         ("/api/endpoints".into(), Some(new)),
         ("/api/endpoints?limit=1".into(), None),
-        ("/api/replay".into(), Some(json!({ "topic": "orders", "dry_run": true, "with_selection": true }))),
+        (
+            "/api/replay".into(),
+            Some(json!({ "topic": "orders", "dry_run": true, "with_selection": true })),
+        ),
         own("/update", Some(json!({ "url": "https://b.example/" }))),
         own("/rotate", Some(json!({ "grace": "1h" }))),
         own("/disable", Some(json!({ "reason": "unpaid" }))),
@@ -39,18 +45,25 @@ pub async fn requests(admin: &Admin) -> Vec<(String, Option<Value>)> {
 async fn every_change_is_audited_and_no_later_response_has_a_secret() {
     let outbox = FanOutFixture::new();
     let url = format!("https://a.example/{TOKEN}?api_key={TOKEN}");
-    let added = outbox.post("endpoints", json!({ "tenant": "acme", "url": url, "headers": { "x-key": TOKEN } })).await;
+    let added = outbox
+        .post("endpoints", json!({ "tenant": "acme", "url": url, "headers": { "x-key": TOKEN } }))
+        .await;
     let id = added["id"].as_str().unwrap();
-    let act = async |action: &str, body| outbox.post(&format!("endpoints/{id}/{action}"), body).await;
+    let act =
+        async |action: &str, body| outbox.post(&format!("endpoints/{id}/{action}"), body).await;
     let rotated = act("rotate", json!({})).await;
-    let secrets = [&added, &rotated].map(|response| response["secret"].as_str().unwrap().to_owned());
+    let secrets =
+        [&added, &rotated].map(|response| response["secret"].as_str().unwrap().to_owned());
     let target = outbox.admin.store.endpoint_targets(&[id.to_owned()]).await.unwrap().remove(0);
     assert_eq!(target.secrets, [secrets[1].clone(), secrets[0].clone()]);
 
     let mut seen = String::new();
-    for (action, body) in
-        [("update", json!({ "url": url })), ("test", json!({})), ("disable", json!({})), ("enable", json!({}))]
-    {
+    for (action, body) in [
+        ("update", json!({ "url": url })),
+        ("test", json!({})),
+        ("disable", json!({})),
+        ("enable", json!({})),
+    ] {
         seen += &act(action, body).await.to_string();
     }
     for path in ["/endpoints", &format!("/endpoints/{id}"), "/changes", "/messages"] {
@@ -78,15 +91,29 @@ async fn neither_the_read_only_token_nor_another_tenant_changes_an_endpoint() {
     let paths = ["update", "rotate", "disable", "enable", "delete", "test"]
         .map(|action| format!("/api/endpoints/{id}/{action}"));
     for path in &paths {
-        assert_eq!(post_json(&outbox.admin, &format!("{path}?tenant=globex"), json!({})).await.status, 404, "{path}");
+        assert_eq!(
+            post_json(&outbox.admin, &format!("{path}?tenant=globex"), json!({})).await.status,
+            404,
+            "{path}"
+        );
     }
-    assert_eq!(get(&outbox.admin, &format!("/api/endpoints/{id}/deliveries?tenant=")).await.status, 404);
+    assert_eq!(
+        get(&outbox.admin, &format!("/api/endpoints/{id}/deliveries?tenant=")).await.status,
+        404
+    );
     outbox.admin.token.store(Some(std::sync::Arc::new("s3cret".into())));
     outbox.admin.read_only_token.store(Some(std::sync::Arc::new("look".into())));
 
-    for path in paths.iter().map(String::as_str).chain(["/api/endpoints", "/api/replay", "/do/endpoints/rotate"]) {
-        let request = Request::post(path).header("host", "127.0.0.1:8787").header("authorization", "Bearer look");
-        let request = request.header("content-type", "application/json").body(Body::from("{}")).unwrap();
+    for path in paths.iter().map(String::as_str).chain([
+        "/api/endpoints",
+        "/api/replay",
+        "/do/endpoints/rotate",
+    ]) {
+        let request = Request::post(path)
+            .header("host", "127.0.0.1:8787")
+            .header("authorization", "Bearer look");
+        let request =
+            request.header("content-type", "application/json").body(Body::from("{}")).unwrap();
         assert_eq!(send(&outbox.admin, request).await.status, 403, "{path}");
     }
     assert_eq!(outbox.audit_log().await.len(), 1);
@@ -110,7 +137,11 @@ async fn invalid_input_is_refused_without_quoting_it_and_leaves_no_audit_entry()
         (own("enable"), json!({ "resend": true, "rate": "0" }), "20/s"),
     ] {
         let response = post_json(&outbox.admin, &path, body).await;
-        assert!(response.status == 400 && response.text.contains(words), "{path}: {}", response.text);
+        assert!(
+            response.status == 400 && response.text.contains(words),
+            "{path}: {}",
+            response.text
+        );
         assert!(!response.text.contains(TOKEN), "{}", response.text);
     }
     assert_eq!(outbox.audit_log().await.len(), 1);
@@ -130,13 +161,25 @@ async fn pages_of_the_list_cover_each_match_once() {
     let mut listed = Vec::new();
     let mut after = Some(String::new());
     while let Some(more) = after {
-        let page = get(&outbox.admin, &format!("/api/endpoints?tenant=acme&state=enabled&limit=2{more}")).await.json();
-        listed.extend(page["endpoints"].as_array().unwrap().iter().map(|one| one["id"].as_str().unwrap().to_owned()));
+        let page =
+            get(&outbox.admin, &format!("/api/endpoints?tenant=acme&state=enabled&limit=2{more}"))
+                .await
+                .json();
+        listed.extend(
+            page["endpoints"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|one| one["id"].as_str().unwrap().to_owned()),
+        );
         after = page["next"].as_str().map(|next| format!("&after={next}"));
     }
 
     assert_eq!(listed, Vec::from_iter(ours));
-    assert_eq!(get(&outbox.admin, "/endpoints?state=disabled").await.texts(".rows .title code"), [disabled]);
+    assert_eq!(
+        get(&outbox.admin, "/endpoints?state=disabled").await.texts(".rows .title code"),
+        [disabled]
+    );
 }
 
 #[tokio::test]
@@ -154,7 +197,9 @@ async fn enabling_resends_only_that_endpoints_dead_letters() {
     outbox.order("acme").await;
     outbox.post(&format!("endpoints/{id}/disable"), json!({})).await;
 
-    let done = submit(&outbox.admin, "/do/endpoints/resend", &format!("id={id}&back=%2Fendpoints%2F{id}")).await;
+    let done =
+        submit(&outbox.admin, "/do/endpoints/resend", &format!("id={id}&back=%2Fendpoints%2F{id}"))
+            .await;
 
     let page = get(&outbox.admin, &done.location).await;
     assert_eq!(page.texts(".notice"), ["The endpoint is enabled. Messages to resend: 1."]);
@@ -170,16 +215,23 @@ async fn the_forms_add_edit_and_rotate() {
     let form = "tenant=acme&url=https%3A%2F%2Fa.example%2F&topics=a.*%0D%0Ab%0D%0A&headers=x-key%3Da%3Db&secret=";
     let added = submit(&outbox.admin, "/do/endpoints/add", form).await;
     let id = added.link(".question a").replace("/endpoints/", "");
-    let stored = async || outbox.admin.store.endpoint_targets(std::slice::from_ref(&id)).await.unwrap().remove(0);
+    let stored = async || {
+        outbox.admin.store.endpoint_targets(std::slice::from_ref(&id)).await.unwrap().remove(0)
+    };
     assert_eq!(
         (stored().await.secrets, stored().await.endpoint.topics),
         (added.texts("#secret"), vec!["a.*".into(), "b".into()])
     );
 
     submit(&outbox.admin, "/do/endpoints/update", &format!("id={id}&url=&topics=c&headers=")).await;
-    assert_eq!((&*stored().await.headers["x-key"], &*stored().await.endpoint.url), ("a=b", "https://a.example/"));
-    submit(&outbox.admin, "/do/endpoints/update", &format!("id={id}&topics=c&no_headers=true")).await;
-    let rotated = submit(&outbox.admin, "/do/endpoints/rotate", &format!("id={id}&grace=0s&secret=")).await;
+    assert_eq!(
+        (&*stored().await.headers["x-key"], &*stored().await.endpoint.url),
+        ("a=b", "https://a.example/")
+    );
+    submit(&outbox.admin, "/do/endpoints/update", &format!("id={id}&topics=c&no_headers=true"))
+        .await;
+    let rotated =
+        submit(&outbox.admin, "/do/endpoints/rotate", &format!("id={id}&grace=0s&secret=")).await;
 
     let target = stored().await;
     assert_eq!(
@@ -188,13 +240,17 @@ async fn the_forms_add_edit_and_rotate() {
     );
 }
 
-/// Renders the pages of an endpoint whose tenant, URL, topics, reason and last error contain `text`.
+/// Renders the pages of an endpoint whose tenant, URL, topics, reason and last error contain
+/// `text`.
 async fn pages(text: &str) -> Vec<String> {
     let outbox = FanOutFixture::new();
-    let only = |keeps: fn(&char) -> bool| -> String { text.chars().filter(keeps).take(60).collect() };
+    let only =
+        |keeps: fn(&char) -> bool| -> String { text.chars().filter(keeps).take(60).collect() };
     let name = format!("a{}", only(|char| !char.is_control() && *char != '*'));
     let url = format!("https://a.example/{}", only(|char| char.is_ascii_graphic() && *char != '#'));
-    let added = outbox.post("endpoints", json!({ "tenant": name, "url": url, "topics": [name, "orders.*"] })).await;
+    let added = outbox
+        .post("endpoints", json!({ "tenant": name, "url": url, "topics": [name, "orders.*"] }))
+        .await;
     let id = added["id"].as_str().unwrap();
     let failed = Transition::Dead { reason: Reason::Cancelled, error: text.into() };
     outbox.endpoint_copy(id, &name, outbox.order(&name).await, failed).await;
@@ -209,7 +265,8 @@ async fn pages(text: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn a_customers_text_adds_no_element_attribute_or_link() {
-    let expected: Vec<Vec<String>> = pages("harmless").await.iter().map(|page| shape(page)).collect();
+    let expected: Vec<Vec<String>> =
+        pages("harmless").await.iter().map(|page| shape(page)).collect();
     for text in CORPUS.lines() {
         for (page, expected) in pages(text).await.iter().zip(&expected) {
             assert!(shape(page) == *expected && all_urls_are_local(page), "{text}: {page}");

@@ -5,17 +5,23 @@ macro_rules! endpoints_in_memory {
         const _: () = {
             use outboxd_core::{Draft, MessageId};
             use outboxd_store::{
-                Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget, MemoryStore, NewEndpoint,
-                OutboxEndpoints, StoreError,
+                Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget,
+                MemoryStore, NewEndpoint, OutboxEndpoints, StoreError,
             };
 
             #[async_trait::async_trait]
             impl OutboxEndpoints for $store {
-                async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
+                async fn endpoints_of(
+                    &self,
+                    tenants: &[String],
+                ) -> Result<Vec<Endpoint>, StoreError> {
                     let $this = self;
                     MemoryStore::endpoints_of($memory, tenants).await
                 }
-                async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
+                async fn endpoint_targets(
+                    &self,
+                    ids: &[String],
+                ) -> Result<Vec<EndpointTarget>, StoreError> {
                     let $this = self;
                     MemoryStore::endpoint_targets($memory, ids).await
                 }
@@ -28,7 +34,11 @@ macro_rules! endpoints_in_memory {
                     let $this = self;
                     MemoryStore::record_endpoint_failure($memory, id, revision, error).await
                 }
-                async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
+                async fn record_endpoint_success(
+                    &self,
+                    id: &str,
+                    revision: i64,
+                ) -> Result<(), StoreError> {
                     let $this = self;
                     MemoryStore::record_endpoint_success($memory, id, revision).await
                 }
@@ -40,7 +50,8 @@ macro_rules! endpoints_in_memory {
                     message: &Draft,
                 ) -> Result<bool, StoreError> {
                     let $this = self;
-                    MemoryStore::disable_failing_endpoint($memory, id, revision, reason, message).await
+                    MemoryStore::disable_failing_endpoint($memory, id, revision, reason, message)
+                        .await
                 }
                 async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError> {
                     let $this = self;
@@ -63,7 +74,11 @@ macro_rules! endpoints_in_memory {
                     let $this = self;
                     MemoryStore::add_endpoint($memory, new).await
                 }
-                async fn change_endpoint(&self, id: &str, change: &EndpointChange) -> Result<bool, StoreError> {
+                async fn change_endpoint(
+                    &self,
+                    id: &str,
+                    change: &EndpointChange,
+                ) -> Result<bool, StoreError> {
                     let $this = self;
                     MemoryStore::change_endpoint($memory, id, change).await
                 }

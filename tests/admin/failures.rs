@@ -19,13 +19,24 @@ async fn settle_with_status(store: &Arc<MemoryStore>, count: u32, status: u16) {
     let recent = Arc::new(Recent::default());
     let relay = Metered::new(store.clone(), recent.clone());
     for _ in 0..count {
-        store.put(MemoryMessage { topic: "orders".into(), payload: b"{}".into(), ..MemoryMessage::default() });
+        store.put(MemoryMessage {
+            topic: "orders".into(),
+            payload: b"{}".into(),
+            ..MemoryMessage::default()
+        });
     }
-    let claimed = relay.claim(&[Lane::new("orders", count, Order::None)], Duration::from_secs(30), 3).await.unwrap();
+    let claimed = relay
+        .claim(&[Lane::new("orders", count, Order::None)], Duration::from_secs(30), 3)
+        .await
+        .unwrap();
     for claim in claimed.claims {
-        let clues = Clues { request: Some("POST https://hooks.example.com/in".into()), ..Clues::default() };
-        let record =
-            AttemptRecord { http_status: Some(status), clues: Some(clues.into()), ..AttemptRecord::of(claim.attempt) };
+        let clues =
+            Clues { request: Some("POST https://hooks.example.com/in".into()), ..Clues::default() };
+        let record = AttemptRecord {
+            http_status: Some(status),
+            clues: Some(clues.into()),
+            ..AttemptRecord::of(claim.attempt)
+        };
         let dead = Transition::Dead { reason: Reason::Retry, error: claim.message.id.to_string() };
         let transition = if status == 200 { Transition::Delivered } else { dead };
         relay.settle(&[Settlement { record, ..Settlement::of(&claim, transition) }]).await.unwrap();
@@ -50,7 +61,10 @@ async fn failures_of_all_relays_lead_from_their_cause_to_a_message_and_its_reque
     let messages = get(&admin, &groups.link(".group .title")).await;
     let message = get(&admin, &messages.link(".rows .title")).await;
 
-    assert_eq!(groups.texts(".group .title"), ["503 from hooks.example.com", "400 from hooks.example.com"]);
+    assert_eq!(
+        groups.texts(".group .title"),
+        ["503 from hooks.example.com", "400 from hooks.example.com"]
+    );
     assert_eq!(groups.texts(".group .hint")[0], "36 times since 2026-01-01 00:04 UTC · orders");
     assert_eq!(messages.texts("h2"), ["36 messages"]);
     assert_eq!(message.texts("#live-state"), ["dead Gave up after 1 attempt."]);
@@ -67,18 +81,25 @@ async fn a_bar_of_the_chart_leads_to_its_own_messages() {
 
     assert_eq!(overview.texts(".legend b"), ["5 delivered messages", "38 failed attempts"]);
     assert_eq!(get(&admin, &overview.link(".bars.good a")).await.texts("h2"), ["4 messages"]);
-    assert_eq!(get(&admin, &overview.link(".bars.bad a:last-child")).await.texts("h2"), ["400 from hooks.example.com"]);
+    assert_eq!(
+        get(&admin, &overview.link(".bars.bad a:last-child")).await.texts("h2"),
+        ["400 from hooks.example.com"]
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_redrive_of_one_cause_is_counted_spread_stopped_and_audited() {
     let admin = admin_with_failures().await;
     let question = get(&admin, &get(&admin, "/failures").await.link(".group .primary")).await;
-    let dry = post_json(&admin, "/api/messages/actions/redrive", json!({ "all": true, "dry_run": true })).await;
+    let dry =
+        post_json(&admin, "/api/messages/actions/redrive", json!({ "all": true, "dry_run": true }))
+            .await;
     assert_eq!(question.texts("h1"), ["Redrive 36 dead letters?"]);
     assert_eq!(dry.json(), json!({ "count": 38, "more": false }));
 
-    let done = submit(&admin, "/do/messages/redrive", "where.cause=503+from+hooks.example.com&rate=1/s").await;
+    let done =
+        submit(&admin, "/do/messages/redrive", "where.cause=503+from+hooks.example.com&rate=1/s")
+            .await;
 
     let waiting = get(&admin, "/api/messages?state=pending").await.json();
     let due = |index: usize| waiting[index]["available_at_ms"].as_i64().expect("a time");
@@ -109,11 +130,18 @@ async fn the_audit_log_records_the_user_name_and_never_the_token() {
         ("Basic czNjcmV0OnMzY3JldA==", "the admin token"),
         ("Bearer s3cret", "the admin token"),
     ] {
-        let request = Request::post("/api/topics/actions/pause").header("host", "relay").header("authorization", login);
-        let request = request.header("content-type", "application/json").body(r#"{"topic": "orders"}"#.into());
+        let request = Request::post("/api/topics/actions/pause")
+            .header("host", "relay")
+            .header("authorization", login);
+        let request = request
+            .header("content-type", "application/json")
+            .body(r#"{"topic": "orders"}"#.into());
         assert_eq!(send(&admin, request.expect("a request")).await.status, 200);
 
-        assert_eq!(admin.store.interventions(1).await.expect("in memory")[0].who, format!("{who} from 0.0.0.0"));
+        assert_eq!(
+            admin.store.interventions(1).await.expect("in memory")[0].who,
+            format!("{who} from 0.0.0.0")
+        );
     }
 }
 

@@ -7,10 +7,12 @@ use std::time::Duration;
 use outboxd::admin::Admin;
 use outboxd::handler::{Handlers, Route};
 use outboxd_core::{
-    AttemptRecord, EndpointCopy, Lane, MessageId, Order, Original, Reason, Routing, Settlement, Subscription,
-    TenantSource, TopicPattern, Transition,
+    AttemptRecord, EndpointCopy, Lane, MessageId, Order, Original, Reason, Routing, Settlement,
+    Subscription, TenantSource, TopicPattern, Transition,
 };
-use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin as _, OutboxStore as _};
+use outboxd_store::{
+    MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin as _, OutboxStore as _,
+};
 use serde_json::{Value, json};
 
 use crate::router::{admin, post_json};
@@ -37,8 +39,11 @@ impl Handlers for Plugins {
             subscriptions: vec![subscription.clone()],
             tenant: (name == "hooks").then(|| TenantSource::Header("tenant".into())),
         };
-        let owner =
-            Routing { plugin: "mailer".into(), topics: vec![TopicPattern::Exact("mail".into())], ..Routing::default() };
+        let owner = Routing {
+            plugin: "mailer".into(),
+            topics: vec![TopicPattern::Exact("mail".into())],
+            ..Routing::default()
+        };
         vec![owner, subscriber("crm"), subscriber("lake"), subscriber("hooks")]
     }
 }
@@ -49,8 +54,14 @@ pub struct FanOutFixture {
 }
 
 pub fn message(topic: &str, headers: &[(&str, &str)]) -> MemoryMessage {
-    let headers = headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-    MemoryMessage { topic: topic.into(), payload: b"{}".to_vec(), headers, ..MemoryMessage::default() }
+    let headers =
+        headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    MemoryMessage {
+        topic: topic.into(),
+        payload: b"{}".to_vec(),
+        headers,
+        ..MemoryMessage::default()
+    }
 }
 
 pub fn dead(reason: Reason) -> Transition {
@@ -65,7 +76,8 @@ impl FanOutFixture {
         FanOutFixture { store, admin }
     }
 
-    /// Ends an attempt of each due message of a topic. As in a relay, only one that a plugin handled has a digest.
+    /// Ends an attempt of each due message of a topic. As in a relay, only one that a plugin
+    /// handled has a digest.
     pub async fn finish(&self, topic: &str, transition: Transition) {
         let lanes = [Lane::new(topic, 20_000, Order::None)];
         let claims = self.store.claim(&lanes, Duration::from_secs(30), 3).await.unwrap().claims;
@@ -88,8 +100,16 @@ impl FanOutFixture {
         self.finished(message(ORDERS, &[("tenant", tenant)]), Transition::Delivered).await
     }
 
-    pub async fn copy(&self, subscriber: &str, original: MessageId, transition: Transition) -> MessageId {
-        let copy = message(&format!("{subscriber}/{ORDERS}"), &[("outboxd-original", &original.to_string())]);
+    pub async fn copy(
+        &self,
+        subscriber: &str,
+        original: MessageId,
+        transition: Transition,
+    ) -> MessageId {
+        let copy = message(
+            &format!("{subscriber}/{ORDERS}"),
+            &[("outboxd-original", &original.to_string())],
+        );
         self.finished(copy, transition).await
     }
 
@@ -102,7 +122,11 @@ impl FanOutFixture {
     ) -> MessageId {
         let original = Original { id: &of.to_string(), topic: ORDERS, key: None };
         let copy = EndpointCopy::new("hooks", endpoint, tenant, original);
-        let copy = MemoryMessage { key: Some(copy.endpoint), headers: copy.headers, ..message(&copy.topic, &[]) };
+        let copy = MemoryMessage {
+            key: Some(copy.endpoint),
+            headers: copy.headers,
+            ..message(&copy.topic, &[])
+        };
         self.finished(copy, transition).await
     }
 
@@ -114,13 +138,16 @@ impl FanOutFixture {
     }
 
     pub async fn add_endpoint(&self, tenant: &str) -> String {
-        let added = self.post("endpoints", json!({ "tenant": tenant, "url": "https://a.example/hooks" })).await;
+        let added = self
+            .post("endpoints", json!({ "tenant": tenant, "url": "https://a.example/hooks" }))
+            .await;
         added["id"].as_str().unwrap().into()
     }
 
     /// The IDs of the pending messages, sorted.
     pub async fn pending(&self) -> Vec<MessageId> {
-        let filter = MessageFilter { state: Some(outboxd_core::State::Pending), ..MessageFilter::default() };
+        let filter =
+            MessageFilter { state: Some(outboxd_core::State::Pending), ..MessageFilter::default() };
         let listed = self.store.list(&filter, None, 20_000).await.unwrap();
         listed.iter().rev().map(|message| MessageId(message.id.parse().unwrap())).collect()
     }
@@ -128,6 +155,10 @@ impl FanOutFixture {
     /// The audit log, oldest first.
     pub async fn audit_log(&self) -> Vec<String> {
         let entries = self.admin.store.interventions(100).await.unwrap();
-        entries.iter().rev().map(|entry| format!("{} {} {:?}", entry.action, entry.what, entry.changed)).collect()
+        entries
+            .iter()
+            .rev()
+            .map(|entry| format!("{} {} {:?}", entry.action, entry.what, entry.changed))
+            .collect()
     }
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use outboxd_core::{KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
+use outboxd_core::{
+    KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition,
+};
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
 use serde_json::{Value, json};
 
@@ -15,11 +17,22 @@ async fn blocked() -> (Arc<MemoryStore>, MessageId) {
     let store = Arc::new(MemoryStore::default());
     for _ in 0..2 {
         let key = Some("a".into());
-        store.put(MemoryMessage { topic: "orders".into(), key, payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        store.put(MemoryMessage {
+            topic: "orders".into(),
+            key,
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        });
     }
     let lanes = [Lane::new("orders", 2, Order::ByKey { on_dead: OnDead::Block })];
-    let claim = store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.expect("in memory").claims.remove(0);
-    let transition = Transition::Dead { reason: Reason::Cancelled, error: "the account is closed".into() };
+    let claim = store
+        .claim(&lanes, Duration::from_secs(30), u32::MAX)
+        .await
+        .expect("in memory")
+        .claims
+        .remove(0);
+    let transition =
+        Transition::Dead { reason: Reason::Cancelled, error: "the account is closed".into() };
     let settlement = Settlement::of(&claim, transition);
     store.settle(&[settlement]).await.expect("in memory");
     (store, claim.message.id)
@@ -29,7 +42,8 @@ async fn blocked() -> (Arc<MemoryStore>, MessageId) {
 async fn a_form_unblocks_the_selected_keys() {
     let admin = admin(blocked().await.0, vec![], vec![]);
 
-    let answer = submit(&admin, "/do/keys/skip", r#"chosen=["orders","other"]&chosen=["orders","a"]"#).await;
+    let answer =
+        submit(&admin, "/do/keys/skip", r#"chosen=["orders","other"]&chosen=["orders","a"]"#).await;
 
     assert_eq!(answer.location, "/?done=skip&changed=1&more=false");
     assert_eq!(submit(&admin, "/do/keys/skip", "back=/keys").await.status, StatusCode::BAD_REQUEST);
@@ -42,7 +56,12 @@ async fn the_ui_shows_what_blocks_a_key_and_a_form_redrives_it() {
 
     assert!(get(&admin, "/").await.text.contains("/keys?topic=orders&amp;state=blocked"));
     let page = get(&admin, "/keys?state=blocked").await.text;
-    for text in ["the account is closed", "cancelled", "queued behind the head: 1", &format!("/messages/{head}")] {
+    for text in [
+        "the account is closed",
+        "cancelled",
+        "queued behind the head: 1",
+        &format!("/messages/{head}"),
+    ] {
         assert!(page.contains(text), "{text} is not in {page}");
     }
     assert!(get(&admin, "/keys?state=waiting").await.text.contains("No keys match."));
@@ -61,7 +80,12 @@ async fn a_form_unblocks_one_key() {
     let answer = submit(&admin, "/do/keys/skip", "topic=orders&key=a&back=%2Fkeys").await;
 
     assert_eq!(answer.location, "/keys?done=skip&changed=1&more=false");
-    assert!(get(&admin, &answer.location).await.text.contains("The key is unblocked. Its dead letter stays dead."));
+    assert!(
+        get(&admin, &answer.location)
+            .await
+            .text
+            .contains("The key is unblocked. Its dead letter stays dead.")
+    );
     assert_eq!(store.stats().await.expect("in memory")[0].blocked_keys, 0);
 }
 
@@ -84,13 +108,30 @@ async fn the_ui_shows_why_a_limited_key_is_paused_and_a_form_resumes_it() {
     let store = Arc::new(MemoryStore::default());
     let put = || {
         let key = Some("a".into());
-        store.put(MemoryMessage { topic: "orders".into(), key, payload: b"{}".to_vec(), ..MemoryMessage::default() })
+        store.put(MemoryMessage {
+            topic: "orders".into(),
+            key,
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        })
     };
     put();
     let lanes = [Lane::new("orders", 1, Order::Limited { per_key: 2 })];
-    let claim = store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.expect("in memory").claims.remove(0);
-    let rest = KeyPause { time: Duration::from_secs(600), cause: Some(KeyPauseCause::RetryAfter), failures: Some(5) };
-    store.settle(&[Settlement { rest, ..Settlement::of(&claim, Transition::Delivered) }]).await.expect("in memory");
+    let claim = store
+        .claim(&lanes, Duration::from_secs(30), u32::MAX)
+        .await
+        .expect("in memory")
+        .claims
+        .remove(0);
+    let rest = KeyPause {
+        time: Duration::from_secs(600),
+        cause: Some(KeyPauseCause::RetryAfter),
+        failures: Some(5),
+    };
+    store
+        .settle(&[Settlement { rest, ..Settlement::of(&claim, Transition::Delivered) }])
+        .await
+        .expect("in memory");
     put();
     let admin = admin(store.clone(), vec![], vec![]);
 
@@ -111,7 +152,9 @@ async fn the_api_lists_keys_and_skips_one() {
     let (store, head) = blocked().await;
     let admin = admin(store, vec![], vec![]);
 
-    let keys: Value = serde_json::from_str(&get(&admin, "/api/keys?topic=orders&limit=5").await.text).expect("JSON");
+    let keys: Value =
+        serde_json::from_str(&get(&admin, "/api/keys?topic=orders&limit=5").await.text)
+            .expect("JSON");
     assert_eq!(keys[0]["state"], "blocked");
     assert_eq!(
         (&keys[0]["key"], &keys[0]["head"], &keys[0]["depth"]),
@@ -119,7 +162,13 @@ async fn the_api_lists_keys_and_skips_one() {
     );
 
     let skip = json!({ "topic": "orders", "key": "a" });
-    assert_eq!(post_json(&admin, "/api/keys/actions/skip", skip.clone()).await.text, r#"{"changed":1,"more":false}"#);
-    assert_eq!(post_json(&admin, "/api/keys/actions/skip", skip).await.text, r#"{"changed":0,"more":false}"#);
+    assert_eq!(
+        post_json(&admin, "/api/keys/actions/skip", skip.clone()).await.text,
+        r#"{"changed":1,"more":false}"#
+    );
+    assert_eq!(
+        post_json(&admin, "/api/keys/actions/skip", skip).await.text,
+        r#"{"changed":0,"more":false}"#
+    );
     assert_eq!(get(&admin, "/api/keys?state=odd").await.status, StatusCode::BAD_REQUEST);
 }

@@ -11,9 +11,10 @@ use outboxd::bulk::{self, Change, Done};
 use outboxd::metrics::{Gauges, Recent, watch_until};
 use outboxd_core::{Checkpoint, MessageId, Reason};
 use outboxd_store::{
-    Changed, Extent, Finished, Intervention, KeyFilter, KeySummary, Listed, MemoryMessage, MemoryStore, MessageDetail,
-    MessageFilter, MessageStatus, MessageSummary, OutboxAdmin, OutboxRecords, OutboxSchedules, Period, Scanned, Search,
-    Selection, SpacedTopic, StoreError, StoredSchedules, Tallies, Tally, Tick, TopicStats,
+    Changed, Extent, Finished, Intervention, KeyFilter, KeySummary, Listed, MemoryMessage,
+    MemoryStore, MessageDetail, MessageFilter, MessageStatus, MessageSummary, OutboxAdmin,
+    OutboxRecords, OutboxSchedules, Period, Scanned, Search, Selection, SpacedTopic, StoreError,
+    StoredSchedules, Tallies, Tally, Tick, TopicStats,
 };
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -48,13 +49,19 @@ impl FaultyStore {
 
     fn put(&self) {
         let delay = Duration::from_secs(3600);
-        let message =
-            MemoryMessage { topic: "orders".into(), payload: b"{}".to_vec(), delay, ..MemoryMessage::default() };
+        let message = MemoryMessage {
+            topic: "orders".into(),
+            payload: b"{}".to_vec(),
+            delay,
+            ..MemoryMessage::default()
+        };
         self.memory.put(message);
     }
 
     fn statement(&self) -> Result<(), StoreError> {
-        let counted = self.good.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |good| good.checked_sub(1));
+        let counted = self
+            .good
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |good| good.checked_sub(1));
         counted.map(drop).map_err(|_| (self.error)("the disk is full".into()))
     }
 }
@@ -147,7 +154,13 @@ impl OutboxAdmin for FaultyStore {
         stats
     }
 
-    async fn redrive(&self, of: &Selection, limit: u32, first: Duration, spacing: Duration) -> Result<u64, StoreError> {
+    async fn redrive(
+        &self,
+        of: &Selection,
+        limit: u32,
+        first: Duration,
+        spacing: Duration,
+    ) -> Result<u64, StoreError> {
         self.statement()?;
         let redriven = self.memory.redrive(of, limit, first, spacing).await;
         if self.dies_again {
@@ -166,7 +179,12 @@ impl OutboxAdmin for FaultyStore {
         self.memory.retry_now(selection, limit).await
     }
 
-    async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+    async fn purge(
+        &self,
+        state: Finished,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         self.statement()?;
         self.memory.purge(state, older_than, limit).await
     }
@@ -231,11 +249,15 @@ async fn an_error_of_the_database_has_its_own_status() {
             post_json(&admin, "/api/messages/actions/discard", json!({ "all": true })).await,
             post_json(&admin, "/api/topics/actions/pause", json!({ "topic": "orders" })).await,
             get(&admin, "/api/keys").await,
-            post_json(&admin, "/api/keys/actions/skip", json!({ "topic": "orders", "key": "a" })).await,
+            post_json(&admin, "/api/keys/actions/skip", json!({ "topic": "orders", "key": "a" }))
+                .await,
         ] {
             let said: Value = serde_json::from_str(&answer.text).expect("JSON");
             assert_eq!(answer.status, status, "{said}");
-            assert!(said["error"].as_str().is_some_and(|error| error.contains("the disk is full")), "{said}");
+            assert!(
+                said["error"].as_str().is_some_and(|error| error.contains("the disk is full")),
+                "{said}"
+            );
             assert_eq!(said.get("changed"), None, "nothing was");
         }
         for answer in [
@@ -262,7 +284,10 @@ async fn a_failure_halfway_reports_how_many_messages_were_changed() {
     let said: Value = serde_json::from_str(&answer.text).expect("JSON");
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(said["changed"], 1000, "{said}");
-    assert!(said["error"].as_str().is_some_and(|error| error.starts_with("1000 messages were changed")), "{said}");
+    assert!(
+        said["error"].as_str().is_some_and(|error| error.starts_with("1000 messages were changed")),
+        "{said}"
+    );
     assert_eq!(store.memory.stats().await.expect("in memory")[0].dead, 1000);
     assert_eq!(store.interventions(1).await.expect("in memory")[0].changed, Some(1000));
 }
@@ -279,9 +304,11 @@ async fn a_redrive_ends_even_if_every_message_dies_again() {
     let change = Change::Redrive { spacing: Duration::ZERO };
     let progress: Mutex<Vec<u64>> = Mutex::default();
     let put_away = Selection::Matching { topic: None, reason: Some(Reason::Discarded) };
-    let done = bulk::change(&*store, change, &put_away, u64::MAX, &|count| progress.lock().expect("sound").push(count))
-        .await
-        .expect("in memory");
+    let done = bulk::change(&*store, change, &put_away, u64::MAX, &|count| {
+        progress.lock().expect("sound").push(count)
+    })
+    .await
+    .expect("in memory");
 
     assert_eq!(done, Done { changed: 1100, more: false });
     assert_eq!(progress.into_inner().expect("sound"), [500, 1000, 1100]);
@@ -321,7 +348,11 @@ async fn a_count_that_began_before_a_pause_does_not_undo_it() {
     let begun = async || store.counting.acquire().await.expect("never closed").forget();
     begun().await;
     assert!(get(&admin, "/").await.text.contains("The messages have not been counted yet."));
-    assert_eq!(get(&admin, "/readyz").await.status, StatusCode::OK, "it answers, though it counts for long");
+    assert_eq!(
+        get(&admin, "/readyz").await.status,
+        StatusCode::OK,
+        "it answers, though it counts for long"
+    );
 
     submit(&admin, "/do/topics/pause", "topic=orders").await;
     store.counts.add_permits(1);
@@ -329,7 +360,10 @@ async fn a_count_that_began_before_a_pause_does_not_undo_it() {
     begun().await;
 
     let page = get(&admin, "/").await.text;
-    assert!(page.contains("Paused: ") && page.contains("The messages have not been counted yet."), "{page}");
+    assert!(
+        page.contains("Paused: ") && page.contains("The messages have not been counted yet."),
+        "{page}"
+    );
     store.counts.add_permits(1);
     // The watcher ends only after its second count.
     end.cancel();
@@ -343,16 +377,28 @@ async fn late_messages_are_measured_though_counting_fails() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _recorder = metrics::set_default_local_recorder(&recorder);
     let outbox = Arc::new(MemoryStore::default());
-    outbox.put(MemoryMessage { topic: "orders".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+    outbox.put(MemoryMessage {
+        topic: "orders".into(),
+        payload: b"{}".to_vec(),
+        ..MemoryMessage::default()
+    });
     outbox.advance(Duration::from_secs(400));
     let end = CancellationToken::new();
     let away = FaultyStore::after(1, StoreError::Unavailable);
-    let watching =
-        tokio::spawn(watch_until(away, outbox, Arc::new(NoHandlers), Arc::default(), Gauges::Own, end.clone().into()));
+    let watching = tokio::spawn(watch_until(
+        away,
+        outbox,
+        Arc::new(NoHandlers),
+        Arc::default(),
+        Gauges::Own,
+        end.clone().into(),
+    ));
 
     let late = || {
         let text = recorder.handle().render();
-        let line = text.lines().find(|line| line.starts_with("outboxd_oldest_due_seconds{topic=\"orders\"}"));
+        let line = text
+            .lines()
+            .find(|line| line.starts_with("outboxd_oldest_due_seconds{topic=\"orders\"}"));
         line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
     };
     while late().is_none() {

@@ -56,7 +56,10 @@ async fn add_with_dead_letter(fleet: &FleetAdmin, name: &str) -> (Arc<MemoryStor
     let claim = store.claim(&lanes, Duration::from_secs(60), 3).await.unwrap().claims.remove(0);
     let dead = Transition::Dead { reason: Reason::Retry, error: MARKUP.into() };
     store
-        .settle(&[Settlement { record: AttemptRecord::of(claim.attempt), ..Settlement::of(&claim, dead) }])
+        .settle(&[Settlement {
+            record: AttemptRecord::of(claim.attempt),
+            ..Settlement::of(&claim, dead)
+        }])
         .await
         .unwrap();
     add(fleet, name, Ok(admin(store.clone(), store.stats().await.unwrap(), vec![])));
@@ -72,12 +75,19 @@ async fn get(fleet: &FleetAdmin, path: &str) -> TestResponse {
 }
 
 async fn post(fleet: &FleetAdmin, path: &str, kind: &str, body: String) -> TestResponse {
-    let request = Request::post(path).header("host", "127.0.0.1:8787").header("origin", "http://127.0.0.1:8787");
-    send_to(fleet_router(fleet.clone()), request.header("content-type", kind).body(body.into()).unwrap()).await
+    let request = Request::post(path)
+        .header("host", "127.0.0.1:8787")
+        .header("origin", "http://127.0.0.1:8787");
+    send_to(
+        fleet_router(fleet.clone()),
+        request.header("content-type", kind).body(body.into()).unwrap(),
+    )
+    .await
 }
 
 fn names(items: &Value) -> Vec<&str> {
-    let mut names: Vec<&str> = items.as_array().unwrap().iter().map(|item| item["outbox"].as_str().unwrap()).collect();
+    let mut names: Vec<&str> =
+        items.as_array().unwrap().iter().map(|item| item["outbox"].as_str().unwrap()).collect();
     names.sort_unstable();
     names
 }
@@ -94,25 +104,47 @@ async fn lists_cover_all_outboxes_or_those_that_are_selected() {
     let (_, id) = add_with_dead_letter(&fleet, "t/b").await;
 
     for list in ["stats", "messages", "keys"] {
-        assert_eq!(names(&get(&fleet, &format!("/api/{list}")).await.json()), ["eu", "t/a", "t/b"], "{list}");
-        assert_eq!(names(&get(&fleet, &format!("/api/{list}?outbox=t")).await.json()), ["t/a", "t/b"], "{list}");
         assert_eq!(
-            get(&fleet, &format!("/api/{list}?outbox=t%2Fa")).await.json().as_array().unwrap().len(),
+            names(&get(&fleet, &format!("/api/{list}")).await.json()),
+            ["eu", "t/a", "t/b"],
+            "{list}"
+        );
+        assert_eq!(
+            names(&get(&fleet, &format!("/api/{list}?outbox=t")).await.json()),
+            ["t/a", "t/b"],
+            "{list}"
+        );
+        assert_eq!(
+            get(&fleet, &format!("/api/{list}?outbox=t%2Fa"))
+                .await
+                .json()
+                .as_array()
+                .unwrap()
+                .len(),
             1,
             "{list}"
         );
     }
     let first = get(&fleet, "/api/search?limit=2").await.json();
-    let second = get(&fleet, &format!("/api/search?limit=2&after={}", first["next"].as_str().unwrap())).await.json();
+    let second =
+        get(&fleet, &format!("/api/search?limit=2&after={}", first["next"].as_str().unwrap()))
+            .await
+            .json();
     let mut found = [names(&first["messages"]), names(&second["messages"])].concat();
     found.sort_unstable();
-    assert_eq!((found, &first["count"], &second["next"]), (vec!["eu", "t/a", "t/b"], &json!(3), &Value::Null));
+    assert_eq!(
+        (found, &first["count"], &second["next"]),
+        (vec!["eu", "t/a", "t/b"], &json!(3), &Value::Null)
+    );
     assert_eq!(
         get(&fleet, "/api/causes").await.json()["groups"][0]["outboxes"],
         json!({ "eu": 1, "t/a": 1, "t/b": 1 })
     );
     assert_eq!(get(&fleet, &format!("/api/messages/{id}")).await.json()["outbox"], "t/b");
-    assert_eq!(get(&fleet, &format!("/messages/{id}")).await.location, format!("/messages/{id}?outbox=t%2Fb"));
+    assert_eq!(
+        get(&fleet, &format!("/messages/{id}")).await.location,
+        format!("/messages/{id}?outbox=t%2Fb")
+    );
     for (path, status) in [
         ("stats?outbox=us", 404),
         ("stats?outbox=eu&outbox=t", 400),
@@ -137,7 +169,11 @@ async fn every_documented_list_works_without_an_outbox_or_asks_for_one() {
         .filter(|(path, item)| !path.contains('{') && item["get"].is_object())
     {
         let answer = get(&fleet, path).await;
-        assert!(answer.status == StatusCode::OK || answer.text.contains("add ?outbox=NAME"), "{path}: {}", answer.text);
+        assert!(
+            answer.status == StatusCode::OK || answer.text.contains("add ?outbox=NAME"),
+            "{path}: {}",
+            answer.text
+        );
         covering += usize::from(answer.status == StatusCode::OK);
     }
 
@@ -179,9 +215,16 @@ async fn the_links_and_forms_of_an_outbox_stay_in_it() {
     add_with_dead_letter(&fleet, "eu").await;
     let (store, id) = add_with_dead_letter(&fleet, "t/acme").await;
 
-    for path in
-        ["/", "/failures", "/messages", &format!("/messages/{id}"), "/keys", "/changes", "/try", "/confirm/redrive"]
-    {
+    for path in [
+        "/",
+        "/failures",
+        "/messages",
+        &format!("/messages/{id}"),
+        "/keys",
+        "/changes",
+        "/try",
+        "/confirm/redrive",
+    ] {
         let page = get(&fleet, &format!("{path}?outbox=t/acme")).await;
         assert_eq!(page.status, StatusCode::OK, "{path}");
         let astray = "a[href^='/']:not([href*='outbox=t%2Facme']), [formaction]:not([formaction$='outbox=t%2Facme']), \
@@ -190,8 +233,13 @@ async fn the_links_and_forms_of_an_outbox_stay_in_it() {
         assert!(page.texts("footer")[0].contains("database of t/acme"));
     }
     let form = "application/x-www-form-urlencoded";
-    assert_eq!(post(&fleet, "/do/messages/redrive", form, format!("id={id}")).await.status, StatusCode::BAD_REQUEST);
-    let done = post(&fleet, "/do/messages/redrive?outbox=t%2Facme", form, format!("id={id}&back=/keys")).await;
+    assert_eq!(
+        post(&fleet, "/do/messages/redrive", form, format!("id={id}")).await.status,
+        StatusCode::BAD_REQUEST
+    );
+    let done =
+        post(&fleet, "/do/messages/redrive?outbox=t%2Facme", form, format!("id={id}&back=/keys"))
+            .await;
 
     assert_eq!(state(&store, id).await, "pending");
     assert_eq!(get(&fleet, &done.location).await.texts("#outbox"), ["t/acme"]);
@@ -203,7 +251,11 @@ async fn outboxes_that_fail_are_shown_as_such_beside_the_others() {
     add(&fleet, "unmigrated", Err(MARKUP.into()));
     fleet.outboxes.set_problems("t", vec![format!("discovery of t: {MARKUP}")]);
     assert_eq!(get(&fleet, "/readyz").await.status, StatusCode::SERVICE_UNAVAILABLE);
-    add(&fleet, "failing", Ok(admin(FaultyStore::after(0, StoreError::Unavailable), vec![], vec![])));
+    add(
+        &fleet,
+        "failing",
+        Ok(admin(FaultyStore::after(0, StoreError::Unavailable), vec![], vec![])),
+    );
     add_with_dead_letter(&fleet, "well").await;
 
     assert_eq!(get(&fleet, "/readyz").await.status, StatusCode::OK);
@@ -212,7 +264,10 @@ async fn outboxes_that_fail_are_shown_as_such_beside_the_others() {
         get(&fleet, &format!("/api/messages/{}", uuid::Uuid::max())).await.status,
         StatusCode::SERVICE_UNAVAILABLE
     );
-    assert_eq!(get(&fleet, "/").await.texts("#live-outboxes .title"), ["unmigrated", "well", "failing"]);
+    assert_eq!(
+        get(&fleet, "/").await.texts("#live-outboxes .title"),
+        ["unmigrated", "well", "failing"]
+    );
     for (path, status) in [
         ("/", 200),
         ("/messages", 200),
@@ -243,7 +298,10 @@ async fn a_thousand_outboxes_come_in_pages() {
         (first.texts("#live-outboxes .title").len(), first.link("#live-outboxes .title")),
         (50, "/?outbox=t%2F999".to_owned())
     );
-    assert_eq!(get(&fleet, &first.link("[rel=next]")).await.texts("#live-outboxes .title")[0], "t/049");
+    assert_eq!(
+        get(&fleet, &first.link("[rel=next]")).await.texts("#live-outboxes .title")[0],
+        "t/049"
+    );
     assert_eq!(get(&fleet, "/?name=042").await.texts("#live-outboxes .title"), ["t/042"]);
     assert_eq!(get(&fleet, "/api/outboxes?limit=600").await.json()["next"], "t/599");
     let rest = get(&fleet, "/api/outboxes?limit=600&after=t/599").await.json();
@@ -257,7 +315,8 @@ async fn the_token_guards_every_outbox() {
     add_with_dead_letter(&fleet, "eu").await;
     fleet.token.store(Some(Arc::new("0123456789abcdef".into())));
 
-    for path in ["/", "/?outbox=eu", "/?outbox=us", "/api/outboxes", "/api/stats?outbox=eu", "/try"] {
+    for path in ["/", "/?outbox=eu", "/?outbox=us", "/api/outboxes", "/api/stats?outbox=eu", "/try"]
+    {
         assert_eq!(get(&fleet, path).await.status, StatusCode::UNAUTHORIZED, "{path}");
     }
     assert_eq!(get(&fleet, "/healthz").await.status, StatusCode::OK);

@@ -20,7 +20,9 @@ impl Handlers for OneParked {
     fn route(&self, topic: &str) -> Option<Route> {
         let admission = match topic {
             "unrouted" => return None,
-            "parked" => Admission::Parked { until: std::time::Instant::now() + Duration::from_secs(60) },
+            "parked" => {
+                Admission::Parked { until: std::time::Instant::now() + Duration::from_secs(60) }
+            }
             _ => Admission::Open,
         };
         let handler = Arc::new(Succeeds);
@@ -74,10 +76,15 @@ async fn topics_that_need_an_operator_come_first() {
     let heads = scraper::Selector::parse("#live-plugins .title").expect("a selector");
     let order: Vec<String> = shown.select(&heads).map(|head| head.text().collect()).collect();
 
-    assert_eq!(order, ["parked", "unrouted", "paused", "blocked", "with dead letters", "late", "calm"]);
-    for why in
-        ["Parked: its plugin keeps failing.", "Unrouted: no plugin of this relay handles this topic.", "Paused: "]
-    {
+    assert_eq!(
+        order,
+        ["parked", "unrouted", "paused", "blocked", "with dead letters", "late", "calm"]
+    );
+    for why in [
+        "Parked: its plugin keeps failing.",
+        "Unrouted: no plugin of this relay handles this topic.",
+        "Paused: ",
+    ] {
         assert_eq!(page.matches(why).count(), 1, "{why}");
     }
     let sorted = get(&admin, &get(&admin, "/").await.link(".topics thead th:nth-child(6) a")).await;
@@ -135,8 +142,13 @@ async fn the_overview_reports_a_lost_listener_and_an_old_transaction() {
             query: Some("select <b>".into()),
         };
         let now = Some(tokio::time::Instant::now());
-        let snapshot =
-            Snapshot { answered_at: now, counted_at: now, listening, holder: Some(holder), ..Snapshot::default() };
+        let snapshot = Snapshot {
+            answered_at: now,
+            counted_at: now,
+            listening,
+            holder: Some(holder),
+            ..Snapshot::default()
+        };
         admin.snapshot.store(Arc::new(snapshot));
         get(&admin, "/").await.text
     };
@@ -146,5 +158,8 @@ async fn the_overview_reports_a_lost_listener_and_an_old_transaction() {
 
     assert!(!well.contains("pid 7") && !well.contains("Notifications"), "{well}");
     assert!(ill.contains("Notifications do not reach this relay"), "{ill}");
-    assert!(ill.contains("for 10 min by pid 7 (report), idle in transaction: select &lt;b&gt;"), "{ill}");
+    assert!(
+        ill.contains("for 10 min by pid 7 (report), idle in transaction: select &lt;b&gt;"),
+        "{ill}"
+    );
 }

@@ -59,7 +59,11 @@ impl TestResponse {
     }
 }
 
-pub fn admin(store: Arc<dyn OutboxAdmin>, topics: Vec<TopicStats>, plugins: Vec<PluginInfo>) -> Admin {
+pub fn admin(
+    store: Arc<dyn OutboxAdmin>,
+    topics: Vec<TopicStats>,
+    plugins: Vec<PluginInfo>,
+) -> Admin {
     let now = Some(tokio::time::Instant::now());
     Admin {
         outbox: None,
@@ -88,7 +92,8 @@ pub fn admin(store: Arc<dyn OutboxAdmin>, topics: Vec<TopicStats>, plugins: Vec<
 }
 
 pub async fn get(admin: &Admin, path: &str) -> TestResponse {
-    let request = Request::get(path).header("host", "127.0.0.1:8787").body(Body::empty()).expect("a request");
+    let request =
+        Request::get(path).header("host", "127.0.0.1:8787").body(Body::empty()).expect("a request");
     send(admin, request).await
 }
 
@@ -103,7 +108,9 @@ pub async fn submit(admin: &Admin, path: &str, fields: &str) -> TestResponse {
 }
 
 pub async fn post_json(admin: &Admin, path: &str, body: serde_json::Value) -> TestResponse {
-    let request = Request::post(path).header("host", "127.0.0.1:8787").header("content-type", "application/json");
+    let request = Request::post(path)
+        .header("host", "127.0.0.1:8787")
+        .header("content-type", "application/json");
     send(admin, request.body(body.to_string().into()).expect("a request")).await
 }
 
@@ -118,7 +125,9 @@ pub async fn send_to(router: axum::Router, request: Request<Body>) -> TestRespon
         slashes => "../".repeat(slashes - 1),
     };
     let response: Response<Body> = router.oneshot(request).await.expect("infallible");
-    let header = |name: &str| response.headers().get(name).map(|value| value.to_str().expect("text").to_owned());
+    let header = |name: &str| {
+        response.headers().get(name).map(|value| value.to_str().expect("text").to_owned())
+    };
     let status = response.status();
     let location = header("location");
     let policy = header("content-security-policy");
@@ -129,6 +138,8 @@ pub async fn send_to(router: axum::Router, request: Request<Body>) -> TestRespon
             .map(|location| format!("/{}", location.strip_prefix(&root).expect("relative")))
             .unwrap_or_default(),
         policy: policy.unwrap_or_default(),
-        text: String::from_utf8(body.to_vec()).expect("UTF-8").replace(&format!("=\"{root}"), "=\"/"),
+        text: String::from_utf8(body.to_vec())
+            .expect("UTF-8")
+            .replace(&format!("=\"{root}"), "=\"/"),
     }
 }

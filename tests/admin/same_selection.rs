@@ -55,7 +55,9 @@ impl Row {
     }
 
     fn random(id: u128, random: &mut fastrand::Rng) -> Row {
-        let state = random.choice(["pending", "pending", "held", "processing", "delivered", "dead", "dead"]).unwrap();
+        let state = random
+            .choice(["pending", "pending", "held", "processing", "delivered", "dead", "dead"])
+            .unwrap();
         let reasons = match state {
             "delivered" => &[None][..],
             "dead" => &[Some("trap"), Some("trap"), Some("retry"), Some("discarded")],
@@ -128,7 +130,13 @@ impl Outbox {
         let options = StoreOptions { url: url.clone(), ..StoreOptions::default() };
         outboxd_store::migrate(&options).await.unwrap();
         let admin = admin(Store::connect(&options).await.unwrap().admin, vec![], vec![]);
-        Outbox { folder, connection: SqliteConnection::connect(&url).await.unwrap(), url, admin, now_ms: now_ms() }
+        Outbox {
+            folder,
+            connection: SqliteConnection::connect(&url).await.unwrap(),
+            url,
+            admin,
+            now_ms: now_ms(),
+        }
     }
 
     async fn write(&mut self, rows: &[Row]) {
@@ -139,10 +147,19 @@ impl Outbox {
         let at = |hours: i64| self.now_ms + hours * HOUR_MS;
         let mut transaction = self.connection.begin().await.unwrap();
         for row in rows {
-            let insert = sqlx::query(sql).bind(uuid::Uuid::from_u128(row.id).to_string()).bind(row.topic).bind(row.key);
+            let insert = sqlx::query(sql)
+                .bind(uuid::Uuid::from_u128(row.id).to_string())
+                .bind(row.topic)
+                .bind(row.key);
             let insert = insert.bind(format!("\"{}\"", row.buyer)).bind(row.state).bind(row.reason);
-            let insert = insert.bind(at(if row.is_due { -1 } else { 24 })).bind(row.is_expired.then(|| at(-1)));
-            insert.bind(at(if row.is_recent { -1 } else { -3 })).execute(&mut *transaction).await.unwrap();
+            let insert = insert
+                .bind(at(if row.is_due { -1 } else { 24 }))
+                .bind(row.is_expired.then(|| at(-1)));
+            insert
+                .bind(at(if row.is_recent { -1 } else { -3 }))
+                .execute(&mut *transaction)
+                .await
+                .unwrap();
         }
         transaction.commit().await.unwrap();
     }
@@ -150,7 +167,8 @@ impl Outbox {
     /// The IDs of the messages that differ from what [`Outbox::write`] wrote.
     async fn changed(&mut self) -> Vec<u128> {
         let sql = "select id from outbox where last_error = 'discarded by an operator' or available_at not in (?1, ?2) order by id";
-        let query = sqlx::query_scalar(sql).bind(self.now_ms - HOUR_MS).bind(self.now_ms + 24 * HOUR_MS);
+        let query =
+            sqlx::query_scalar(sql).bind(self.now_ms - HOUR_MS).bind(self.now_ms + 24 * HOUR_MS);
         let ids: Vec<String> = query.fetch_all(&mut self.connection).await.unwrap();
         ids.iter().map(|id| id.parse::<uuid::Uuid>().unwrap().as_u128()).collect()
     }
@@ -172,13 +190,16 @@ impl Outbox {
 
 /// The first number after `start`, or 0 if there is none.
 fn number_after(start: &str, text: &str) -> usize {
-    text.split_once(start).and_then(|(_, rest)| rest.split(' ').find_map(|word| word.parse().ok())).unwrap_or(0)
+    text.split_once(start)
+        .and_then(|(_, rest)| rest.split(' ').find_map(|word| word.parse().ok()))
+        .unwrap_or(0)
 }
 
 /// `OUTBOXD_SELECTION_CASES` runs more seeds.
 #[tokio::test]
 async fn count_dry_run_and_action_agree_everywhere() {
-    let cases = std::env::var("OUTBOXD_SELECTION_CASES").map_or(45, |cases| cases.parse().expect("a number"));
+    let cases = std::env::var("OUTBOXD_SELECTION_CASES")
+        .map_or(45, |cases| cases.parse().expect("a number"));
     let mut outbox = Outbox::new().await;
     let mut changed_in_all = 0;
     for seed in 0..cases {
@@ -193,10 +214,15 @@ async fn count_dry_run_and_action_agree_everywhere() {
         let mut expected: Vec<u128> =
             rows.iter().filter(|row| row.is_selected(action, &filter)).map(|row| row.id).collect();
 
-        let mut args: Vec<String> =
-            if action == "redrive" { vec![action.into()] } else { vec!["messages".into(), action.into()] };
+        let mut args: Vec<String> = if action == "redrive" {
+            vec![action.into()]
+        } else {
+            vec!["messages".into(), action.into()]
+        };
         args.extend(
-            filter.iter().map(|(name, value)| format!("--{name}={value}").replace("--failed=true", "--failed")),
+            filter.iter().map(|(name, value)| {
+                format!("--{name}={value}").replace("--failed=true", "--failed")
+            }),
         );
         args.extend(filter.is_empty().then(|| "--all".into()));
         let dry_run = outbox.cli(&[&args[..], &["--dry-run".into()]].concat());
@@ -204,7 +230,8 @@ async fn count_dry_run_and_action_agree_everywhere() {
         let terms = Value::from_iter(filter.clone());
         let body = json!({ "all": true, "where": terms, "dry_run": true, "with_selection": true });
         let counted = post_json(&outbox.admin, &path, body).await.json();
-        let page = get(&outbox.admin, &format!("/confirm/{action}?{}", encode(filter.clone()))).await;
+        let page =
+            get(&outbox.admin, &format!("/confirm/{action}?{}", encode(filter.clone()))).await;
 
         let counts = [
             json!(number_after("would ", &dry_run)),
@@ -214,17 +241,26 @@ async fn count_dry_run_and_action_agree_everywhere() {
         assert_eq!(json!(counts), json!(vec![expected.len(); 3]), "{case}");
         assert!(outbox.changed().await.is_empty(), "{case}");
 
-        // After the count, some messages change, and others commit with IDs and times between the counted ones.
+        // After the count, some messages change, and others commit with IDs and times between the
+        // counted ones.
         if way != "cli" {
-            let later: Vec<Row> = (0..40).map(|n| Row::random(2 * n + u128::from(n % 4 == 0), &mut random)).collect();
+            let later: Vec<Row> =
+                (0..40).map(|n| Row::random(2 * n + u128::from(n % 4 == 0), &mut random)).collect();
             outbox.write(&later).await;
-            expected.retain(|id| later.iter().all(|row| row.id != *id || row.is_selected(action, &filter)));
+            expected.retain(|id| {
+                later.iter().all(|row| row.id != *id || row.is_selected(action, &filter))
+            });
         }
         match way {
             "cli" => drop(outbox.cli(&args)),
             "api" => {
-                let body = json!({ "all": true, "where": terms, "selection": counted["selection"] });
-                assert_eq!(post_json(&outbox.admin, &path, body).await.json()["changed"], expected.len(), "{case}");
+                let body =
+                    json!({ "all": true, "where": terms, "selection": counted["selection"] });
+                assert_eq!(
+                    post_json(&outbox.admin, &path, body).await.json()["changed"],
+                    expected.len(),
+                    "{case}"
+                );
             }
             _ if counted["count"] == 0 => {}
             _ => drop(confirm(&outbox.admin, &page).await),
@@ -244,7 +280,8 @@ async fn a_prompt_covers_only_the_messages_that_it_counted() {
     let line = format!("'{}' messages discard --all", env!("CARGO_BIN_EXE_outboxd"));
     let mut script = outbox.command("script");
     script.args(["--quiet", "--command", &line, "/dev/null"]).env("SHELL", "/bin/sh");
-    let mut terminal = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script runs");
+    let mut terminal =
+        script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script runs");
     let mut prompt = Vec::new();
     while !prompt.ends_with(b"[y/N] ") {
         let mut byte = [0];
@@ -256,8 +293,14 @@ async fn a_prompt_covers_only_the_messages_that_it_counted() {
     terminal.stdin.as_mut().unwrap().write_all(b"y\n").unwrap();
 
     let output = String::from_utf8(terminal.wait_with_output().unwrap().stdout).unwrap();
-    assert!(output.contains("discarded: 29") && output.contains("skipped 1 message that changed"), "{output}");
-    assert_eq!(outbox.changed().await, Vec::from_iter((0..30).map(|n| 2 * n + 1).filter(|id| *id != 3)));
+    assert!(
+        output.contains("discarded: 29") && output.contains("skipped 1 message that changed"),
+        "{output}"
+    );
+    assert_eq!(
+        outbox.changed().await,
+        Vec::from_iter((0..30).map(|n| 2 * n + 1).filter(|id| *id != 3))
+    );
 }
 
 #[tokio::test]
@@ -276,10 +319,16 @@ async fn a_command_names_what_it_skips_or_sends_early() {
     }
 
     for (line, expected) in [
-        ("redrive --topic orders --dry-run", "skipping 1 expired dead letter; add --include-expired"),
+        (
+            "redrive --topic orders --dry-run",
+            "skipping 1 expired dead letter; add --include-expired",
+        ),
         ("redrive --topic orders --dry-run", "would redrive 1 dead letter;"),
         ("failures --topic orders", "crm/orders"),
-        ("messages retry-now --all --dry-run", "1 scheduled message will be sent early; pass --failed"),
+        (
+            "messages retry-now --all --dry-run",
+            "1 scheduled message will be sent early; pass --failed",
+        ),
         ("messages retry-now --failed --dry-run", "would retry 0 pending messages"),
         ("messages discard --reason trap", "add --state dead"),
         ("purge --state dead --older-than 0s --dry-run", "would delete 1 dead message;"),

@@ -14,7 +14,12 @@ use crate::router::{admin, get, post_json};
 fn put(store: &MemoryStore, payload: &str, id: Option<&str>) -> String {
     let id = id.map(|id| MessageId(id.parse().expect("an id")));
     store
-        .put(MemoryMessage { id, topic: "orders".into(), payload: payload.into(), ..MemoryMessage::default() })
+        .put(MemoryMessage {
+            id,
+            topic: "orders".into(),
+            payload: payload.into(),
+            ..MemoryMessage::default()
+        })
         .to_string()
 }
 
@@ -35,7 +40,12 @@ async fn a_search_says_where_it_stopped_and_still_shows_older_undelivered_matche
     assert_eq!(found["older_undelivered"][0]["id"], old);
     assert_eq!(older.texts("h2, .caveat, [rel=next]"), ["1 older message"]);
     assert_eq!(get(&admin, "/messages").await.texts("h2, .caveat"), ["More than 10,000 messages"]);
-    let discarded = post_json(&admin, "/api/messages/actions/discard", json!({ "where": { "text": "no-1042" } })).await;
+    let discarded = post_json(
+        &admin,
+        "/api/messages/actions/discard",
+        json!({ "where": { "text": "no-1042" } }),
+    )
+    .await;
     assert_eq!(discarded.json()["changed"], 1, "an action searches every window");
 }
 
@@ -46,10 +56,20 @@ async fn the_start_or_the_end_of_an_id_finds_its_message() {
     put(&store, "{}", Some("019b76db-a800-7abc-8def-0123456789ac"));
     let admin = admin(store, vec![], vec![]);
 
-    for term in ["id=019B76DA", "id=456789ab", "id=8def0123456789ab", "text=456789ab", &format!("text=+{id}")] {
+    for term in [
+        "id=019B76DA",
+        "id=456789ab",
+        "id=8def0123456789ab",
+        "text=456789ab",
+        &format!("text=+{id}"),
+    ] {
         let found = get(&admin, &format!("/api/search?{term}")).await.json();
 
-        assert_eq!((&found["count"], &found["messages"][0]["id"]), (&json!(1), &json!(id)), "{term}");
+        assert_eq!(
+            (&found["count"], &found["messages"][0]["id"]),
+            (&json!(1), &json!(id)),
+            "{term}"
+        );
     }
 }
 
@@ -74,10 +94,19 @@ async fn a_search_filters_by_time_and_explains_an_invalid_term() {
         ("kye=7", "is not one of"),
     ] {
         let refused = get(&admin, &format!("/api/search?{term}")).await;
-        assert!(refused.status == StatusCode::BAD_REQUEST && refused.text.contains(said), "{term}: {}", refused.text);
+        assert!(
+            refused.status == StatusCode::BAD_REQUEST && refused.text.contains(said),
+            "{term}: {}",
+            refused.text
+        );
     }
     for terms in [json!({ "kye": "7" }), json!({ "key": [] }), json!({ "state": "delivered" })] {
-        let refused = post_json(&admin, "/api/messages/actions/discard", json!({ "all": true, "where": terms })).await;
+        let refused = post_json(
+            &admin,
+            "/api/messages/actions/discard",
+            json!({ "all": true, "where": terms }),
+        )
+        .await;
         assert_eq!(refused.status, StatusCode::BAD_REQUEST, "{terms}");
     }
 }
@@ -86,7 +115,16 @@ async fn a_search_filters_by_time_and_explains_an_invalid_term() {
 async fn every_page_names_its_environment_its_database_and_the_version() {
     let admin = admin(Arc::new(MemoryStore::default()), vec![], vec![]);
 
-    for path in ["/", "/failures", "/messages", "/keys", "/changes", "/try", "/confirm/redrive", "/messages/wrong"] {
+    for path in [
+        "/",
+        "/failures",
+        "/messages",
+        "/keys",
+        "/changes",
+        "/try",
+        "/confirm/redrive",
+        "/messages/wrong",
+    ] {
         let named = get(&admin, path).await.texts(".environment, footer");
 
         assert_eq!(named, ["staging", "memory · table outbox · outboxd 0"], "{path}");

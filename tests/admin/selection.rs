@@ -48,9 +48,14 @@ async fn act(admin: &Admin, action: &str, body: Value) -> Value {
 pub async fn confirm(admin: &Admin, page: &TestResponse) -> TestResponse {
     let (action, fields) = {
         let page = scraper::Html::parse_document(&page.text);
-        let form = page.select(&scraper::Selector::parse("form.question").unwrap()).next().expect("a form");
+        let form = page
+            .select(&scraper::Selector::parse("form.question").unwrap())
+            .next()
+            .expect("a form");
         let inputs = scraper::Selector::parse("input[type=hidden]").unwrap();
-        let pairs = form.select(&inputs).map(|input| (input.attr("name").unwrap(), input.attr("value").unwrap()));
+        let pairs = form
+            .select(&inputs)
+            .map(|input| (input.attr("name").unwrap(), input.attr("value").unwrap()));
         (form.attr("action").unwrap().to_owned(), encode(pairs))
     };
     let answer = submit(admin, &action, &fields).await;
@@ -64,14 +69,21 @@ pub fn encode<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
     };
-    let pair = |(name, value): (&str, &str)| format!("{name}={}", value.bytes().map(escape).collect::<String>());
+    let pair = |(name, value): (&str, &str)| {
+        format!("{name}={}", value.bytes().map(escape).collect::<String>())
+    };
     pairs.into_iter().map(pair).collect::<Vec<_>>().join("&")
 }
 
 #[tokio::test]
 async fn a_confirmation_covers_the_oldest_ten_thousand_and_nothing_that_came_later() {
     let (store, admin) = outbox();
-    let put = |id| store.put(MemoryMessage { id: Some(MessageId(uuid::Uuid::from_u128(id))), ..message("orders") });
+    let put = |id| {
+        store.put(MemoryMessage {
+            id: Some(MessageId(uuid::Uuid::from_u128(id))),
+            ..message("orders")
+        })
+    };
     let ids: Vec<MessageId> = (0..10_001).map(|n| put(2 * n + 1)).collect();
     let page = get(&admin, "/confirm/discard?topic=orders").await;
     let late = put(2);
@@ -79,9 +91,15 @@ async fn a_confirmation_covers_the_oldest_ten_thousand_and_nothing_that_came_lat
     let done = confirm(&admin, &page).await;
 
     assert_eq!(page.texts(".question h1"), ["Discard the oldest 10,000 messages?"]);
-    assert_eq!(done.texts(".notice"), ["Discarded: 10000. More messages may match: repeat the action."]);
+    assert_eq!(
+        done.texts(".notice"),
+        ["Discarded: 10000. More messages may match: repeat the action."]
+    );
     let left = get(&admin, "/api/messages?state=pending").await.json();
-    assert_eq!([&left[0]["id"], &left[1]["id"]], [&json!(ids[10_000].to_string()), &json!(late.to_string())]);
+    assert_eq!(
+        [&left[0]["id"], &left[1]["id"]],
+        [&json!(ids[10_000].to_string()), &json!(late.to_string())]
+    );
 }
 
 #[tokio::test]
@@ -93,7 +111,10 @@ async fn a_second_click_changes_nothing_and_says_so() {
 
     let again = confirm(&admin, &page).await;
 
-    assert_eq!(again.texts(".notice"), ["Nothing was changed. Skipped: 1, which changed after they were counted."]);
+    assert_eq!(
+        again.texts(".notice"),
+        ["Nothing was changed. Skipped: 1, which changed after they were counted."]
+    );
 }
 
 #[tokio::test]
@@ -109,7 +130,10 @@ async fn dead_letters_are_discarded_by_filter_and_then_leave_their_list() {
     assert_eq!(page.texts(".question button"), ["Discard 1 dead letter"]);
     let list = get(&admin, "/messages?state=dead").await;
     assert_eq!(list.texts("h2"), ["0 messages"]);
-    assert_eq!(get(&admin, &list.link("a[href*='reason=discarded']")).await.texts("h2"), ["1 message"]);
+    assert_eq!(
+        get(&admin, &list.link("a[href*='reason=discarded']")).await.texts("h2"),
+        ["1 message"]
+    );
     assert_eq!(get(&admin, "/messages?state=pending").await.texts("h2"), ["1 message"]);
     assert_eq!(get(&admin, "/api/messages?state=dead&failed=true").await.json(), json!([]));
 }
@@ -143,8 +167,13 @@ async fn expired_dead_letters_are_redriven_only_on_request() {
     assert_eq!(by_topic, json!({ "changed": 1, "more": false, "expired_skipped": 2 }));
     assert_eq!(by_id, json!({ "changed": 1, "more": false, "expired": 1 }));
     assert_eq!(page.texts(".question h1"), ["No messages match"]);
-    assert_eq!(included.texts("h1, .caveat"), ["Redrive 1 dead letter?", "1 expired message will be sent anyway."]);
-    assert!(confirm(&admin, &included).await.texts(".notice")[0].contains("Sent although expired: 1."));
+    assert_eq!(
+        included.texts("h1, .caveat"),
+        ["Redrive 1 dead letter?", "1 expired message will be sent anyway."]
+    );
+    assert!(
+        confirm(&admin, &included).await.texts(".notice")[0].contains("Sent although expired: 1.")
+    );
 }
 
 #[tokio::test]
@@ -191,10 +220,15 @@ async fn a_filter_is_applied_or_rejected() {
         dead_letter(&store, MemoryMessage { key: Some(key.into()), ..message("orders") }).await;
     }
     let redrive = "/api/messages/actions/redrive";
-    let twice = Request::post(redrive).header("host", "127.0.0.1:8787").header("content-type", "application/json");
+    let twice = Request::post(redrive)
+        .header("host", "127.0.0.1:8787")
+        .header("content-type", "application/json");
     let twice = twice.body(r#"{"where": {"header": "a=1", "header": "a=2"}}"#.into()).unwrap();
 
-    assert_eq!(get(&admin, "/api/messages?key=a&_=1").await.json().as_array().map(Vec::len), Some(1));
+    assert_eq!(
+        get(&admin, "/api/messages?key=a&_=1").await.json().as_array().map(Vec::len),
+        Some(1)
+    );
     assert_eq!(get(&admin, "/api/causes?cause=other").await.json()["groups"], json!([]));
     for path in [
         "/api/messages?kye=a",
@@ -234,12 +268,18 @@ async fn only_an_exact_topic_is_paused_but_any_is_resumed() {
     let (store, admin) = outbox();
 
     for topic in ["orders.*", "", "a\0", &"a".repeat(100_000)] {
-        let answer = post_json(&admin, "/api/topics/actions/pause", json!({ "topic": topic })).await;
-        assert!(answer.status == StatusCode::BAD_REQUEST && answer.text.len() < 200, "{}", answer.text);
+        let answer =
+            post_json(&admin, "/api/topics/actions/pause", json!({ "topic": topic })).await;
+        assert!(
+            answer.status == StatusCode::BAD_REQUEST && answer.text.len() < 200,
+            "{}",
+            answer.text
+        );
     }
 
     store.pause("orders.*").await.unwrap();
-    let resumed = post_json(&admin, "/api/topics/actions/resume", json!({ "topic": "orders.*" })).await;
+    let resumed =
+        post_json(&admin, "/api/topics/actions/resume", json!({ "topic": "orders.*" })).await;
     assert_eq!(resumed.json()["changed"], 1);
     assert!(store.stats().await.unwrap().is_empty());
 }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd::handler::{Handlers, Route};
-use outboxd_core::{KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
+use outboxd_core::{
+    KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition,
+};
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
 
 use crate::overview::OneParked;
@@ -26,11 +28,21 @@ impl Handlers for Ordered {
 }
 
 fn message(topic: &str, key: Option<&str>) -> MemoryMessage {
-    MemoryMessage { topic: topic.into(), key: key.map(Into::into), payload: b"{}".to_vec(), ..MemoryMessage::default() }
+    MemoryMessage {
+        topic: topic.into(),
+        key: key.map(Into::into),
+        payload: b"{}".to_vec(),
+        ..MemoryMessage::default()
+    }
 }
 
 async fn settle_first(store: &MemoryStore, topic: &str, transition: Transition, rest: KeyPause) {
-    let claim = store.claim(&[Lane::new(topic, 2, ORDERED)], HOUR, u32::MAX).await.unwrap().claims.remove(0);
+    let claim = store
+        .claim(&[Lane::new(topic, 2, ORDERED)], HOUR, u32::MAX)
+        .await
+        .unwrap()
+        .claims
+        .remove(0);
     store.settle(&[Settlement { rest, ..Settlement::of(&claim, transition) }]).await.unwrap();
 }
 
@@ -52,7 +64,10 @@ async fn a_new_message_waits_for_a_slot_its_delay_its_topic_or_a_plugin() {
 
     for (message, part) in [
         (message("orders", None), "A free slot of its plugin."),
-        (MemoryMessage { delay: HOUR, ..message("orders", None) }, "The delay that it was published with."),
+        (
+            MemoryMessage { delay: HOUR, ..message("orders", None) },
+            "The delay that it was published with.",
+        ),
         (message("paused", None), "resume its paused topic"),
         (message("unrouted", None), "A plugin for its topic."),
         (message("parked", None), "New messages are still tried"),
@@ -65,7 +80,8 @@ async fn a_new_message_waits_for_a_slot_its_delay_its_topic_or_a_plugin() {
 async fn a_failed_message_waits_for_its_retry_and_the_next_one_for_its_key() {
     let store = Arc::new(MemoryStore::default());
     let [head, next] = [(); 2].map(|()| store.put(message("orders", Some("a"))));
-    let retry = Transition::Pending { after: HOUR, reason: Reason::Deadline, error: "too slow".into() };
+    let retry =
+        Transition::Pending { after: HOUR, reason: Reason::Deadline, error: "too slow".into() };
 
     settle_first(
         &store,
@@ -75,8 +91,18 @@ async fn a_failed_message_waits_for_its_retry_and_the_next_one_for_its_key() {
     )
     .await;
 
-    assert_waits(&store, head, &["with reason deadline", "at the latest", "circuit breaker is open"]).await;
-    assert_waits(&store, next, &["head of its key's queue, which is waiting too", "circuit breaker is open"]).await;
+    assert_waits(
+        &store,
+        head,
+        &["with reason deadline", "at the latest", "circuit breaker is open"],
+    )
+    .await;
+    assert_waits(
+        &store,
+        next,
+        &["head of its key's queue, which is waiting too", "circuit breaker is open"],
+    )
+    .await;
 }
 
 #[tokio::test]

@@ -9,9 +9,10 @@ use outboxd::admin::Admin;
 use outboxd::plugin::PluginInfo;
 use outboxd_core::{Checkpoint, MessageId};
 use outboxd_store::{
-    Changed, Extent, Finished, HistoryEntry, Intervention, KeyFilter, KeySummary, Listed, MessageDetail, MessageFilter,
-    MessageStatus, MessageSummary, OutboxAdmin, OutboxRecords, OutboxSchedules, Period, Scanned, Search, Selection,
-    SpacedTopic, StoreError, StoredSchedules, Tallies, Tally, Tick, TopicStats,
+    Changed, Extent, Finished, HistoryEntry, Intervention, KeyFilter, KeySummary, Listed,
+    MessageDetail, MessageFilter, MessageStatus, MessageSummary, OutboxAdmin, OutboxRecords,
+    OutboxSchedules, Period, Scanned, Search, Selection, SpacedTopic, StoreError, StoredSchedules,
+    Tallies, Tally, Tick, TopicStats,
 };
 use scraper::Html;
 use uuid::Uuid;
@@ -19,7 +20,8 @@ use uuid::Uuid;
 use crate::router::{admin, get};
 
 pub const CORPUS: &str = include_str!("xss_corpus.txt");
-const FIELDS: [&str; 8] = ["topic", "key", "payload", "header name", "header value", "error", "reason", "plugin name"];
+const FIELDS: [&str; 8] =
+    ["topic", "key", "payload", "header name", "header value", "error", "reason", "plugin name"];
 
 const HARMLESS: &str = "harmless";
 
@@ -83,7 +85,11 @@ impl HostileStore {
             faults: 0,
             last_error: Some(self.at("error")),
         };
-        admin(Arc::new(self.clone()), vec![TopicStats { topic: self.at("topic"), ..stats }], vec![plugin])
+        admin(
+            Arc::new(self.clone()),
+            vec![TopicStats { topic: self.at("topic"), ..stats }],
+            vec![plugin],
+        )
     }
 }
 
@@ -129,7 +135,11 @@ impl OutboxRecords for HostileStore {
     }
 
     async fn interventions(&self, _: u32) -> Result<Vec<Intervention>, StoreError> {
-        Ok(vec![Intervention { who: self.at("key"), what: self.at("topic"), ..Intervention::default() }])
+        Ok(vec![Intervention {
+            who: self.at("key"),
+            what: self.at("topic"),
+            ..Intervention::default()
+        }])
     }
 
     async fn add_tallies(&self, _: &[Tally]) -> Result<(), StoreError> {
@@ -140,7 +150,10 @@ impl OutboxRecords for HostileStore {
         let cause = self.listed(&[], Extent::CAUSES).await?[0].cause();
         Ok(Tallies {
             slot_now: 100,
-            rows: vec![(100, Tally { topic: self.at("topic"), cause, failed: 1, ..Tally::default() })],
+            rows: vec![(
+                100,
+                Tally { topic: self.at("topic"), cause, failed: 1, ..Tally::default() },
+            )],
         })
     }
 }
@@ -164,7 +177,12 @@ impl OutboxSchedules for HostileStore {
 
 #[async_trait]
 impl OutboxAdmin for HostileStore {
-    async fn list(&self, _: &MessageFilter, _: Option<MessageId>, _: u32) -> Result<Vec<MessageSummary>, StoreError> {
+    async fn list(
+        &self,
+        _: &MessageFilter,
+        _: Option<MessageId>,
+        _: u32,
+    ) -> Result<Vec<MessageSummary>, StoreError> {
         Ok(vec![self.summary()])
     }
 
@@ -199,7 +217,13 @@ impl OutboxAdmin for HostileStore {
         Ok(vec![])
     }
 
-    async fn redrive(&self, _: &Selection, _: u32, _: Duration, _: Duration) -> Result<u64, StoreError> {
+    async fn redrive(
+        &self,
+        _: &Selection,
+        _: u32,
+        _: Duration,
+        _: Duration,
+    ) -> Result<u64, StoreError> {
         Ok(0)
     }
 
@@ -262,7 +286,8 @@ impl OutboxAdmin for HostileStore {
     }
 }
 
-/// Lists the elements with the names of their attributes. Text that is escaped does not change the list.
+/// Lists the elements with the names of their attributes. Text that is escaped does not change the
+/// list.
 pub fn shape(html: &str) -> Vec<String> {
     let document = Html::parse_document(html);
     let elements = document.root_element().descendent_elements();
@@ -281,7 +306,9 @@ pub fn all_urls_are_local(html: &str) -> bool {
     let elements = document.root_element().descendent_elements();
     let mut urls = elements.flat_map(|element| {
         let attributes: Vec<(&str, &str)> = element.value().attrs().collect();
-        attributes.into_iter().filter(|(name, _)| ["href", "src", "action", "formaction"].contains(name))
+        attributes
+            .into_iter()
+            .filter(|(name, _)| ["href", "src", "action", "formaction"].contains(name))
     });
     urls.all(|(_, url)| url.starts_with('#') || (url.starts_with('/') && !url.starts_with("//")))
 }
@@ -296,16 +323,23 @@ async fn hostile_text_in_any_field_adds_no_element_and_no_attribute() {
         // Each page gets a new fixture, since its snapshot goes stale while the corpus runs.
         let plain = HostileStore { field: "none", text: String::new() }.admin();
         let expected = get(&plain, path).await;
-        assert!(expected.policy.contains("default-src 'none'") && !expected.policy.contains("unsafe"));
+        assert!(
+            expected.policy.contains("default-src 'none'") && !expected.policy.contains("unsafe")
+        );
         let expected = shape(&expected.text);
         assert!(expected.len() > 10, "{path} shows something");
 
         for field in FIELDS {
-            if !get(&HostileStore { field, text: "canary".into() }.admin(), path).await.text.contains("canary") {
+            if !get(&HostileStore { field, text: "canary".into() }.admin(), path)
+                .await
+                .text
+                .contains("canary")
+            {
                 continue;
             }
             for text in &corpus {
-                let answer = get(&HostileStore { field, text: (*text).to_owned() }.admin(), path).await;
+                let answer =
+                    get(&HostileStore { field, text: (*text).to_owned() }.admin(), path).await;
 
                 assert_eq!(answer.status, 200, "{path}");
                 assert_eq!(shape(&answer.text), expected, "{text} as {field} on {path}");
@@ -344,11 +378,18 @@ async fn hostile_text_in_the_url_is_inert_too() {
             let harmless = get(&plain, &format!("{path}=a")).await;
             assert_eq!(shape(&hostile.text), shape(&harmless.text), "{path}={text}");
         }
-        for path in [format!("/messages?state={escaped}"), format!("/messages/{escaped}"), format!("/?done={escaped}")]
-        {
+        for path in [
+            format!("/messages?state={escaped}"),
+            format!("/messages/{escaped}"),
+            format!("/?done={escaped}"),
+        ] {
             let refused = get(&plain, &path).await;
             assert!(refused.status.is_client_error(), "{path}");
-            assert_eq!(shape(&refused.text), shape(&get(&plain, "/messages/a").await.text), "{path}");
+            assert_eq!(
+                shape(&refused.text),
+                shape(&get(&plain, "/messages/a").await.text),
+                "{path}"
+            );
         }
     }
 }

@@ -7,8 +7,8 @@ use crate::plugins::Component;
 use crate::report::{Report, percentile};
 use crate::stage::Stage;
 
-/// Measures a relay that comes back to a large backlog: claims may get slower as dead rows pile up before the live
-/// ones.
+/// Measures a relay that comes back to a large backlog: claims may get slower as dead rows pile up
+/// before the live ones.
 pub async fn measure(stage: &Stage, report: &mut Report, waiting: u64, drained: u64) {
     let component = Component::load().await;
     let outbox = stage.postgres(OnDelivered::Delete).await;

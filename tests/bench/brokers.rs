@@ -1,5 +1,5 @@
-//! Messages from PostgreSQL to each broker through `builtin:broker`, beside a bare loop of the same client.
-//! `kafka/run` measures Kafka.
+//! Messages from PostgreSQL to each broker through `builtin:broker`, beside a bare loop of the same
+//! client. `kafka/run` measures Kafka.
 
 #[path = "../brokers/servers/mod.rs"]
 #[allow(dead_code, reason = "the tests of brokers use more of it")]
@@ -27,7 +27,9 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
     let idle = Component::load().await;
     let unbatched = format!("[limits]\nconcurrency = {CALLERS}\n");
     let reusing = format!("{unbatched}[instances]\nreuse = 1000\n");
-    for (name, protocol) in [("RabbitMQ", Protocol::Amqp), ("NATS", Protocol::Nats), ("Redis", Protocol::Redis)] {
+    for (name, protocol) in
+        [("RabbitMQ", Protocol::Amqp), ("NATS", Protocol::Nats), ("Redis", Protocol::Redis)]
+    {
         let mut bare = vec![];
         let mut fresh = vec![];
         let mut reused = vec![];
@@ -35,8 +37,10 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         let mut ceiling = vec![];
         for _ in 0..rounds {
             let peer = TestBroker::start(protocol);
-            let route =
-                Route { options: BrokerOptions::from_url(&peer.url()).expect("a URL"), guard: Arc::new(|_| Ok(())) };
+            let route = Route {
+                options: BrokerOptions::from_url(&peer.url()).expect("a URL"),
+                guard: Arc::new(|_| Ok(())),
+            };
             let client_alone = bare_loop(&route, &peer.destination(), messages).await;
             bare.push(client_alone);
             fresh.push(relay(stage, &route, &peer.destination(), messages, &unbatched).await);
@@ -68,15 +72,19 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
     }
 }
 
-/// The client with the relay's settings, without database, sandbox, checks and metrics. Messages a second.
+/// The client with the relay's settings, without database, sandbox, checks and metrics. Messages a
+/// second.
 async fn bare_loop(route: &Route, destination: &str, messages: u64) -> f64 {
     let started = Instant::now();
     let mut callers = JoinSet::new();
     let connection = connect(route).await.expect("the broker answers");
     for caller in 0..CALLERS {
         let connection = connection.clone();
-        let mut message =
-            Outgoing { destination: destination.into(), body: Some(PAYLOAD.into()), ..Outgoing::default() };
+        let mut message = Outgoing {
+            destination: destination.into(),
+            body: Some(PAYLOAD.into()),
+            ..Outgoing::default()
+        };
         callers.spawn(async move {
             for n in (caller..messages).step_by(CALLERS as usize) {
                 message.id = format!("{n:036}");
@@ -89,7 +97,13 @@ async fn bare_loop(route: &Route, destination: &str, messages: u64) -> f64 {
 }
 
 /// A relay whose manifest also has `tables`. Messages a second.
-async fn relay(stage: &Stage, route: &Route, destination: &str, messages: u64, tables: &str) -> f64 {
+async fn relay(
+    stage: &Stage,
+    route: &Route,
+    destination: &str,
+    messages: u64,
+    tables: &str,
+) -> f64 {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let manifest = format!(
         "component = \"builtin:broker\"\ntopics = [\"*\"]\n[grants.brokers]\nevents = [\"*\"]\n\

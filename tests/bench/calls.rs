@@ -24,8 +24,8 @@ struct Language {
     component: PathBuf,
 }
 
-/// Measures each language for `during` with a fresh instance for every message, and as long with instances that are
-/// used again.
+/// Measures each language for `during` with a fresh instance for every message, and as long with
+/// instances that are used again.
 pub async fn measure(report: &mut Report, during: Duration) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let native = concurrent_cost(Arc::new(Native), during).await;
@@ -43,7 +43,8 @@ pub async fn measure(report: &mut Report, during: Duration) {
             )
         };
         for of in ["compile", "cached load"] {
-            let measured = load(manifest("")).await.expect("it loads").measure().await.expect("it starts");
+            let measured =
+                load(manifest("")).await.expect("it loads").measure().await.expect("it starts");
             report.add(format!("{name}: {of}"), measured.compile.as_secs_f64() * 1e3, "ms");
         }
 
@@ -51,10 +52,19 @@ pub async fn measure(report: &mut Report, during: Duration) {
         let start = fresh.measure().await.expect("it starts").start;
         report.add(format!("{name}: start an instance"), micros(start), "µs");
         let held = fresh.invoke(&claim()).await.expect("it is called").memory_bytes;
-        report.add(format!("{name}: memory of an instance"), held as f64 / f64::from(1 << 20), "MiB");
+        report.add(
+            format!("{name}: memory of an instance"),
+            held as f64 / f64::from(1 << 20),
+            "MiB",
+        );
         let call = concurrent_cost(fresh.handler.clone(), during).await;
         let target = (name == "Rust").then_some("at most 25");
-        report.add_with_target(format!("{name}: a call, fresh instance"), call.cpu, "µs of a core", target);
+        report.add_with_target(
+            format!("{name}: a call, fresh instance"),
+            call.cpu,
+            "µs of a core",
+            target,
+        );
         report.add(format!("{name}: fresh instance, over native"), call.cpu / native.cpu, "x");
         report.add(
             format!("{name}: a call alone, fresh instance"),
@@ -78,7 +88,8 @@ pub struct Cost {
 
 /// Returns the average cost of a call, with as many concurrent calls as a plugin has by default.
 pub async fn concurrent_cost(handler: Arc<dyn Handler>, during: Duration) -> Cost {
-    // The first calls pay for the work that is done once per version, and for the pool's first page faults.
+    // The first calls pay for the work that is done once per version, and for the pool's first page
+    // faults.
     for _ in 0..CONCURRENCY {
         call(&handler, &claim()).await;
     }
@@ -128,7 +139,8 @@ struct Native;
 #[async_trait]
 impl Handler for Native {
     async fn handle(&self, claim: &Arc<Claim>, _call: CallControl) -> Handled {
-        let order: serde_json::Value = serde_json::from_slice(claim.message.payload.as_bytes()).expect("JSON");
+        let order: serde_json::Value =
+            serde_json::from_slice(claim.message.payload.as_bytes()).expect("JSON");
         assert_eq!(order["do"], "succeed");
         // Without the yield, sixteen callers would run one after the other.
         tokio::task::yield_now().await;
@@ -140,12 +152,22 @@ impl Handler for Native {
 fn languages(folder: &Path) -> Vec<Language> {
     let mut languages = vec![Language { name: "Rust", component: guests::guest("parse") }];
     let clang = tools::tool("clang");
-    languages.push(Language { name: "C", component: project(folder, "c", "parse.c", "handler.c", &clang) });
+    languages.push(Language {
+        name: "C",
+        component: project(folder, "c", "parse.c", "handler.c", &clang),
+    });
     let go = tools::tool("go");
-    languages.push(Language { name: "Go", component: project(folder, "go", "parse.go", "plugin.go", &go.join("bin")) });
+    languages.push(Language {
+        name: "Go",
+        component: project(folder, "go", "parse.go", "plugin.go", &go.join("bin")),
+    });
     let wit = outboxd_test_support::repository().join("wit/v1");
     let component = folder.join("js.wasm");
-    run(cli(folder).args(["plugin", "build"]).arg(handlers().join("parse.js")).arg("-o").arg(&component));
+    run(cli(folder)
+        .args(["plugin", "build"])
+        .arg(handlers().join("parse.js"))
+        .arg("-o")
+        .arg(&component));
     languages.push(Language { name: "JavaScript", component });
     let tool = tools::tool("componentize-py");
     let component = folder.join("py.wasm");
@@ -156,20 +178,26 @@ fn languages(folder: &Path) -> Vec<Language> {
     languages
 }
 
-/// Makes the component of a `plugin new` project, with our `handler` as its `file` and the language's `tools`.
+/// Makes the component of a `plugin new` project, with our `handler` as its `file` and the
+/// language's `tools`.
 pub fn project(folder: &Path, language: &str, handler: &str, file: &str, tools: &Path) -> PathBuf {
     let outboxd = Path::new(env!("CARGO_BIN_EXE_outboxd"));
     let name = format!("in-{language}");
-    run(Command::new(outboxd).args(["plugin", "new", &name, "--lang", language]).current_dir(folder));
-    std::fs::copy(handlers().join(handler), folder.join(&name).join(file)).expect("the handler is copied");
+    run(Command::new(outboxd)
+        .args(["plugin", "new", &name, "--lang", language])
+        .current_dir(folder));
+    std::fs::copy(handlers().join(handler), folder.join(&name).join(file))
+        .expect("the handler is copied");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let programs = [tools, outboxd.parent().expect("a folder")].map(Path::to_owned);
-    let path = std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path))).expect("a path");
+    let path = std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path)))
+        .expect("a path");
     run(Command::new(folder.join(&name).join("build")).env("PATH", path));
     folder.join(&name).join(name).with_extension("wasm")
 }
 
-/// Prepares the binary to run in `folder`, with a cache of its own and none of this machine's settings.
+/// Prepares the binary to run in `folder`, with a cache of its own and none of this machine's
+/// settings.
 pub fn cli(folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
     command.current_dir(folder).env("OUTBOXD_CACHE", folder.join("cache"));
@@ -181,12 +209,14 @@ pub fn handlers() -> PathBuf {
 }
 
 pub fn run(command: &mut Command) {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?} cannot be started: {error}"));
+    let output =
+        command.output().unwrap_or_else(|error| panic!("{command:?} cannot be started: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 fn manifest(text: &str) -> Manifest {
-    Manifest::parse("handler.toml", text, "handler", &Ceiling::default(), &RetryPolicy::default()).expect("a manifest")
+    Manifest::parse("handler.toml", text, "handler", &Ceiling::default(), &RetryPolicy::default())
+        .expect("a manifest")
 }
 
 fn claim() -> Arc<Claim> {

@@ -1,4 +1,5 @@
-//! Counts page faults and instructions per message, which show a regression without a clock. Needs valgrind and strace.
+//! Counts page faults and instructions per message, which show a regression without a clock. Needs
+//! valgrind and strace.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,16 +13,20 @@ use crate::stage::Stage;
 use crate::target::Target;
 use crate::webhook;
 
-/// The most page faults, and thousands of instructions, per message. Linux before 6.7 can't report which pages an instance has
-/// written, and causes more faults.
-const BUDGETS: [(&str, f64, f64); 3] =
-    [("builtin:webhook", 2.0, 320.0), ("JavaScript project", 5.0, 1000.0), ("Python", 20.0, 9200.0)];
+/// The most page faults, and thousands of instructions, per message. Linux before 6.7 can't report
+/// which pages an instance has written, and causes more faults.
+const BUDGETS: [(&str, f64, f64); 3] = [
+    ("builtin:webhook", 2.0, 320.0),
+    ("JavaScript project", 5.0, 1000.0),
+    ("Python", 20.0, 9200.0),
+];
 
-/// Under valgrind, `prctl` returns the address of a vDSO that isn't mapped, and rustix would read it. So strace makes it fail.
-const VALGRIND: &str =
-    "strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:error=EINVAL valgrind --quiet";
+/// Under valgrind, `prctl` returns the address of a vDSO that isn't mapped, and rustix would read
+/// it. So strace makes it fail.
+const VALGRIND: &str = "strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:error=EINVAL valgrind --quiet";
 /// Valgrind can't map the pool's address space, and slows a call down.
-const UNDER_VALGRIND: (&str, &str) = ("pooling = 'off'", "limits = { cpu = '10s', deadline = '60s' }");
+const UNDER_VALGRIND: (&str, &str) =
+    ("pooling = 'off'", "limits = { cpu = '10s', deadline = '60s' }");
 
 /// Returns a line for each count that is over its budget.
 pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
@@ -39,19 +44,21 @@ pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
         compile_for_valgrind(&slow);
         let instructions = per_message(stage, &target, &slow, 200, instructions).await / 1000.0;
 
-        for (count, most, unit) in
-            [(faults, faults_max, "page faults"), (instructions, instructions_max, "thousand instructions")]
-        {
+        for (count, most, unit) in [
+            (faults, faults_max, "page faults"),
+            (instructions, instructions_max, "thousand instructions"),
+        ] {
             report.add(format!("counts, {name}, a message"), count, unit);
-            excesses.extend(
-                (count > most).then(|| format!("{name}: {count:.0} {unit} per message, but the budget is {most}")),
-            );
+            excesses.extend((count > most).then(|| {
+                format!("{name}: {count:.0} {unit} per message, but the budget is {most}")
+            }));
         }
     }
     excesses
 }
 
-/// The difference of two runs leaves out the relay's start. An earlier run must have compiled the plugin.
+/// The difference of two runs leaves out the relay's start. An earlier run must have compiled the
+/// plugin.
 async fn per_message(
     stage: &Stage,
     target: &Target,
@@ -77,8 +84,9 @@ async fn deliver(
     result
 }
 
-/// Compiles the plugin again if this CPU has features that valgrind doesn't emulate, such as AVX-512. That takes too long for a
-/// relay's compiler process, so the benchmark does it. Valgrind runs only one thread at a time.
+/// Compiles the plugin again if this CPU has features that valgrind doesn't emulate, such as
+/// AVX-512. That takes too long for a relay's compiler process, so the benchmark does it. Valgrind
+/// runs only one thread at a time.
 fn compile_for_valgrind(project: &Project) {
     let mut command = Command::new("timeout");
     command
@@ -86,7 +94,10 @@ fn compile_for_valgrind(project: &Project) {
         .args(VALGRIND.split_whitespace())
         .arg("--tool=none")
         .env("RAYON_NUM_THREADS", "1");
-    command.arg(std::env::current_exe().expect("its own path")).arg("--compile").arg(project.path());
+    command
+        .arg(std::env::current_exe().expect("its own path"))
+        .arg("--compile")
+        .arg(project.path());
     assert!(command.status().expect("valgrind starts").success());
 }
 
@@ -112,11 +123,15 @@ fn page_faults(project: &Project, database: &str) -> f64 {
 }
 
 fn instructions(project: &Project, database: &str) -> f64 {
-    run_once(
-        project.relay(&format!("{VALGRIND} --tool=cachegrind --cache-sim=no --cachegrind-out-file=counts"), database),
-    );
+    run_once(project.relay(
+        &format!("{VALGRIND} --tool=cachegrind --cache-sim=no --cachegrind-out-file=counts"),
+        database,
+    ));
     let counts = std::fs::read_to_string(project.path().join("counts")).expect("valgrind's counts");
-    counts.lines().find_map(|line| line.strip_prefix("summary: ")?.trim().parse().ok()).expect("a sum")
+    counts
+        .lines()
+        .find_map(|line| line.strip_prefix("summary: ")?.trim().parse().ok())
+        .expect("a sum")
 }
 
 fn run_once(mut relay: Command) {

@@ -19,23 +19,27 @@ pub async fn of_server(outbox: &Outbox) -> Duration {
     }
     let query = "select pid from pg_stat_activity
         where datname = current_database() and backend_type = 'client backend' and pid <> pg_backend_pid()";
-    let pids: Vec<i32> = sqlx::query_scalar(query).fetch_all(&mut outbox.connection().await).await.expect("asked");
+    let pids: Vec<i32> =
+        sqlx::query_scalar(query).fetch_all(&mut outbox.connection().await).await.expect("asked");
     pids.into_iter().map(of_process).sum()
 }
 
 /// The CPU time of all threads that a process has now.
 pub fn of_threads(pid: u32) -> Duration {
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process runs").flatten();
+    let threads =
+        std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process runs").flatten();
     threads.filter_map(|thread| thread.file_name().to_str()?.parse().ok()).map(of_process).sum()
 }
 
-/// The first number of schedstat is nanoseconds on a core. Zero for a process or thread that has ended.
+/// The first number of schedstat is nanoseconds on a core. Zero for a process or thread that has
+/// ended.
 pub fn of_process(pid: i32) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/schedstat")).unwrap_or_default();
     Duration::from_nanos(stat.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0))
 }
 
-/// The CPU time of a process and its children, including those that have ended, as PostgreSQL's connections do.
+/// The CPU time of a process and its children, including those that have ended, as PostgreSQL's
+/// connections do.
 pub fn with_children(pid: u32) -> Duration {
     /// The unit of the times in `/proc/PID/stat`.
     const TICK: Duration = Duration::from_millis(10);
@@ -44,7 +48,8 @@ pub fn with_children(pid: u32) -> Duration {
         let stat = entry.path().join("stat");
         let stat = std::fs::read_to_string(stat).ok()?;
         // After the name come the state, the parent, and from the twelfth field on the four times.
-        let fields: Vec<u32> = stat.rsplit_once(") ")?.1.split(' ').map(|field| field.parse().unwrap_or(0)).collect();
+        let fields: Vec<u32> =
+            stat.rsplit_once(") ")?.1.split(' ').map(|field| field.parse().unwrap_or(0)).collect();
         (own == pid || fields[1] == pid).then(|| fields[11..15].iter().sum::<u32>())
     };
     TICK * std::fs::read_dir("/proc").expect("Linux").flatten().filter_map(ticks).sum::<u32>()

@@ -1,4 +1,5 @@
-//! What users get with the default settings: delivered messages are kept, and every call of a user's plugin has a fresh instance.
+//! What users get with the default settings: delivered messages are kept, and every call of a
+//! user's plugin has a fresh instance.
 
 use outboxd_store::OnDelivered;
 
@@ -14,16 +15,30 @@ use crate::webhook;
 const PEER: &str = "graphile-worker";
 const CPU: &str = "µs of a core";
 
-/// Measures signed webhooks from each kind of handler, and a handler without I/O, in interleaved rounds.
-pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize, with_peer: bool) {
+/// Measures signed webhooks from each kind of handler, and a handler without I/O, in interleaved
+/// rounds.
+pub async fn measure(
+    stage: &Stage,
+    report: &mut Report,
+    messages: u64,
+    rounds: usize,
+    with_peer: bool,
+) {
     webhooks(stage, report, messages, rounds, with_peer).await;
     without_io(stage, report, 5 * messages, rounds, with_peer).await;
 }
 
-async fn webhooks(stage: &Stage, report: &mut Report, messages: u64, rounds: usize, with_peer: bool) {
+async fn webhooks(
+    stage: &Stage,
+    report: &mut Report,
+    messages: u64,
+    rounds: usize,
+    with_peer: bool,
+) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let target = Target::start();
-    let mut senders: Vec<_> = senders(folder.path()).into_iter().map(|sender| (sender, vec![])).collect();
+    let mut senders: Vec<_> =
+        senders(folder.path()).into_iter().map(|sender| (sender, vec![])).collect();
     let mut loaded = vec![];
     for (Sender { file, manifest, .. }, _) in &senders {
         loaded.push(webhook::Plugin::load(&target, file.as_deref(), manifest).await);
@@ -47,7 +62,13 @@ async fn webhooks(stage: &Stage, report: &mut Report, messages: u64, rounds: usi
     }
 }
 
-async fn without_io(stage: &Stage, report: &mut Report, messages: u64, rounds: usize, with_peer: bool) {
+async fn without_io(
+    stage: &Stage,
+    report: &mut Report,
+    messages: u64,
+    rounds: usize,
+    with_peer: bool,
+) {
     let component = Component::load().await;
     let mut drained = vec![];
     let mut peer = vec![];
@@ -55,11 +76,15 @@ async fn without_io(stage: &Stage, report: &mut Report, messages: u64, rounds: u
     let mut stored = vec![];
     for _ in 0..rounds {
         let outbox = filled(stage, messages).await;
-        let wal_position = async || number(&outbox, "select (pg_current_wal_insert_lsn() - '0/0')::float8").await;
+        let wal_position =
+            async || number(&outbox, "select (pg_current_wal_insert_lsn() - '0/0')::float8").await;
         let before = wal_position().await;
         drained.push(drain(&outbox, component.handlers(), messages, 1).await);
         wal.push((wal_position().await - before) / messages as f64);
-        stored.push(number(&outbox, "select pg_total_relation_size('outbox')::float8").await / messages as f64);
+        stored.push(
+            number(&outbox, "select pg_total_relation_size('outbox')::float8").await
+                / messages as f64,
+        );
         if with_peer {
             peer.push(peer_rate(stage, messages, &[]));
         }
@@ -72,12 +97,27 @@ async fn without_io(stage: &Stage, report: &mut Report, messages: u64, rounds: u
     report.add("defaults, no I/O: table and indexes, a message", stored, "bytes");
 }
 
-fn add(report: &mut Report, name: &str, drained: &[DrainResult], peer: &[f64], goal: Option<&'static str>) {
+fn add(
+    report: &mut Report,
+    name: &str,
+    drained: &[DrainResult],
+    peer: &[f64],
+    goal: Option<&'static str>,
+) {
     report.add(name, per_round(drained, |drained| drained.rate), "messages/s");
-    report.add(format!("{name}: the relay, a message"), per_round(drained, |drained| drained.own_cpu), CPU);
-    report.add(format!("{name}: the server, a message"), per_round(drained, |drained| drained.server_cpu), CPU);
+    report.add(
+        format!("{name}: the relay, a message"),
+        per_round(drained, |drained| drained.own_cpu),
+        CPU,
+    );
+    report.add(
+        format!("{name}: the server, a message"),
+        per_round(drained, |drained| drained.server_cpu),
+        CPU,
+    );
     if !peer.is_empty() {
-        let ratios: Vec<f64> = drained.iter().zip(peer).map(|(ours, peer)| ours.rate / peer).collect();
+        let ratios: Vec<f64> =
+            drained.iter().zip(peer).map(|(ours, peer)| ours.rate / peer).collect();
         report.add_with_target(format!("{name}, relative to {PEER}"), ratios, "x", goal);
     }
 }
@@ -89,7 +129,9 @@ async fn filled(stage: &Stage, messages: u64) -> Outbox {
 }
 
 fn peer_rate(stage: &Stage, messages: u64, arguments: &[&str]) -> f64 {
-    peers::drain(&stage.postgres.database(), PEER, messages, arguments).expect("graphile-worker runs").per_second
+    peers::drain(&stage.postgres.database(), PEER, messages, arguments)
+        .expect("graphile-worker runs")
+        .per_second
 }
 
 async fn number(outbox: &Outbox, query: &'static str) -> f64 {

@@ -27,7 +27,8 @@ pub struct Relays {
 }
 
 impl Relays {
-    /// Starts relays, each with connections of its own and with the metrics that `outboxd run` adds.
+    /// Starts relays, each with connections of its own and with the metrics that `outboxd run`
+    /// adds.
     pub async fn start(outbox: &Outbox, handlers: Arc<dyn Handlers>, relays: usize) -> Relays {
         Relays::start_with(outbox, handlers, relays, RelayOptions::default()).await
     }
@@ -42,11 +43,13 @@ impl Relays {
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         for _ in 0..relays {
-            let metered = Arc::new(Metered::around(outbox.store().await.delivery(), Arc::default()));
+            let metered =
+                Arc::new(Metered::around(outbox.store().await.delivery(), Arc::default()));
             let store = ObservedStore::new(metered, stats.clone());
             let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
             let relay =
-                Dispatcher::new(adapt(handlers.clone()), options.settings(u64::MAX), draw_jitter).relay(store, None);
+                Dispatcher::new(adapt(handlers.clone()), options.settings(u64::MAX), draw_jitter)
+                    .relay(store, None);
             let stop = stop.clone();
             tasks.spawn(async move {
                 relay.run(stop).await;
@@ -75,7 +78,12 @@ pub struct DrainResult {
 impl DrainResult {
     /// Computes the result for `messages` since `started`, when this process had used the CPU time
     /// `own`. The connections must still be open.
-    pub async fn of(outbox: &Outbox, messages: u64, started: Instant, own: Duration) -> DrainResult {
+    pub async fn of(
+        outbox: &Outbox,
+        messages: u64,
+        started: Instant,
+        own: Duration,
+    ) -> DrainResult {
         let took = started.elapsed();
         let own = cpu::own() - own;
         let messages = messages as f64;
@@ -86,7 +94,12 @@ impl DrainResult {
 }
 
 /// Runs relays from their start until the last message is delivered and settled.
-pub async fn drain(outbox: &Outbox, handlers: Arc<dyn Handlers>, messages: u64, relays: usize) -> DrainResult {
+pub async fn drain(
+    outbox: &Outbox,
+    handlers: Arc<dyn Handlers>,
+    messages: u64,
+    relays: usize,
+) -> DrainResult {
     let started = Instant::now();
     let own = cpu::own();
     let relays = Relays::start(outbox, handlers, relays).await;
@@ -126,7 +139,11 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         ("drain, delivered are kept", &kept),
     ] {
         report.add(what, rates(drained), "messages/s");
-        report.add(format!("{what}: here, a message"), per_round(drained, |drained| drained.own_cpu), "µs of a core");
+        report.add(
+            format!("{what}: here, a message"),
+            per_round(drained, |drained| drained.own_cpu),
+            "µs of a core",
+        );
         let server = per_round(drained, |drained| drained.server_cpu);
         report.add(format!("{what}: the server, a message"), server, "µs of a core");
     }
@@ -135,7 +152,12 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
     let native = rates(&native);
     report.add_with_target("drain, over the raw loop", ratio(&deleted, &raw), "x", "at least 1.0");
     report.add("drain, native handler, over the raw loop", ratio(&native, &raw), "x");
-    report.add_with_target("native handler, over the component", ratio(&native, &deleted), "x", "at most 1.5");
+    report.add_with_target(
+        "native handler, over the component",
+        ratio(&native, &deleted),
+        "x",
+        "at most 1.5",
+    );
 }
 
 fn rates(drained: &[DrainResult]) -> Vec<f64> {
@@ -185,15 +207,26 @@ pub async fn sqlite(stage: &Stage, report: &mut Report, messages: u64, rounds: u
     let mut full = vec![];
     let mut normal = vec![];
     for _ in 0..rounds {
-        for (drained, synchronous) in [(&mut full, SqliteSynchronous::Full), (&mut normal, SqliteSynchronous::Normal)] {
+        for (drained, synchronous) in
+            [(&mut full, SqliteSynchronous::Full), (&mut normal, SqliteSynchronous::Normal)]
+        {
             let outbox = stage.sqlite(synchronous).await;
             outbox.fill(messages, 1).await;
             drained.push(drain(&outbox, component.handlers(), messages, 1).await);
         }
     }
     report.add("SQLite drain, synchronous full", rates(&full), "messages/s");
-    report.add_with_target("SQLite drain, synchronous normal", rates(&normal), "messages/s", "at least 10000");
-    report.add("SQLite drain, normal: here, a message", per_round(&normal, |drained| drained.own_cpu), "µs of a core");
+    report.add_with_target(
+        "SQLite drain, synchronous normal",
+        rates(&normal),
+        "messages/s",
+        "at least 10000",
+    );
+    report.add(
+        "SQLite drain, normal: here, a message",
+        per_round(&normal, |drained| drained.own_cpu),
+        "µs of a core",
+    );
 }
 
 /// Divides each round's rate by the baseline of the same round. The two ran one after the other, so

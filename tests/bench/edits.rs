@@ -25,10 +25,16 @@ pub fn measure(report: &mut Report, rounds: usize) {
     );
     let tool = tools::tool("componentize-py");
     let times = python(folder.path(), &tool.join("bin"), rounds);
-    report.add_with_target("Python: edit until the result of plugin invoke", times, "s", "at most 3");
+    report.add_with_target(
+        "Python: edit until the result of plugin invoke",
+        times,
+        "s",
+        "at most 3",
+    );
 }
 
-/// Saves a new handler for a waiting message, while a relay runs with the settings of `outboxd init`.
+/// Saves a new handler for a waiting message, while a relay runs with the settings of
+/// `outboxd init`.
 fn typescript(folder: &Path, rounds: usize) -> Vec<f64> {
     run(cli(folder).arg("init"));
     let mut command = cli(folder);
@@ -37,8 +43,12 @@ fn typescript(folder: &Path, rounds: usize) -> Vec<f64> {
     let mut relay = starter.start(command).expect("the relay starts");
     let log = BufReader::new(relay.stderr.take().expect("a pipe"));
     let (sender, lines) = mpsc::channel();
-    std::thread::spawn(move || log.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-    let wait_for = |text: &str| while !lines.recv_timeout(PATIENCE).expect("the relay logs it").contains(text) {};
+    std::thread::spawn(move || {
+        log.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
+    let wait_for = |text: &str| {
+        while !lines.recv_timeout(PATIENCE).expect("the relay logs it").contains(text) {}
+    };
     // The engine is compiled by then.
     wait_for("serves greet");
 
@@ -63,15 +73,26 @@ fn python(folder: &Path, programs: &Path, rounds: usize) -> Vec<f64> {
     run(cli(folder).args(["plugin", "new", "in-python", "--lang", "python"]));
     let path = std::env::var_os("PATH").unwrap_or_default();
     let path =
-        std::env::join_paths([programs.to_owned()].into_iter().chain(std::env::split_paths(&path))).expect("a path");
+        std::env::join_paths([programs.to_owned()].into_iter().chain(std::env::split_paths(&path)))
+            .expect("a path");
     let edit = |round: usize| {
         let saved = Instant::now();
-        let handler =
-            format!("from outboxd import json_of\n\ndef handle(message):\n    assert json_of(message) == {round}\n");
+        let handler = format!(
+            "from outboxd import json_of\n\ndef handle(message):\n    assert json_of(message) == {round}\n"
+        );
         fs::write(folder.join("in-python/app.py"), handler).expect("written");
         let mut build = Command::new(folder.join("in-python/build"));
-        run(build.env("PATH", &path).env("OUTBOXD", env!("CARGO_BIN_EXE_outboxd")).env("OUTBOXD_DEV", "1"));
-        run(cli(folder).args(["plugin", "invoke", "in-python/in-python.wasm", "--payload", &round.to_string()]));
+        run(build
+            .env("PATH", &path)
+            .env("OUTBOXD", env!("CARGO_BIN_EXE_outboxd"))
+            .env("OUTBOXD_DEV", "1"));
+        run(cli(folder).args([
+            "plugin",
+            "invoke",
+            "in-python/in-python.wasm",
+            "--payload",
+            &round.to_string(),
+        ]));
         saved.elapsed().as_secs_f64()
     };
     // The first round builds and compiles the interpreter.

@@ -1,4 +1,5 @@
-//! Customer endpoints: the cost of fan-out as the table grows, and the throughput of healthy endpoints while others hang.
+//! Customer endpoints: the cost of fan-out as the table grows, and the throughput of healthy
+//! endpoints while others hang.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -22,12 +23,14 @@ use crate::stage::{Outbox, PAYLOAD, Stage};
 const COPIES: &str = "hooks/@endpoints";
 const ACTIVE: u64 = 1000;
 const HANGING: u64 = 100;
-/// A customer's server takes this long, so that the slots limit the throughput and not this machine's cores.
+/// A customer's server takes this long, so that the slots limit the throughput and not this
+/// machine's cores.
 const RESPONSE_TIME: Duration = Duration::from_millis(100);
 /// The copies that are kept waiting for each healthy endpoint.
 const BACKLOG: u64 = 10;
 
-/// Measures fan-out alone: the copies' topic is paused. Messages go to tenants from all over the table.
+/// Measures fan-out alone: the copies' topic is paused. Messages go to tenants from all over the
+/// table.
 pub async fn fan_out(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let (host, _folder) = start_plugin().await;
     let mut all: Vec<[DrainResult; 2]> = Vec::new();
@@ -46,8 +49,16 @@ pub async fn fan_out(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         all.push([measure(100).await, measure(100_000).await]);
     }
     let cpu = |drained: &DrainResult| drained.own_cpu + drained.server_cpu;
-    report.add("endpoint fan-out, 100 endpoints", per_round(&all, |[few, _]| few.rate), "messages/s");
-    report.add("endpoint fan-out, 100,000 endpoints", per_round(&all, |[_, many]| many.rate), "messages/s");
+    report.add(
+        "endpoint fan-out, 100 endpoints",
+        per_round(&all, |[few, _]| few.rate),
+        "messages/s",
+    );
+    report.add(
+        "endpoint fan-out, 100,000 endpoints",
+        per_round(&all, |[_, many]| many.rate),
+        "messages/s",
+    );
     let name = "endpoint fan-out, 100,000 relative to 100";
     report.add_with_target(
         format!("{name}: time"),
@@ -77,8 +88,10 @@ pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, is_fu
     let customers = Arc::new(Customers::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
-    let routes = Router::new().route("/healthy", post(healthy)).route("/unreliable", post(unreliable));
-    let server = tokio::spawn(axum::serve(listener, routes.with_state(customers.clone())).into_future());
+    let routes =
+        Router::new().route("/healthy", post(healthy)).route("/unreliable", post(unreliable));
+    let server =
+        tokio::spawn(axum::serve(listener, routes.with_state(customers.clone())).into_future());
     let outbox = with_endpoints(stage, ACTIVE, &url).await;
     let (host, _folder) = start_plugin().await;
     // The plugin's 64 slots, and 16 for fan-out.
@@ -103,9 +116,17 @@ pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, is_fu
     report.add("endpoints, 100 of 1,000 hanging: the first minute", first / baseline, "x");
     if is_full_run {
         let after = rate(window).await;
-        report.add_with_target("endpoints, 100 of 1,000 hanging: after it", after / baseline, "x", "at least 0.4");
+        report.add_with_target(
+            "endpoints, 100 of 1,000 hanging: after it",
+            after / baseline,
+            "x",
+            "at least 0.4",
+        );
         while count(&outbox, "outbox_keys where failures >= 5").await < HANGING {
-            assert!(started.elapsed() < Duration::from_secs(600), "the circuit breakers do not open");
+            assert!(
+                started.elapsed() < Duration::from_secs(600),
+                "the circuit breakers do not open"
+            );
             rate(Duration::from_secs(1)).await;
         }
         report.add(
@@ -114,7 +135,12 @@ pub async fn hanging(stage: &Stage, report: &mut Report, window: Duration, is_fu
             "s",
         );
         let open = rate(window).await;
-        report.add_with_target("endpoints, 100 of 1,000 hanging: breakers open", open / baseline, "x", "at least 0.8");
+        report.add_with_target(
+            "endpoints, 100 of 1,000 hanging: breakers open",
+            open / baseline,
+            "x",
+            "at least 0.8",
+        );
     }
     relays.stop().await;
     server.abort();
@@ -138,9 +164,16 @@ async fn start_plugin() -> (Arc<PluginHost>, TempDir) {
     let manifest = "component = \"builtin:webhook\"\ntopics = [\"orders\"]\nendpoints.tenant = \"{header.tenant}\"\n\
         grants.hosts = [\"http://127.0.0.1:*\"]\nlimits = { concurrency = 64, deadline = \"6s\" }\n";
     std::fs::write(folder.path().join("hooks.toml"), manifest).expect("the manifest is written");
-    let ceiling = Ceiling { private_networks: vec!["127.0.0.0/8".parse().expect("a network")], ..Ceiling::default() };
-    let options =
-        PluginOptions { dir: folder.path().into(), default_concurrency: 16, ceiling, ..PluginOptions::default() };
+    let ceiling = Ceiling {
+        private_networks: vec!["127.0.0.0/8".parse().expect("a network")],
+        ..Ceiling::default()
+    };
+    let options = PluginOptions {
+        dir: folder.path().into(),
+        default_concurrency: 16,
+        ceiling,
+        ..PluginOptions::default()
+    };
     let host = PluginHost::start(options).expect("the plugin host starts");
     host.scan_once().await;
     assert_eq!(host.list()[0].error, None);
@@ -174,8 +207,11 @@ async fn publish(outbox: &Outbox, messages: u64, tenants: u64) {
 
 /// Publishes equally to all tenants, so that the healthy ones never run out of work.
 async fn refill(outbox: &Outbox) {
-    let waiting =
-        count(outbox, "outbox where state in ('pending', 'held') and (key is null or key not like '%0')").await;
+    let waiting = count(
+        outbox,
+        "outbox where state in ('pending', 'held') and (key is null or key not like '%0')",
+    )
+    .await;
     publish(outbox, BACKLOG.saturating_sub(waiting / (ACTIVE - HANGING)) * ACTIVE, ACTIVE).await;
 }
 

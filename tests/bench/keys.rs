@@ -67,27 +67,35 @@ impl Handler for HungHandler {
     }
 }
 
-/// Measures ordered topics, and topics that allow two calls of a key at once. `held` messages wait for blocked keys
-/// while the others are delivered.
+/// Measures ordered topics, and topics that allow two calls of a key at once. `held` messages wait
+/// for blocked keys while the others are delivered.
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize, held: u64) {
     let component = Component::load().await;
     let handlers = |order, concurrency, hung_until| -> Arc<dyn Handlers> {
         Arc::new(Ordered { inner: component.handlers(), order, concurrency, hung_until })
     };
-    for (name, order, hold_reason) in
-        [("in order", IN_ORDER, HoldReason::Blocked), ("two at once of a key", TWO_AT_ONCE, HoldReason::Paused)]
-    {
+    for (name, order, hold_reason) in [
+        ("in order", IN_ORDER, HoldReason::Blocked),
+        ("two at once of a key", TWO_AT_ONCE, HoldReason::Paused),
+    ] {
         let mut plain = vec![];
         let mut by_key = vec![];
         for _ in 0..rounds {
             for (rates, order) in [(&mut plain, Order::None), (&mut by_key, order)] {
                 let outbox = stage.postgres(OnDelivered::Delete).await;
                 outbox.fill_keys(messages, 1000).await;
-                rates.push(drain(&outbox, handlers(order, CONCURRENCY, None), messages, 1).await.rate);
+                rates.push(
+                    drain(&outbox, handlers(order, CONCURRENCY, None), messages, 1).await.rate,
+                );
             }
         }
         report.add(format!("drain, 1000 keys, {name}"), median(&by_key), "messages/s");
-        report.add_with_target(format!("{name}, over in no order"), ratio(&by_key, &plain), "x", "at least 0.6");
+        report.add_with_target(
+            format!("{name}, over in no order"),
+            ratio(&by_key, &plain),
+            "x",
+            "at least 0.6",
+        );
 
         let mut healthy = vec![];
         let mut beside = vec![];
@@ -100,14 +108,24 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
             let outbox = stage.postgres(OnDelivered::Delete).await;
             outbox.fill_keys(messages, 100).await;
             let end_hang = CancellationToken::new();
-            beside
-                .push(rate_beside(&outbox, handlers(order, MANY_SLOTS, Some(end_hang.clone())), most, end_hang).await);
+            beside.push(
+                rate_beside(
+                    &outbox,
+                    handlers(order, MANY_SLOTS, Some(end_hang.clone())),
+                    most,
+                    end_hang,
+                )
+                .await,
+            );
         }
         let hung = format!("{name}: 90 keys beside 10 that hang, 64 slots, over alone");
         report.add_with_target(hung, ratio(&beside, &healthy), "x", "at least 0.9");
 
-        let alone = claims_p99(stage, handlers(order, CONCURRENCY, None), messages, 0, hold_reason).await;
-        let among = claims_p99(stage, handlers(order, CONCURRENCY, None), messages, held, hold_reason).await;
+        let alone =
+            claims_p99(stage, handlers(order, CONCURRENCY, None), messages, 0, hold_reason).await;
+        let among =
+            claims_p99(stage, handlers(order, CONCURRENCY, None), messages, held, hold_reason)
+                .await;
         report.add(format!("{name}: claim, p99"), alone * 1000.0, "ms");
         let name = format!("{name}: claim beside {held} held, p99 over without");
         report.add_with_target(name, among / alone, "x", "at most 1.5");
@@ -115,7 +133,12 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
 }
 
 /// Messages a second until `messages` are delivered; then the hung calls are released.
-async fn rate_beside(outbox: &Outbox, handlers: Arc<dyn Handlers>, messages: u64, hung: CancellationToken) -> f64 {
+async fn rate_beside(
+    outbox: &Outbox,
+    handlers: Arc<dyn Handlers>,
+    messages: u64,
+    hung: CancellationToken,
+) -> f64 {
     let started = Instant::now();
     let relays = Relays::start(outbox, handlers, 1).await;
     relays.stats.wait_for_delivered(messages).await;

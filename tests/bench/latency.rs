@@ -37,7 +37,12 @@ pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64) {
             pause: Duration::from_millis(40),
             targets: [Some("at most 3"), Some("at most 10")],
         },
-        Pace { name: "500 a second", batch: 1, pause: Duration::from_millis(2), targets: [None; 2] },
+        Pace {
+            name: "500 a second",
+            batch: 1,
+            pause: Duration::from_millis(2),
+            targets: [None; 2],
+        },
         Pace { name: "half of the maximum", batch, pause, targets: [None; 2] },
     ] {
         let outbox = stage.postgres(OnDelivered::Delete).await;
@@ -49,10 +54,15 @@ pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64) {
         relays.stats.wait_for_delivered(published.len() as u64).await;
 
         let arrivals = recorder.arrivals.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let since = |then: Instant, now: Instant| now.saturating_duration_since(then).as_secs_f64() * 1000.0;
-        let reached: Vec<f64> = published.iter().map(|(id, then)| since(*then, arrivals[id])).collect();
-        let settled: Vec<f64> =
-            published.iter().filter_map(|(id, then)| Some(since(*then, relays.stats.settled_at(*id)?))).collect();
+        let since = |then: Instant, now: Instant| {
+            now.saturating_duration_since(then).as_secs_f64() * 1000.0
+        };
+        let reached: Vec<f64> =
+            published.iter().map(|(id, then)| since(*then, arrivals[id])).collect();
+        let settled: Vec<f64> = published
+            .iter()
+            .filter_map(|(id, then)| Some(since(*then, relays.stats.settled_at(*id)?)))
+            .collect();
         relays.stop().await;
 
         let Pace { name, targets, .. } = pace;

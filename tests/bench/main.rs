@@ -1,8 +1,8 @@
 //! The speed of outboxd: every number beside a baseline of the same run, on the same server.
 //!
-//! `tests/bench/run` builds an optimised program and runs it; `--quick` is the smoke run of `tests/long`, whose numbers
-//! mean nothing. The benchmark needs PostgreSQL and MariaDB, and starts servers of its own, which wait for the disk as
-//! in production.
+//! `tests/bench/run` builds an optimised program and runs it; `--quick` is the smoke run of
+//! `tests/long`, whose numbers mean nothing. The benchmark needs PostgreSQL and MariaDB, and starts
+//! servers of its own, which wait for the disk as in production.
 
 #[path = "../../host/src/allocator.rs"]
 mod allocator;
@@ -94,12 +94,22 @@ struct Args {
 fn main() {
     let mut args = Args::parse();
     if args.quick {
-        args = Args { messages: 300, rounds: 1, backlog: 2_000, backlog_drained: 500, seconds: 1, ..args };
+        args = Args {
+            messages: 300,
+            rounds: 1,
+            backlog: 2_000,
+            backlog_drained: 500,
+            seconds: 1,
+            ..args
+        };
         args = Args { rows: 2_000, outboxes: 20, spread: 1_000, ..args };
     }
     // The runtime is the same as in `outboxd run`.
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .expect("a runtime");
     if let Some(project) = &args.compile {
         return runtime.block_on(counts::compile(project));
     }
@@ -132,13 +142,15 @@ async fn measure(args: &Args) -> Report {
         edits::measure(&mut report, args.rounds);
     }
     if wanted("webhook") {
-        webhook::measure(&stage, &mut report, &metrics, args.messages, args.rounds, args.peers).await;
+        webhook::measure(&stage, &mut report, &metrics, args.messages, args.rounds, args.peers)
+            .await;
     }
     if wanted("endpoint-fan-out") {
         endpoints::fan_out(&stage, &mut report, args.messages, args.rounds).await;
     }
     if wanted("hanging-endpoints") {
-        endpoints::hanging(&stage, &mut report, Duration::from_secs(4 * args.seconds), !args.quick).await;
+        endpoints::hanging(&stage, &mut report, Duration::from_secs(4 * args.seconds), !args.quick)
+            .await;
     }
     if wanted("growth") {
         growth::measure(&stage, &mut report, args.messages, args.rounds).await;
@@ -214,8 +226,13 @@ async fn measure(args: &Args) -> Report {
         memory::measure(&stage, &mut report, args.messages).await;
     }
     if wanted("burst") {
-        memory::burst(&stage, &mut report, 4 * args.seconds, Duration::from_secs(if args.quick { 15 } else { 240 }))
-            .await;
+        memory::burst(
+            &stage,
+            &mut report,
+            4 * args.seconds,
+            Duration::from_secs(if args.quick { 15 } else { 240 }),
+        )
+        .await;
     }
     // It needs valgrind, strace and an optimised build.
     if args.only.iter().any(|only| only == "counts") {

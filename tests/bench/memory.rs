@@ -20,13 +20,25 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     plugins::install(folder.path());
-    std::fs::write(folder.path().join("parse.toml"), "topics = [\"*\"]\n[limits]\nconcurrency = 64\n")
-        .expect("written");
+    std::fs::write(
+        folder.path().join("parse.toml"),
+        "topics = [\"*\"]\n[limits]\nconcurrency = 64\n",
+    )
+    .expect("written");
     for (name, flags) in [("run", &[][..]), ("run --once", &["--once"])] {
         let usual = peak_mib(stage, folder.path(), flags, messages).await;
         let tenfold = peak_mib(stage, folder.path(), flags, 10 * messages).await;
-        report.add_with_target(format!("{name}: resident memory, 64 slots"), usual, "MiB", "at most 120");
-        report.add(format!("{name}: resident memory at ten times the backlog"), tenfold / usual, "x");
+        report.add_with_target(
+            format!("{name}: resident memory, 64 slots"),
+            usual,
+            "MiB",
+            "at most 120",
+        );
+        report.add(
+            format!("{name}: resident memory at ten times the backlog"),
+            tenfold / usual,
+            "x",
+        );
     }
 }
 
@@ -39,7 +51,12 @@ pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, idle_time: 
     for sender in senders(folder.path()) {
         let target = Target::start();
         let outbox = stage.postgres(OnDelivered::Keep).await;
-        let project = Project::new(&sender, &format!("{}?takes=200", target.url), "relay.concurrency = 'auto'", "");
+        let project = Project::new(
+            &sender,
+            &format!("{}?takes=200", target.url),
+            "relay.concurrency = 'auto'",
+            "",
+        );
         let mut relay = project.relay("", &outbox.url).spawn().expect("outboxd starts");
         outbox.fill(1, 1).await;
         while target.take_received() == 0 {
@@ -57,7 +74,11 @@ pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, idle_time: 
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         outbox.sql("delete from outbox where state = 'pending'").await;
-        report.add(format!("burst, {}", sender.name), target.take_received() as f64 / seconds as f64, "messages/s");
+        report.add(
+            format!("burst, {}", sender.name),
+            target.take_received() as f64 / seconds as f64,
+            "messages/s",
+        );
         report.add(format!("burst, {}: peak", sender.name), peak, "MiB");
         idle_relays.push((sender.name, relay, project));
     }
@@ -73,7 +94,10 @@ async fn peak_mib(stage: &Stage, folder: &Path, flags: &[&str], messages: u64) -
     let outbox = stage.postgres(OnDelivered::Keep).await;
     outbox.fill(messages, 1).await;
     let mut command = cli(folder);
-    command.args(["run", "--admin", "off", "--database", &outbox.url, "--plugins"]).arg(folder).args(flags);
+    command
+        .args(["run", "--admin", "off", "--database", &outbox.url, "--plugins"])
+        .arg(folder)
+        .args(flags);
     let mut relay = command.stderr(Stdio::null()).spawn().expect("outboxd starts");
 
     let mut connection = outbox.connection().await;
@@ -82,7 +106,8 @@ async fn peak_mib(stage: &Stage, folder: &Path, flags: &[&str], messages: u64) -
         let has_exited = relay.try_wait().expect("a process of ours").is_some();
         peak = resident_mib(relay.id()).unwrap_or_default().max(peak);
         let query = "select exists (select from outbox where state in ('pending', 'processing'))";
-        let is_waiting: bool = sqlx::query_scalar(query).fetch_one(&mut connection).await.expect("a response");
+        let is_waiting: bool =
+            sqlx::query_scalar(query).fetch_one(&mut connection).await.expect("a response");
         if !is_waiting {
             break;
         }

@@ -1,4 +1,5 @@
-//! MariaDB, or the MySQL that `OUTBOXD_TEST_MYSQLD` names: a drain beside bare SQL, and an idle relay.
+//! MariaDB, or the MySQL that `OUTBOXD_TEST_MYSQLD` names: a drain beside bare SQL, and an idle
+//! relay.
 
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
@@ -29,7 +30,9 @@ pub async fn measure(report: &mut Report, messages: u64, rounds: usize, seconds:
         raw.push(raw_loop(&filled(&server, OnDelivered::Delete, messages).await, messages).await);
         let outbox = filled(&server, OnDelivered::Delete, messages).await;
         native.push(drain(&outbox, Arc::new(Native), messages, 1).await.rate);
-        for (rates, on_delivered) in [(&mut deleted, OnDelivered::Delete), (&mut kept, OnDelivered::Keep)] {
+        for (rates, on_delivered) in
+            [(&mut deleted, OnDelivered::Delete), (&mut kept, OnDelivered::Keep)]
+        {
             let outbox = filled(&server, on_delivered, messages).await;
             rates.push(drain(&outbox, component.handlers(), messages, 1).await.rate);
         }
@@ -37,16 +40,34 @@ pub async fn measure(report: &mut Report, messages: u64, rounds: usize, seconds:
     report.add(format!("{name} raw SQL loop, delete"), median(&raw), "messages/s");
     report.add(format!("{name} drain, delete on success"), median(&deleted), "messages/s");
     report.add(format!("{name} drain, delivered are kept"), median(&kept), "messages/s");
-    report.add_with_target(format!("{name} drain, over the raw loop"), ratio(&deleted, &raw), "x", "at least 0.8");
-    report.add(format!("{name} drain, native handler, over the raw loop"), ratio(&native, &raw), "x");
+    report.add_with_target(
+        format!("{name} drain, over the raw loop"),
+        ratio(&deleted, &raw),
+        "x",
+        "at least 0.8",
+    );
+    report.add(
+        format!("{name} drain, native handler, over the raw loop"),
+        ratio(&native, &raw),
+        "x",
+    );
 }
 
 async fn filled(server: &TestMySql, on_delivered: OnDelivered, messages: u64) -> Outbox {
-    let outbox = Outbox::migrated(StoreOptions { url: server.database(), on_delivered, ..Default::default() }).await;
+    let outbox = Outbox::migrated(StoreOptions {
+        url: server.database(),
+        on_delivered,
+        ..Default::default()
+    })
+    .await;
     let mut connection = connect(&outbox).await;
     for from in (0..messages).step_by(1000) {
         let rows = vec![format!("('t0', '{PAYLOAD}')"); (messages - from).min(1000) as usize];
-        run(&mut connection, format!("insert into outbox (topic, payload) values {}", rows.join(", "))).await;
+        run(
+            &mut connection,
+            format!("insert into outbox (topic, payload) values {}", rows.join(", ")),
+        )
+        .await;
     }
     run(&mut connection, "analyze table outbox".into()).await;
     outbox
@@ -67,7 +88,11 @@ async fn raw_loop(outbox: &Outbox, messages: u64) -> f64 {
     while drained < messages {
         let rows = sqlx::raw_sql(LOCK).fetch_all(&mut connection).await.expect("claimed");
         assert!(!rows.is_empty(), "the raw loop left messages");
-        let ids = rows.iter().map(|row| format!("x'{}'", row.get::<&str, _>(0))).collect::<Vec<_>>().join(",");
+        let ids = rows
+            .iter()
+            .map(|row| format!("x'{}'", row.get::<&str, _>(0)))
+            .collect::<Vec<_>>()
+            .join(",");
         run(&mut connection, format!("{LEASE} where id in ({ids}); commit")).await;
         drained += run(&mut connection, format!("delete from outbox where id in ({ids})")).await;
     }
@@ -75,7 +100,13 @@ async fn raw_loop(outbox: &Outbox, messages: u64) -> f64 {
 }
 
 /// Measures the CPU time of an idle relay, then the time from a commit to the handler.
-async fn idle(server: &TestMySql, component: &Component, report: &mut Report, name: &str, lasts: Duration) {
+async fn idle(
+    server: &TestMySql,
+    component: &Component,
+    report: &mut Report,
+    name: &str,
+    lasts: Duration,
+) {
     let outbox = filled(server, OnDelivered::Keep, 100).await;
     let shares = async || {
         let own = cpu::own();
@@ -90,7 +121,12 @@ async fn idle(server: &TestMySql, component: &Component, report: &mut Report, na
     relays.stats.wait_for_delivered(100).await;
     let [own, of_server] = shares().await;
     report.add_with_target(format!("{name} idle relay: here"), own, "% of a core", "at most 1");
-    report.add_with_target(format!("{name} idle relay: the server"), of_server - by_itself, "% of a core", "at most 1");
+    report.add_with_target(
+        format!("{name} idle relay: the server"),
+        of_server - by_itself,
+        "% of a core",
+        "at most 1",
+    );
 
     let mut connection = connect(&outbox).await;
     let mut waits = Vec::new();
@@ -99,7 +135,9 @@ async fn idle(server: &TestMySql, component: &Component, report: &mut Report, na
         // A random pause keeps the producer out of step with the relay's probe.
         tokio::time::sleep(Duration::from_millis(fastrand::u64(100..300))).await;
         let mut transaction = connection.begin().await.expect("begins");
-        let published = publish(&mut transaction, &Default::default(), NewMessage::from_json("t0", PAYLOAD)).await;
+        let published =
+            publish(&mut transaction, &Default::default(), NewMessage::from_json("t0", PAYLOAD))
+                .await;
         transaction.commit().await.expect("committed");
         let committed = Instant::now();
         let id = MessageId(published.expect("published").id);
@@ -108,7 +146,12 @@ async fn idle(server: &TestMySql, component: &Component, report: &mut Report, na
         waits.push(arrived.saturating_duration_since(committed).as_secs_f64() * 1000.0);
     }
     relays.stop().await;
-    report.add_with_target(format!("{name} publish to handler, idle, p50"), median(&waits), "ms", "at most 50");
+    report.add_with_target(
+        format!("{name} publish to handler, idle, p50"),
+        median(&waits),
+        "ms",
+        "at most 50",
+    );
     report.add(format!("{name} publish to handler, idle, p99"), percentile(&waits, 0.99), "ms");
 }
 
@@ -117,5 +160,9 @@ async fn connect(outbox: &Outbox) -> MySqlConnection {
 }
 
 async fn run(connection: &mut MySqlConnection, statements: String) -> u64 {
-    sqlx::raw_sql(AssertSqlSafe(statements)).execute(connection).await.expect("executed").rows_affected()
+    sqlx::raw_sql(AssertSqlSafe(statements))
+        .execute(connection)
+        .await
+        .expect("executed")
+        .rows_affected()
 }

@@ -7,11 +7,14 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
 use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::sync::watch;
 
-/// A [`DeliveryStore`] that records the results and times of its statements. Several relays may share the record.
+/// A [`DeliveryStore`] that records the results and times of its statements. Several relays may
+/// share the record.
 pub struct ObservedStore {
     inner: Arc<dyn DeliveryStore>,
     stats: Arc<StoreStats>,
@@ -38,7 +41,10 @@ struct Times {
 
 impl StoreStats {
     pub fn new() -> Arc<StoreStats> {
-        Arc::new(StoreStats { counts: watch::Sender::new(Counts::default()), times: Mutex::default() })
+        Arc::new(StoreStats {
+            counts: watch::Sender::new(Counts::default()),
+            times: Mutex::default(),
+        })
     }
 
     pub fn counts(&self) -> Counts {
@@ -52,7 +58,11 @@ impl StoreStats {
         let reached = counts.wait_for(|counts| counts.delivered >= messages);
         let limit = Duration::from_secs(60) + Duration::from_millis(5 * messages);
         let waited = tokio::time::timeout(limit, reached).await;
-        assert!(matches!(waited, Ok(Ok(_))), "only {} of {messages} were delivered", self.counts().delivered);
+        assert!(
+            matches!(waited, Ok(Ok(_))),
+            "only {} of {messages} were delivered",
+            self.counts().delivered
+        );
     }
 
     pub fn claims(&self) -> Vec<f64> {
@@ -126,7 +136,11 @@ impl DeliveryStore for ObservedStore {
         Ok(settled)
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         self.stats.counts.send_modify(|counts| counts.claimed -= released.len() as u64);
         self.inner.release(released, notes).await
     }
@@ -143,7 +157,11 @@ impl DeliveryStore for ObservedStore {
         self.inner.live_topics(scan).await
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         self.inner.waiting(kind, page).await
     }
 

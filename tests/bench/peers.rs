@@ -28,8 +28,8 @@ const PEERS: [Peer; 6] = [
     Peer { name: "procrastinate", messages_max: 1_000, target: None },
 ];
 
-/// Measures other queues: each drains no-op messages from a database of its own on the same server, after a drain of
-/// ours.
+/// Measures other queues: each drains no-op messages from a database of its own on the same server,
+/// after a drain of ours.
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let component = Component::load().await;
     for Peer { name, messages_max, target } in PEERS {
@@ -49,7 +49,12 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         }
         if theirs.len() == rounds {
             report.add(format!("{name}: drain"), median(&theirs), "messages/s");
-            report.add_with_target(format!("drain, over {name}"), drain::ratio(&ours, &theirs), "x", target);
+            report.add_with_target(
+                format!("drain, over {name}"),
+                drain::ratio(&ours, &theirs),
+                "x",
+                target,
+            );
         }
     }
 }
@@ -66,9 +71,14 @@ pub struct Figures {
 /// Lets a peer drain its queue. `more` are further arguments of its script.
 pub fn drain(database: &str, peer: &str, messages: u64, more: &[&str]) -> Result<Figures, String> {
     let peers = outboxd_test_support::repository().join("tests/bench/peers");
-    let output = Command::new(peers.join("drain")).args([peer, database, &messages.to_string()]).args(more).output();
+    let output = Command::new(peers.join("drain"))
+        .args([peer, database, &messages.to_string()])
+        .args(more)
+        .output();
     let output = output.map_err(|error| error.to_string())?;
     let answer = String::from_utf8_lossy(&output.stdout);
     let figures = answer.lines().last().and_then(|line| serde_json::from_str(line).ok());
-    figures.ok_or_else(|| String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or("no answer").to_string())
+    figures.ok_or_else(|| {
+        String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or("no answer").to_string()
+    })
 }

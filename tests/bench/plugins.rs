@@ -16,8 +16,8 @@ use tokio::runtime::Handle;
 /// The default concurrency of a manifest.
 pub const CONCURRENCY: usize = 16;
 
-/// A Rust component that reads its message as JSON and succeeds. It serves every topic, with a fresh instance for every
-/// message.
+/// A Rust component that reads its message as JSON and succeeds. It serves every topic, with a
+/// fresh instance for every message.
 pub struct Component {
     host: Arc<PluginHost>,
     _folder: TempDir,
@@ -34,7 +34,11 @@ impl Component {
         };
         let host = PluginHost::start(options).expect("the plugin host starts");
         host.scan_once().await;
-        assert!(host.handlers().route("t0").is_some(), "the component does not load: {:?}", host.list()[0].error);
+        assert!(
+            host.handlers().route("t0").is_some(),
+            "the component does not load: {:?}",
+            host.list()[0].error
+        );
         Component { host, _folder: folder }
     }
 
@@ -45,8 +49,10 @@ impl Component {
 
 /// Writes the component into a plugins folder.
 pub fn install(folder: &std::path::Path) {
-    std::fs::copy(guests::guest("parse"), folder.join("parse.wasm")).expect("the component is copied");
-    std::fs::write(folder.join("parse.toml"), "topics = [\"*\"]\n").expect("the manifest is written");
+    std::fs::copy(guests::guest("parse"), folder.join("parse.wasm"))
+        .expect("the component is copied");
+    std::fs::write(folder.join("parse.toml"), "topics = [\"*\"]\n")
+        .expect("the manifest is written");
 }
 
 /// A handler in the host's own code that succeeds at once: the baseline without a sandbox.

@@ -37,7 +37,8 @@ impl Setup {
         }
     }
 
-    /// Starts a relay for `topic`. `behavior` is added to the query of the target's URL, and `more` to the manifest.
+    /// Starts a relay for `topic`. `behavior` is added to the query of the target's URL, and `more`
+    /// to the manifest.
     fn start(&self, topic: &str, concurrency: &str, behavior: &str, more: &str) -> Running {
         let project = Project::on(self.outbox.url.clone());
         let url = &self.target.url;
@@ -72,7 +73,10 @@ impl Setup {
         let deadline = Instant::now() + Duration::from_secs(600);
         let mut arrived = 0;
         while arrived < messages {
-            assert!(Instant::now() < deadline, "only {arrived} of {messages} messages have arrived");
+            assert!(
+                Instant::now() < deadline,
+                "only {arrived} of {messages} messages have arrived"
+            );
             sleep(Duration::from_millis(10)).await;
             arrived += self.target.take_received();
         }
@@ -96,13 +100,16 @@ impl Setup {
 }
 
 fn insert(messages: u64) -> String {
-    format!("insert into outbox (topic, payload) select 't0', '{PAYLOAD}' from generate_series(1, {messages})")
+    format!(
+        "insert into outbox (topic, payload) select 't0', '{PAYLOAD}' from generate_series(1, {messages})"
+    )
 }
 
 /// The target takes 200 ms.
 pub async fn slow(stage: &Stage, report: &mut Report, seconds: u64) {
     let mut rates = Vec::new();
-    for (concurrency, more) in [("64", ""), (AUTOMATIC, ""), ("1000", "limits.concurrency = 1000")] {
+    for (concurrency, more) in [("64", ""), (AUTOMATIC, ""), ("1000", "limits.concurrency = 1000")]
+    {
         let setup = Setup::open(stage).await;
         setup.outbox.fill(20_000 * seconds, 1).await;
         let _relay = setup.start("t0", concurrency, "&takes=200", more);
@@ -110,9 +117,18 @@ pub async fn slow(stage: &Stage, report: &mut Report, seconds: u64) {
         setup.target.take_received();
         sleep(Duration::from_secs(seconds)).await;
         rates.push(setup.target.take_received() as f64 / seconds as f64);
-        report.add(format!("slow target, concurrency {concurrency}"), rates[rates.len() - 1], "messages/s");
+        report.add(
+            format!("slow target, concurrency {concurrency}"),
+            rates[rates.len() - 1],
+            "messages/s",
+        );
     }
-    report.add_with_target("slow target, automatic relative to 1000", rates[1] / rates[2], "x", "at least 0.4");
+    report.add_with_target(
+        "slow target, automatic relative to 1000",
+        rates[1] / rates[2],
+        "x",
+        "at least 0.4",
+    );
 }
 
 /// The target accepts four requests at a time.
@@ -135,7 +151,10 @@ pub async fn snapshot(stage: &Stage, report: &mut Report, messages: u64, seconds
     let _relay = setup.start_new_project();
     let cpu = setup.steady_cpu(4 * seconds).await;
     let mut holder = setup.outbox.connection().await;
-    sqlx::raw_sql("begin isolation level repeatable read; select 1").execute(&mut holder).await.expect("begun");
+    sqlx::raw_sql("begin isolation level repeatable read; select 1")
+        .execute(&mut holder)
+        .await
+        .expect("begun");
     let mut rates = Vec::new();
     for _ in 0..12 {
         rates.push(setup.burst(messages / 12).await);
@@ -174,7 +193,12 @@ pub async fn large_tables(stage: &Stage, report: &mut Report, rows: u64, seconds
         }
         let relay = setup.start_new_project();
         let ratio = setup.steady_cpu(8 * seconds).await / cpu;
-        report.add_with_target(format!("{rows} {name} rows, the server's CPU"), ratio, "x", "at most 1.5");
+        report.add_with_target(
+            format!("{rows} {name} rows, the server's CPU"),
+            ratio,
+            "x",
+            "at most 1.5",
+        );
         let by_key = format!("/api/search?state=delivered&key=order-{}", rows / 2);
         let took = ["/", "/messages", "/failures", "/metrics", &by_key].map(|path| {
             let began = Instant::now();
@@ -191,7 +215,8 @@ pub async fn large_tables(stage: &Stage, report: &mut Report, rows: u64, seconds
     }
 }
 
-/// Compares the throughput of messages with keys, with and without the index that finds them after delivery.
+/// Compares the throughput of messages with keys, with and without the index that finds them after
+/// delivery.
 pub async fn key_index(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let rate = async |has_index: bool| {
         let setup = Setup::open(stage).await;
@@ -211,19 +236,26 @@ pub async fn key_index(stage: &Stage, report: &mut Report, messages: u64, rounds
     report.add_with_target("throughput with the index of keys", ratios, "x", "at least 0.9");
 }
 
-/// Many producers commit while one relay is busy, with and without another relay that has nothing to do.
+/// Many producers commit while one relay is busy, with and without another relay that has nothing
+/// to do.
 pub async fn idle_relay(stage: &Stage, report: &mut Report, seconds: u64, rounds: usize) {
     let commits = async |has_idle_relay: bool| {
         let setup = Setup::open(stage).await;
         let mut producers = JoinSet::new();
-        let _relays = (setup.start_new_project(), has_idle_relay.then(|| setup.start("other", AUTOMATIC, "", "")));
+        let _relays = (
+            setup.start_new_project(),
+            has_idle_relay.then(|| setup.start("other", AUTOMATIC, "", "")),
+        );
         let end = Instant::now() + Duration::from_secs(seconds);
         for _ in 0..32 {
             let mut producer = setup.outbox.connection().await;
             producers.spawn(async move {
                 let mut commits = 0.0;
                 while Instant::now() < end {
-                    sqlx::query(sqlx::AssertSqlSafe(insert(1))).execute(&mut producer).await.expect("published");
+                    sqlx::query(sqlx::AssertSqlSafe(insert(1)))
+                        .execute(&mut producer)
+                        .await
+                        .expect("published");
                     commits += 1.0;
                 }
                 commits

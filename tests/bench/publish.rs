@@ -17,7 +17,8 @@ enum Writes {
     OrderAndMessage,
 }
 
-/// Measures the cost of an outbox for its producer: transactions of one row, with and without a message.
+/// Measures the cost of an outbox for its producer: transactions of one row, with and without a
+/// message.
 pub async fn measure(stage: &Stage, report: &mut Report, seconds: u64, rounds: usize) {
     let outbox = stage.postgres(OnDelivered::Delete).await;
     outbox.sql("create table orders (id bigserial primary key, body text not null)").await;
@@ -44,7 +45,9 @@ async fn commits(outbox: &Outbox, writes: Writes, lasts: Duration) -> f64 {
         let order = sqlx::query("insert into orders (body) values ($1)").bind(PAYLOAD);
         order.execute(&mut *transaction).await.expect("inserted");
         if let Writes::OrderAndMessage = writes {
-            publish(&mut transaction, &table, NewMessage::from_json("t0", PAYLOAD)).await.expect("published");
+            publish(&mut transaction, &table, NewMessage::from_json("t0", PAYLOAD))
+                .await
+                .expect("published");
         }
         transaction.commit().await.expect("committed");
         commits += 1;

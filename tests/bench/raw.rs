@@ -11,8 +11,8 @@ use crate::stage::Outbox;
 /// The number of messages in one claim.
 const BATCH: i64 = 500;
 
-/// The simplest possible loop on the same table: claim 500, commit, delete them, commit. Prepared statements on one
-/// connection, without handler, lease, fence or history.
+/// The simplest possible loop on the same table: claim 500, commit, delete them, commit. Prepared
+/// statements on one connection, without handler, lease, fence or history.
 pub async fn drain(outbox: &Outbox, messages: u64) -> DrainResult {
     let mut connection = outbox.connection().await;
     let started = Instant::now();

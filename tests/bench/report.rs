@@ -23,7 +23,9 @@ struct Line {
 
 impl Line {
     fn measured(&self) -> String {
-        let spread = self.spread.map(|[least, most]| format!(" ({} to {})", format_number(least), format_number(most)));
+        let spread = self
+            .spread
+            .map(|[least, most]| format!(" ({} to {})", format_number(least), format_number(most)));
         format!("{} {}{}", format_number(self.value), self.unit, spread.unwrap_or_default())
     }
 }
@@ -57,7 +59,8 @@ impl Report {
     ) {
         let Rounds(values) = rounds.into();
         let spread = (values.len() > 1).then(|| [0.0, 1.0].map(|share| percentile(&values, share)));
-        let line = Line { name: name.into(), value: median(&values), unit, spread, target: target.into() };
+        let line =
+            Line { name: name.into(), value: median(&values), unit, spread, target: target.into() };
         // Each number is printed at once, since a whole run takes minutes.
         eprintln!("{}: {}", line.name, line.measured());
         self.results.push(line);
@@ -70,7 +73,12 @@ impl Report {
     pub fn table(&self) -> String {
         let mut table = String::from("| what | measured | target |\n|---|---|---|\n");
         for line in &self.results {
-            table.push_str(&format!("| {} | {} | {} |\n", line.name, line.measured(), line.target.unwrap_or("")));
+            table.push_str(&format!(
+                "| {} | {} | {} |\n",
+                line.name,
+                line.measured(),
+                line.target.unwrap_or("")
+            ));
         }
         table
     }

@@ -1,4 +1,5 @@
-//! The cost of a JavaScript handler as a source file, as a built component, and as built by the last release.
+//! The cost of a JavaScript handler as a source file, as a built component, and as built by the
+//! last release.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,8 @@ use crate::target::{Target, UNSIGNED};
 /// The last release whose JavaScript projects were built with componentize-qjs.
 const RELEASED: &str = "7db7fb2";
 
-/// Measures calls on fresh instances, in interleaved rounds that last `during` for each form of a handler.
+/// Measures calls on fresh instances, in interleaved rounds that last `during` for each form of a
+/// handler.
 pub async fn measure(report: &mut Report, during: Duration, rounds: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let target = Target::start();
@@ -36,13 +38,21 @@ pub async fn measure(report: &mut Report, during: Duration, rounds: usize) {
                 costs.push(cost(plugin, &target, during).await);
             }
         }
-        let ratios =
-            |of: usize, to: usize| forms[of].1.iter().zip(&forms[to].1).map(|(of, to)| of / to).collect::<Vec<_>>();
-        for (form, (_, costs)) in ["built", "source file", "built by the last release"].iter().zip(&forms) {
+        let ratios = |of: usize, to: usize| {
+            forms[of].1.iter().zip(&forms[to].1).map(|(of, to)| of / to).collect::<Vec<_>>()
+        };
+        for (form, (_, costs)) in
+            ["built", "source file", "built by the last release"].iter().zip(&forms)
+        {
             report.add(format!("JavaScript, {work}: {form}"), costs.clone(), "µs of a core");
         }
         let goal = (name == "request").then_some("at most 2");
-        report.add_with_target(format!("JavaScript, {work}: source file relative to built"), ratios(1, 0), "x", goal);
+        report.add_with_target(
+            format!("JavaScript, {work}: source file relative to built"),
+            ratios(1, 0),
+            "x",
+            goal,
+        );
         if forms.len() > 2 {
             report.add_with_target(
                 format!("JavaScript, {work}: built relative to the last release"),
@@ -69,16 +79,27 @@ async fn load(folder: &Path, file: &Path, target: &Target) -> OnePlugin {
     let text = format!(
         "grants = {{ hosts = [\"http://127.0.0.1:*\"], private_networks = [\"127.0.0.0/8\"] }}\nsettings.url = \"{url}?{UNSIGNED}\""
     );
-    let ceiling = Ceiling { private_networks: vec!["127.0.0.0/8".parse().expect("a network")], ..Ceiling::default() };
+    let ceiling = Ceiling {
+        private_networks: vec!["127.0.0.0/8".parse().expect("a network")],
+        ..Ceiling::default()
+    };
     let manifest =
-        Manifest::parse("handler.toml", &text, "handler", &ceiling, &RetryPolicy::default()).expect("a manifest");
+        Manifest::parse("handler.toml", &text, "handler", &ceiling, &RetryPolicy::default())
+            .expect("a manifest");
     let (name, content) = read_one(file).expect("a plugin");
-    OnePlugin::load(SandboxOptions::default(), Some(&folder.join("cache")), &name, content, manifest)
-        .await
-        .expect("it loads")
+    OnePlugin::load(
+        SandboxOptions::default(),
+        Some(&folder.join("cache")),
+        &name,
+        content,
+        manifest,
+    )
+    .await
+    .expect("it loads")
 }
 
-/// Builds the handler with the released project template, which is taken from the repository's history.
+/// Builds the handler with the released project template, which is taken from the repository's
+/// history.
 fn built_by_release(folder: &Path, handler: &Path) -> Option<PathBuf> {
     let programs = tools::tool("componentize-qjs").join("node_modules/.bin");
     let archive = folder.join("released.tar");
@@ -95,10 +116,13 @@ fn built_by_release(folder: &Path, handler: &Path) -> Option<PathBuf> {
     run(Command::new("tar").arg("-xf").arg(archive).current_dir(folder));
     let project = folder.join("plugins/templates/js");
     let component = folder.join("released.wasm");
-    let text = fs::read_to_string(handler).expect("a handler").replace("from 'outboxd'", "from './outboxd.js'");
+    let text = fs::read_to_string(handler)
+        .expect("a handler")
+        .replace("from 'outboxd'", "from './outboxd.js'");
     fs::write(project.join("plugin.js"), text).expect("written");
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&path))).expect("a path");
+    let path = std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&path)))
+        .expect("a path");
     let mut build = Command::new("node");
     run(build
         .args(["runtime/build.mjs", "plugin.js", "../../../wit/v1"])

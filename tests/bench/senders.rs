@@ -25,7 +25,13 @@ pub fn senders(folder: &Path) -> Vec<Sender> {
     let source = handlers().join("webhook.js");
     let built = folder.join("webhook.wasm");
     run(cli(folder).args(["plugin", "build"]).arg(&source).arg("-o").arg(&built));
-    let sender = |name, file, messages_divisor, goal| Sender { name, file, manifest: "", messages_divisor, goal };
+    let sender = |name, file, messages_divisor, goal| Sender {
+        name,
+        file,
+        manifest: "",
+        messages_divisor,
+        goal,
+    };
     let mut senders = vec![
         sender("builtin:webhook", None, 1, None),
         sender("JavaScript project", Some(built), 2, Some("at least 0.6")),
@@ -34,7 +40,10 @@ pub fn senders(folder: &Path) -> Vec<Sender> {
     let tool = tools::tool("componentize-py");
     let file = Some(project(folder, "python", "webhook.py", "app.py", &tool.join("bin")));
     senders.push(sender("Python", file.clone(), 10, None));
-    senders.push(Sender { manifest: "instances.reuse = 1000", ..sender("Python with reuse", file, 2, None) });
+    senders.push(Sender {
+        manifest: "instances.reuse = 1000",
+        ..sender("Python with reuse", file, 2, None)
+    });
     senders
 }
 
@@ -47,9 +56,15 @@ impl Project {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let plugins = folder.path().join("plugins");
         std::fs::create_dir(&plugins).expect("a plugins folder");
-        webhook::install(&plugins, url, sender.file.as_deref(), &format!("{}\n{manifest}", sender.manifest));
-        let config =
-            format!("admin = 'off'\nsandbox.private_networks = ['127.0.0.0/8']\nsecrets.KEY.env = 'KEY'\n{settings}");
+        webhook::install(
+            &plugins,
+            url,
+            sender.file.as_deref(),
+            &format!("{}\n{manifest}", sender.manifest),
+        );
+        let config = format!(
+            "admin = 'off'\nsandbox.private_networks = ['127.0.0.0/8']\nsecrets.KEY.env = 'KEY'\n{settings}"
+        );
         std::fs::write(folder.path().join("outboxd.toml"), config).expect("written");
         Project(folder)
     }
@@ -61,8 +76,16 @@ impl Project {
     /// Returns the command `outboxd run`, after the words of `wrapper`.
     pub fn relay(&self, wrapper: &str, database: &str) -> Command {
         let mut command = Command::new("env");
-        command.args(wrapper.split_whitespace()).args([env!("CARGO_BIN_EXE_outboxd"), "run", "--database", database]);
-        command.current_dir(self.path()).env("OUTBOXD_CACHE", self.path().join("cache")).env("KEY", webhook::secret());
+        command.args(wrapper.split_whitespace()).args([
+            env!("CARGO_BIN_EXE_outboxd"),
+            "run",
+            "--database",
+            database,
+        ]);
+        command
+            .current_dir(self.path())
+            .env("OUTBOXD_CACHE", self.path().join("cache"))
+            .env("KEY", webhook::secret());
         command.env("OUTBOXD_LOG", "warn").stdout(Stdio::null());
         command
     }

@@ -31,7 +31,12 @@ impl Stage {
     }
 
     pub async fn postgres(&self, on_delivered: OnDelivered) -> Outbox {
-        Outbox::migrated(StoreOptions { url: self.postgres.database(), on_delivered, ..StoreOptions::default() }).await
+        Outbox::migrated(StoreOptions {
+            url: self.postgres.database(),
+            on_delivered,
+            ..StoreOptions::default()
+        })
+        .await
     }
 
     /// Makes an SQLite outbox that deletes delivered messages.
@@ -39,7 +44,13 @@ impl Stage {
         let file = self.folder.path().join(format!("{}.db", uuid::Uuid::now_v7()));
         let url = format!("sqlite:{}", file.display());
         let on_delivered = OnDelivered::Delete;
-        Outbox::migrated(StoreOptions { url, on_delivered, sqlite_synchronous, ..StoreOptions::default() }).await
+        Outbox::migrated(StoreOptions {
+            url,
+            on_delivered,
+            sqlite_synchronous,
+            ..StoreOptions::default()
+        })
+        .await
     }
 }
 
@@ -70,11 +81,15 @@ impl Outbox {
             return self.fill_postgres(messages, topics, None, PAYLOAD).await;
         }
         let mut connection = self.sqlite_connection().await;
-        let fill = "with recursive n (n) as (select 0 union all select n + 1 from n where n + 1 < ?1)
+        let fill =
+            "with recursive n (n) as (select 0 union all select n + 1 from n where n + 1 < ?1)
             insert into outbox (topic, payload) select 't' || (n % ?2), ?3 from n";
         let fill = sqlx::query(fill).bind(messages as i64).bind(topics as i64).bind(PAYLOAD);
         fill.execute(&mut connection).await.expect("filled");
-        sqlx::query("pragma wal_checkpoint(truncate)").execute(&mut connection).await.expect("checkpointed");
+        sqlx::query("pragma wal_checkpoint(truncate)")
+            .execute(&mut connection)
+            .await
+            .expect("checkpointed");
     }
 
     /// Fills the outbox with messages of topic `t0`, spread over the keys `k0`, `k1`, …
@@ -82,10 +97,19 @@ impl Outbox {
         self.fill_postgres(messages, 1, Some(keys), PAYLOAD).await;
     }
 
-    pub async fn fill_postgres(&self, messages: u64, topics: u64, keys: Option<u64>, payload: &str) {
+    pub async fn fill_postgres(
+        &self,
+        messages: u64,
+        topics: u64,
+        keys: Option<u64>,
+        payload: &str,
+    ) {
         let fill = "insert into outbox (topic, key, payload)
             select 't' || (n % $2), 'k' || (n % $3), $4::json from generate_series(0, $1 - 1) as n";
-        let fill = sqlx::query(fill).bind(messages as i64).bind(topics as i64).bind(keys.map(|keys| keys as i64));
+        let fill = sqlx::query(fill)
+            .bind(messages as i64)
+            .bind(topics as i64)
+            .bind(keys.map(|keys| keys as i64));
         fill.bind(payload).execute(&mut self.connection().await).await.expect("filled");
         self.sql("vacuum analyze outbox").await;
         self.sql("checkpoint").await;
@@ -105,8 +129,7 @@ impl Outbox {
                      select 't0', 'stands' || n, '{}', 'dead', now() from generate_series(0, 999) as n",
                 )
                 .await;
-                let keys =
-                    "insert into outbox_keys (topic, key, head) select topic, key, id from outbox where state = 'dead'";
+                let keys = "insert into outbox_keys (topic, key, head) select topic, key, id from outbox where state = 'dead'";
                 self.sql(keys).await;
             }
             HoldReason::Paused => {
@@ -130,6 +153,9 @@ impl Outbox {
 
     pub async fn sql(&self, statement: &str) {
         let mut connection = self.connection().await;
-        sqlx::query(AssertSqlSafe(statement.to_string())).execute(&mut connection).await.expect("executed");
+        sqlx::query(AssertSqlSafe(statement.to_string()))
+            .execute(&mut connection)
+            .await
+            .expect("executed");
     }
 }

@@ -1,4 +1,5 @@
-//! Signed webhooks through `builtin:webhook`, beside a bare loop of hyper and beside graphile-worker with undici.
+//! Signed webhooks through `builtin:webhook`, beside a bare loop of hyper and beside
+//! graphile-worker with undici.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -61,8 +62,12 @@ pub async fn measure(
         let native = drain(&filled().await, Arc::new(Native), messages, 1).await;
         all.push(Round { bare, fresh, wide, reused, native, guest_cpu });
         if with_peer {
-            let peer =
-                peers::drain(&stage.postgres.database(), "graphile-worker", messages, &[&target.url, KEY, PAYLOAD]);
+            let peer = peers::drain(
+                &stage.postgres.database(),
+                "graphile-worker",
+                messages,
+                &[&target.url, KEY, PAYLOAD],
+            );
             beside_peer.push((reused, peer.expect("graphile-worker runs")));
             assert_eq!(target.take_received(), messages);
         }
@@ -70,8 +75,16 @@ pub async fn measure(
 
     add_rounds(report, &all);
     if with_peer {
-        report.add("webhook, graphile-worker", per_round(&beside_peer, |(_, peer)| peer.per_second), "messages/s");
-        report.add("webhook, graphile-worker: a message", per_round(&beside_peer, |(_, peer)| peer.cpu), CPU);
+        report.add(
+            "webhook, graphile-worker",
+            per_round(&beside_peer, |(_, peer)| peer.per_second),
+            "messages/s",
+        );
+        report.add(
+            "webhook, graphile-worker: a message",
+            per_round(&beside_peer, |(_, peer)| peer.cpu),
+            CPU,
+        );
         report.add(
             "webhook, over graphile-worker",
             per_round(&beside_peer, |(ours, peer)| ours.rate / peer.per_second),
@@ -82,7 +95,11 @@ pub async fn measure(
 
 fn add_rounds(report: &mut Report, all: &[Round]) {
     let mut sender = |name: &str, of: fn(&Round) -> DrainResult, target| {
-        report.add(format!("webhook, {name}"), per_round(all, |round| of(round).rate), "messages/s");
+        report.add(
+            format!("webhook, {name}"),
+            per_round(all, |round| of(round).rate),
+            "messages/s",
+        );
         report.add_with_target(
             format!("webhook, {name}: a message"),
             per_round(all, |round| of(round).own_cpu),
@@ -105,8 +122,9 @@ fn add_rounds(report: &mut Report, all: &[Round]) {
         "x",
     );
 
-    let mut part =
-        |name: &str, cpu: fn(&Round) -> f64| report.add(format!("webhook's part: {name}"), per_round(all, cpu), CPU);
+    let mut part = |name: &str, cpu: fn(&Round) -> f64| {
+        report.add(format!("webhook's part: {name}"), per_round(all, cpu), CPU)
+    };
     part("a fresh instance", |round| round.fresh.own_cpu - round.reused.own_cpu);
     part("guest", |round| round.guest_cpu);
     part("egress", |round| round.reused.own_cpu - round.guest_cpu - round.native.own_cpu);
@@ -134,7 +152,11 @@ impl Plugin {
         // A source file's top level may outlast a scan.
         while host.handlers().route("t0").is_none() {
             host.scan_once().await;
-            assert!(host.list().iter().all(|plugin| plugin.error.is_none()), "{:?}", host.list()[0].error);
+            assert!(
+                host.list().iter().all(|plugin| plugin.error.is_none()),
+                "{:?}",
+                host.list()[0].error
+            );
         }
         Plugin { host, _folder: folder }
     }
@@ -144,7 +166,8 @@ impl Plugin {
     }
 }
 
-/// Writes `file`, or else `builtin:webhook`, into a plugins folder, with the keys `more` in its manifest.
+/// Writes `file`, or else `builtin:webhook`, into a plugins folder, with the keys `more` in its
+/// manifest.
 pub fn install(folder: &Path, url: &str, file: Option<&Path>, more: &str) {
     let component = if file.is_none() { "component = \"builtin:webhook\"" } else { "" };
     if let Some(file) = file {
@@ -164,7 +187,10 @@ pub fn options(folder: &Path) -> PluginOptions {
     PluginOptions {
         dir: folder.into(),
         default_concurrency: CONCURRENCY,
-        ceiling: Ceiling { private_networks: vec!["127.0.0.0/8".parse().expect("a network")], ..Ceiling::default() },
+        ceiling: Ceiling {
+            private_networks: vec!["127.0.0.0/8".parse().expect("a network")],
+            ..Ceiling::default()
+        },
         sandbox: SandboxOptions { secrets, ..SandboxOptions::default() },
         ..PluginOptions::default()
     }
@@ -177,11 +203,18 @@ pub fn secret() -> String {
 
 /// Runs `sending`, checks that every message arrived, and subtracts the target's CPU time from the
 /// result.
-async fn without_target_cpu(target: &Target, messages: u64, sending: impl Future<Output = DrainResult>) -> DrainResult {
+async fn without_target_cpu(
+    target: &Target,
+    messages: u64,
+    sending: impl Future<Output = DrainResult>,
+) -> DrainResult {
     let before = target.cpu();
     let drained = sending.await;
     assert_eq!(target.take_received(), messages);
-    DrainResult { own_cpu: drained.own_cpu - micros(target.cpu() - before) / messages as f64, ..drained }
+    DrainResult {
+        own_cpu: drained.own_cpu - micros(target.cpu() - before) / messages as f64,
+        ..drained
+    }
 }
 
 /// Signs and sends, without a database, sandbox, SSRF protection, timeouts or metrics.
@@ -203,7 +236,13 @@ async fn bare_loop(url: &str, messages: u64) -> DrainResult {
                     .header("webhook-id", id)
                     .header("webhook-timestamp", timestamp)
                     .body(Full::<Bytes>::from(PAYLOAD));
-                client.request(request.expect("a request")).await.expect("an answer").collect().await.expect("a body");
+                client
+                    .request(request.expect("a request"))
+                    .await
+                    .expect("an answer")
+                    .collect()
+                    .await
+                    .expect("a body");
             }
         });
     }

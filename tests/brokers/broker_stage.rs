@@ -32,7 +32,8 @@ pub trait BrokerStage {
     }
 
     fn manifest(&self, text: &str) {
-        std::fs::write(self.stage().plugins().join("events.toml"), text).expect("the manifest is written");
+        std::fs::write(self.stage().plugins().join("events.toml"), text)
+            .expect("the manifest is written");
     }
 
     /// Publishes a message, waits until it is delivered, and returns its ID.
@@ -48,7 +49,9 @@ pub trait BrokerStage {
         let mut shown = Value::Null;
         let found = wait_for(PATIENCE, || {
             shown = self.stage().show(id);
-            shown["last_error"].as_str().is_some_and(|error| words.iter().all(|word| error.contains(word)))
+            shown["last_error"]
+                .as_str()
+                .is_some_and(|error| words.iter().all(|word| error.contains(word)))
         });
         assert!(
             found && shown["state"] != "dead" && shown["state"] != "delivered",
@@ -66,7 +69,9 @@ pub trait BrokerStage {
         let mut said = String::new();
         let found = wait_for(PATIENCE, || {
             said = self.stage().outboxd(&["doctor"]).stdout;
-            said.lines().any(|line| line.starts_with(&format!("{verdict:<4}  {check}")) && line.contains(words))
+            said.lines().any(|line| {
+                line.starts_with(&format!("{verdict:<4}  {check}")) && line.contains(words)
+            })
         });
         assert!(found && !said.contains("canary"), "no {verdict} with {words:?}: {said}");
     }

@@ -4,7 +4,8 @@ use outboxd::brokers::Protocol::{Amqp, Kafka, Nats, Redis, Smtp};
 use outboxd::brokers::{Outgoing, SendError};
 
 fn message(destination: &str, headers: &[(&str, &str)]) -> Outgoing {
-    let headers = headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    let headers =
+        headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
     Outgoing { destination: destination.into(), id: "7".into(), headers, ..Outgoing::default() }
 }
 
@@ -28,7 +29,10 @@ fn a_message_that_its_protocol_cannot_carry_is_refused() {
         (Nats, Outgoing { key: Some("a\nb".into()), ..message("a", &[]) }),
         (Nats, Outgoing { id: String::new(), ..message("a", &[]) }),
     ] {
-        assert!(matches!(message.check(protocol), Err(SendError::Refused(_))), "{protocol:?}: {message:?}");
+        assert!(
+            matches!(message.check(protocol), Err(SendError::Refused(_))),
+            "{protocol:?}: {message:?}"
+        );
     }
 }
 
@@ -69,12 +73,20 @@ fn an_invalid_email_is_refused_with_the_name_of_its_field() {
         (r#""subject": ["a"]"#, "field \"subject\""),
         (r#""from": "a@a.test""#, "has no field \"from\""),
         (r#""attachments": [{"filename": "a", "content": "!"}]"#, "must be base64"),
-        (r#""attachments": [{"filename": "a", "content": "", "content_type": "a/b\r\nBcc: c"}]"#, "content_type must"),
+        (
+            r#""attachments": [{"filename": "a", "content": "", "content_type": "a/b\r\nBcc: c"}]"#,
+            "content_type must",
+        ),
         (&long, "too long for an email"),
     ] {
-        let error = check("shop@a.test", &format!(r#"{{"to": "a@a.test", "text": "", {fields}}}"#)).unwrap_err();
+        let error = check("shop@a.test", &format!(r#"{{"to": "a@a.test", "text": "", {fields}}}"#))
+            .unwrap_err();
 
         assert!(error.starts_with("refused: ") && error.contains(words), "{error}");
     }
-    assert!(check("orders", "{}").unwrap_err().starts_with("denied: the destination must be the sender's address"));
+    assert!(
+        check("orders", "{}")
+            .unwrap_err()
+            .starts_with("denied: the destination must be the sender's address")
+    );
 }

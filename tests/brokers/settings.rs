@@ -38,14 +38,32 @@ fn each_mistake_gets_one_line_without_the_password() {
         (r#"{ url = "kafka://a", user = "u" }"#, "password: is required"),
         (r#"{ url = "kafka://a", mechanism = "scram-sha512" }"#, "did you mean \"scram-sha-512\""),
         (r#"{ url = "kafka://a", length = 5 }"#, "unknown key \"length\""),
-        (r#"{ url = "kafka://a", compression = "zstd" }"#, "\"zstd\" is not built into outboxd; use one of none, gzip"),
+        (
+            r#"{ url = "kafka://a", compression = "zstd" }"#,
+            "\"zstd\" is not built into outboxd; use one of none, gzip",
+        ),
         (r#"{ url = "kafka://a", client_id = "" }"#, "1 to 255 bytes"),
         (r#"{ url = "kafka://a", properties = { acks = 1 } }"#, "acks=all"),
-        (r#"{ url = "kafka://a", properties = { "sasl.password" = "canary" } }"#, "use the broker's user, password"),
-        (r#"{ url = "kafka://a", properties = { "enable.ssl.certificate.verification" = false } }"#, "cannot be set"),
-        (r#"{ url = "kafka://a", properties = { partitioner = "random" } }"#, "allowed: broker.address.family"),
-        (r#"{ url = "kafka://a", properties = { "max.in.flight.requests.per.connection" = 6 } }"#, "from 1 to 5"),
-        (r#"{ url = "kafka://a", properties = { "linger.ms" = 5000 } }"#, "quarter of the broker's timeout"),
+        (
+            r#"{ url = "kafka://a", properties = { "sasl.password" = "canary" } }"#,
+            "use the broker's user, password",
+        ),
+        (
+            r#"{ url = "kafka://a", properties = { "enable.ssl.certificate.verification" = false } }"#,
+            "cannot be set",
+        ),
+        (
+            r#"{ url = "kafka://a", properties = { partitioner = "random" } }"#,
+            "allowed: broker.address.family",
+        ),
+        (
+            r#"{ url = "kafka://a", properties = { "max.in.flight.requests.per.connection" = 6 } }"#,
+            "from 1 to 5",
+        ),
+        (
+            r#"{ url = "kafka://a", properties = { "linger.ms" = 5000 } }"#,
+            "quarter of the broker's timeout",
+        ),
         (r#"{ url = "kafka://a", properties = { linger.ms = 5 } }"#, "in quotes"),
         (r#"{ url = "nats://a", inbox_prefix = "shop.>" }"#, "is not a subject"),
         (r#"{ url = "nats://a", tls_first = true, tls = false }"#, "asks for TLS"),
@@ -62,7 +80,10 @@ fn each_mistake_gets_one_line_without_the_password() {
 
         let said = stage.outboxd(&["run", "--check"]).fails(2);
 
-        assert!(said.lines().count() == 1 && said.contains(words) && !said.contains("canary"), "{entry}: {said}");
+        assert!(
+            said.lines().count() == 1 && said.contains(words) && !said.contains("canary"),
+            "{entry}: {said}"
+        );
     }
 }
 
@@ -80,10 +101,18 @@ fn the_printed_configuration_can_be_read_back_unchanged() {
     std::fs::write(stage.config(), &printed).unwrap();
 
     assert_eq!(stage.outboxd(&["run", "--check"]).ok(), printed);
-    for setting in
-        ["\"shop\"", "\"lz4\"", "\"linger.ms\" = \"5\"", "\"replies\"", "tls_first = true", "mandatory = false"]
-    {
+    for setting in [
+        "\"shop\"",
+        "\"lz4\"",
+        "\"linger.ms\" = \"5\"",
+        "\"replies\"",
+        "tls_first = true",
+        "mandatory = false",
+    ] {
         assert!(printed.contains(setting), "{setting}: {printed}");
     }
-    assert!(printed.contains("url = \"redis://a:6379/2\"") && !printed.contains("canary"), "{printed}");
+    assert!(
+        printed.contains("url = \"redis://a:6379/2\"") && !printed.contains("canary"),
+        "{printed}"
+    );
 }

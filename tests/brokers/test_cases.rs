@@ -9,7 +9,8 @@ use outboxd_test_support::stage::Stage;
 fn run_test_case(manifest: &str, mut test_case: Value) -> Result<(), String> {
     let stage = Stage::sqlite();
     let folder = stage.plugins().join("events.tests");
-    test_case["message"] = json!({"topic": "shop/paid", "key": "k", "payload": {"n": 1}, "headers": {"a": "b"}});
+    test_case["message"] =
+        json!({"topic": "shop/paid", "key": "k", "payload": {"n": 1}, "headers": {"a": "b"}});
     stage.manifest(manifest);
     std::fs::create_dir(&folder).unwrap();
     std::fs::write(folder.join("one.json"), test_case.to_string()).unwrap();
@@ -21,7 +22,9 @@ fn run_test_case(manifest: &str, mut test_case: Value) -> Result<(), String> {
 fn each_field_of_a_send_is_compared() {
     let id = uuid::Uuid::nil().to_string();
     let right = json!({"broker": "events", "destination": "shop/paid", "key": "k", "id": id, "headers": {"a": "b"}, "body": {"n": 1}});
-    let expecting = |sends: Value| run_test_case(MANIFEST, json!({"expect": {"outcome": "success", "sends": sends}}));
+    let expecting = |sends: Value| {
+        run_test_case(MANIFEST, json!({"expect": {"outcome": "success", "sends": sends}}))
+    };
 
     assert_eq!(expecting(json!([right])), Ok(()));
     assert!(expecting(json!([])).unwrap_err().contains("expected 0 sends, got 1"));
@@ -29,15 +32,20 @@ fn each_field_of_a_send_is_compared() {
     for (field, value) in wrong.as_object().unwrap() {
         let mut send = right.clone();
         send[field] = value.clone();
-        assert!(expecting(json!([send])).is_err_and(|said| said.contains("send 1: expected")), "{field}");
+        assert!(
+            expecting(json!([send])).is_err_and(|said| said.contains("send 1: expected")),
+            "{field}"
+        );
     }
 }
 
 #[test]
 fn each_error_of_a_broker_can_be_mocked() {
-    for (error, outcome) in [("denied", "retry"), ("refused", "cancel"), ("unavailable", "retry"), ("unknown", "retry")]
+    for (error, outcome) in
+        [("denied", "retry"), ("refused", "cancel"), ("unavailable", "retry"), ("unknown", "retry")]
     {
-        let test_case = json!({"confirms": [{"error": error}], "expect": {"outcome": outcome, "error": error}});
+        let test_case =
+            json!({"confirms": [{"error": error}], "expect": {"outcome": outcome, "error": error}});
 
         assert_eq!(run_test_case(MANIFEST, test_case), Ok(()));
     }
@@ -45,8 +53,7 @@ fn each_error_of_a_broker_can_be_mocked() {
 
 #[test]
 fn a_mocked_broker_has_the_rules_of_its_protocol() {
-    let test_case =
-        json!({"brokers": {"events": "kafka"}, "expect": {"outcome": "cancel", "error": "no topic of Kafka"}});
+    let test_case = json!({"brokers": {"events": "kafka"}, "expect": {"outcome": "cancel", "error": "no topic of Kafka"}});
 
     assert_eq!(run_test_case(MANIFEST, test_case), Ok(()));
 }
@@ -71,11 +78,18 @@ fn a_dry_run_does_not_connect_to_a_broker() {
         "[brokers]\nevents = {{ url = \"nats://{}\" }}",
         broker.local_addr().expect("its address")
     ));
-    let manifest =
-        "component = \"builtin:broker\"\n[grants.brokers]\nevents = [\"orders\"]\n[settings]\nbroker = \"events\"";
+    let manifest = "component = \"builtin:broker\"\n[grants.brokers]\nevents = [\"orders\"]\n[settings]\nbroker = \"events\"";
     std::fs::write(stage.plugins().join("orders.toml"), manifest).expect("written");
 
-    let tried = stage.outboxd(&["plugin", "try", "plugins/orders.toml", &stage.publish("orders", "{}"), "--json"]).ok();
+    let tried = stage
+        .outboxd(&[
+            "plugin",
+            "try",
+            "plugins/orders.toml",
+            &stage.publish("orders", "{}"),
+            "--json",
+        ])
+        .ok();
 
     let tried: Value = serde_json::from_str(&tried).expect("JSON");
     assert_eq!(tried[0]["sends"], json!(["events orders -> confirmed (assumed)"]), "{tried}");

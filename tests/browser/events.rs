@@ -36,7 +36,11 @@ fn two_clicks_lead_from_a_key_to_the_failed_request_which_can_be_repaired() {
         stage.outboxd(&["endpoints", "add", "acme", &target.url(path)]).ok();
     }
     for key in ["acme", "globex"] {
-        stage.publish_lines_of_key("orders.paid", key, &[r#"{"order":7,"currency":"EURO"}"#.into()]);
+        stage.publish_lines_of_key(
+            "orders.paid",
+            key,
+            &[r#"{"order":7,"currency":"EURO"}"#.into()],
+        );
     }
     stage.outboxd(&["run", "--once"]).ok();
     let (_relay, port) = relay(&stage);

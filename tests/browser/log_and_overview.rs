@@ -21,13 +21,25 @@ fn four_clicks_lead_from_a_customers_name_to_a_resent_webhook() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();
     let target = Receiver::start();
-    let hooks = format!("{SUBSCRIBER}\nendpoints.tenant = '{{header.tenant}}'\nsettings.format = 'standard'");
+    let hooks = format!(
+        "{SUBSCRIBER}\nendpoints.tenant = '{{header.tenant}}'\nsettings.format = 'standard'"
+    );
     std::fs::write(stage.plugins().join("hooks.toml"), hooks).unwrap();
     stage.outboxd(&["endpoints", "add", "acme", &target.url("/erp")]).ok();
-    target.script([Answer::status(204), Answer::status(422).body(r#"{"error":"unknown currency"}"#)]);
+    target
+        .script([Answer::status(204), Answer::status(422).body(r#"{"error":"unknown currency"}"#)]);
     for topic in ["orders.created", "orders.paid"] {
         stage
-            .outboxd(&["publish", topic, "--key", "o-7", "--header", "tenant=acme", "--payload", r#"{"order":7}"#])
+            .outboxd(&[
+                "publish",
+                topic,
+                "--key",
+                "o-7",
+                "--header",
+                "tenant=acme",
+                "--payload",
+                r#"{"order":7}"#,
+            ])
             .ok();
         stage.outboxd(&["run", "--once"]).ok();
     }
@@ -37,11 +49,18 @@ fn four_clicks_lead_from_a_customers_name_to_a_resent_webhook() {
     browser.evaluate("document.querySelector('.filter [name=text]').value = 'acme'");
     browser.press(".filter .primary");
     browser.press("main a[href*='/endpoints/ep_']");
-    assert_shows(&mut browser, &["50% 1 of the last 2 webhooks delivered", "orders.paid", "key o-7"]);
+    assert_shows(
+        &mut browser,
+        &["50% 1 of the last 2 webhooks delivered", "orders.paid", "key o-7"],
+    );
     browser.evaluate("document.querySelector('.log summary').click()");
     assert_shows(
         &mut browser,
-        &[&format!("POST {} 422", target.url("/erp")), "\"type\": \"orders.paid\"", "unknown currency"],
+        &[
+            &format!("POST {} 422", target.url("/erp")),
+            "\"type\": \"orders.paid\"",
+            "unknown currency",
+        ],
     );
     assert_accessible(&mut browser);
     browser.press(".log button");

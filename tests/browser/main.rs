@@ -22,7 +22,8 @@ fn relay(stage: &Stage) -> (RelayProcess, String) {
     (relay, port)
 }
 
-/// Opens `url` again and again until the page shows `text`, since the relay counts only every few seconds.
+/// Opens `url` again and again until the page shows `text`, since the relay counts only every few
+/// seconds.
 fn open_until(browser: &mut Browser, url: &str, text: &str) {
     let said = wait_for(PATIENCE, || {
         browser.open(url);
@@ -36,7 +37,8 @@ fn each_action_works(stage: &Stage, scripts: bool) {
     browser.call("Emulation.setScriptExecutionDisabled", json!({ "value": !scripts }));
     stage.install_verbs("");
     let cancel = |reason: &str| json!({ "do": "cancel", "reason": reason }).to_string();
-    let dead = [stage.publish("verbs", &cancel("gone")), stage.publish("verbs", &cancel("gone too"))];
+    let dead =
+        [stage.publish("verbs", &cancel("gone")), stage.publish("verbs", &cancel("gone too"))];
     let waiting: Vec<String> = (0..3).map(|n| stage.publish("unrouted", &n.to_string())).collect();
     let (_relay, port) = relay(stage);
     let site = format!("http://127.0.0.1:{port}");
@@ -45,7 +47,11 @@ fn each_action_works(stage: &Stage, scripts: bool) {
     }
 
     open_until(&mut browser, &site, "verbs has 2 dead letters.");
-    assert!(browser.text().contains("Unrouted: no plugin of this relay handles this topic."), "{}", browser.text());
+    assert!(
+        browser.text().contains("Unrouted: no plugin of this relay handles this topic."),
+        "{}",
+        browser.text()
+    );
     open_until(&mut browser, &site, "2 failed attempts");
     assert!(browser.text().contains("cancelled: gone too"), "{}", browser.text());
     assert!(browser.text().contains("Attempts on all relays."), "{}", browser.text());
@@ -103,7 +109,9 @@ fn hostile_text_runs_no_script_in_a_browser() {
         // The text is topic, key, header and payload of a message, then a plugin's error.
         let payload = json!(text).to_string();
         let header = format!("x-hostile={text}");
-        stage.outboxd(&["publish", text, "--key", text, "--header", &header, "--payload", &payload]).ok();
+        stage
+            .outboxd(&["publish", text, "--key", text, "--header", &header, "--payload", &payload])
+            .ok();
         last = stage.publish("verbs", &json!({ "do": "cancel", "reason": text }).to_string());
     }
     let (_relay, port) = relay(&stage);
@@ -119,7 +127,9 @@ fn hostile_text_runs_no_script_in_a_browser() {
     .map(|message| message["id"].as_str().expect("an id").to_owned())
     .collect();
     assert_eq!(ids.len(), 120);
-    for path in ["messages".to_owned()].into_iter().chain(ids.iter().map(|id| format!("messages/{id}"))) {
+    for path in
+        ["messages".to_owned()].into_iter().chain(ids.iter().map(|id| format!("messages/{id}")))
+    {
         browser.open(&format!("{site}/{path}"));
     }
 
@@ -145,10 +155,18 @@ fn another_site_in_the_same_browser_changes_nothing() {
     browser.navigate_by(|browser| {
         browser.evaluate(&discard);
     });
-    assert!(browser.text().contains("requests of other sites are not served"), "{}", browser.text());
+    assert!(
+        browser.text().contains("requests of other sites are not served"),
+        "{}",
+        browser.text()
+    );
     // The other site has made its name point to this server.
     browser.open(&format!("http://evil.example:{port}/"));
-    assert!(browser.text().contains("the Host of this request is not served here"), "{}", browser.text());
+    assert!(
+        browser.text().contains("the Host of this request is not served here"),
+        "{}",
+        browser.text()
+    );
     assert_eq!(stage.show(&id)["state"], "pending");
 
     // The same form works on the page itself, so the refusals had the right reason.
@@ -172,7 +190,11 @@ fn the_admin_ui_works_on_a_small_screen_and_by_keyboard_alone() {
     open_until(&mut browser, &site, long);
     for path in ["", "messages", &format!("messages/{id}")] {
         browser.open(&format!("{site}/{path}"));
-        assert_eq!(browser.evaluate("document.documentElement.scrollWidth"), 360, "/{path} scrolls sideways");
+        assert_eq!(
+            browser.evaluate("document.documentElement.scrollWidth"),
+            360,
+            "/{path} scrolls sideways"
+        );
     }
 
     let background = "getComputedStyle(document.body).backgroundColor";
@@ -206,7 +228,11 @@ fn the_overview_refreshes_itself() {
 
     stage.publish("published-later", "{}");
 
-    assert!(wait_for(PATIENCE, || browser.text().contains("published-later")), "{}", browser.text());
+    assert!(
+        wait_for(PATIENCE, || browser.text().contains("published-later")),
+        "{}",
+        browser.text()
+    );
 }
 
 #[test]
@@ -223,8 +249,15 @@ fn the_documented_request_redrives() {
     let (command, _) = block.split_once("```").expect("its end");
 
     let mut shell = std::process::Command::new("sh");
-    let output = shell.args(["-euc", &command.replace(":8787", &format!(":{port}"))]).output().expect("sh runs");
+    let output = shell
+        .args(["-euc", &command.replace(":8787", &format!(":{port}"))])
+        .output()
+        .expect("sh runs");
 
-    assert_eq!(String::from_utf8_lossy(&output.stdout), r#"{"changed":1,"more":false}"#, "{output:?}");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        r#"{"changed":1,"more":false}"#,
+        "{output:?}"
+    );
     assert_eq!(stage.show(&id)["state"], "pending");
 }

@@ -1,4 +1,5 @@
-//! In a browser: a message's page with its related messages, and a dry run with another message's response.
+//! In a browser: a message's page with its related messages, and a dry run with another message's
+//! response.
 
 use outboxd_test_support::browser::Browser;
 use outboxd_test_support::receiver::Receiver;
@@ -77,7 +78,8 @@ fn a_dry_run_offers_a_delivered_response_and_accepts_a_custom_one() {
     assert_shows(&mut browser, &["1 of 1 message would be delivered", "201 Created (assumed)"]);
 
     browser.open(&page);
-    browser.evaluate(r#"document.querySelector('[name=response_body]').value = '{\n"id": "ch_2"}'"#);
+    browser
+        .evaluate(r#"document.querySelector('[name=response_body]').value = '{\n"id": "ch_2"}'"#);
     browser.press("#dry-run button");
     assert_shows(&mut browser, &["1 of 1 message would be delivered", "200 OK (assumed)"]);
     assert_accessible(&mut browser);

@@ -1,4 +1,5 @@
-//! An on-call engineer's path through the admin UI. Every page is checked for phones, dark mode and screen readers.
+//! An on-call engineer's path through the admin UI. Every page is checked for phones, dark mode and
+//! screen readers.
 
 use outboxd_test_support::browser::Browser;
 use outboxd_test_support::receiver::Receiver;
@@ -10,9 +11,14 @@ use outboxd_test_support::stage::Stage;
 
 /// The link of an alert about topic `orders`, without its host.
 fn link_of(alert: &str) -> String {
-    let (_, rule) = include_str!("../../docs/deploy/alerts.yml").split_once(alert).expect("the alert");
+    let (_, rule) =
+        include_str!("../../docs/deploy/alerts.yml").split_once(alert).expect("the alert");
     let page = rule.lines().find(|line| line.trim().starts_with("page:")).expect("its link");
-    page.split_once("}}").expect("its host").1.trim_end_matches('\'').replace("{{ urlquery $labels.topic }}", "orders")
+    page.split_once("}}")
+        .expect("its host")
+        .1
+        .trim_end_matches('\'')
+        .replace("{{ urlquery $labels.topic }}", "orders")
 }
 
 pub fn assert_accessible(browser: &mut Browser) {
@@ -23,17 +29,31 @@ pub fn assert_accessible(browser: &mut Browser) {
             "Emulation.setEmulatedMedia",
             json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] }),
         );
-        assert_eq!(browser.evaluate("document.documentElement.scrollWidth"), width, "{page} scrolls sideways");
-        assert_eq!(browser.evaluate(include_str!("faint.js")), json!([]), "{page} is hard to read in {scheme}");
+        assert_eq!(
+            browser.evaluate("document.documentElement.scrollWidth"),
+            width,
+            "{page} scrolls sideways"
+        );
+        assert_eq!(
+            browser.evaluate(include_str!("faint.js")),
+            json!([]),
+            "{page} is hard to read in {scheme}"
+        );
     }
     assert_eq!(browser.evaluate("document.querySelectorAll('main h1').length"), 1, "{page}");
     let tree = browser.call("Accessibility.getFullAXTree", json!({}));
-    let named = ["link", "button", "checkbox", "textbox", "searchbox", "combobox", "image", "heading"];
+    let named =
+        ["link", "button", "checkbox", "textbox", "searchbox", "combobox", "image", "heading"];
     let nodes = tree["nodes"].as_array().expect("nodes").iter();
-    let controls: Vec<_> = nodes.filter(|node| named.iter().any(|role| node["role"]["value"] == *role)).collect();
+    let controls: Vec<_> =
+        nodes.filter(|node| named.iter().any(|role| node["role"]["value"] == *role)).collect();
     assert!(controls.len() > 8, "{page}");
     for control in controls {
-        assert_ne!(control["name"]["value"].as_str().unwrap_or_default().trim(), "", "{page}: {control}");
+        assert_ne!(
+            control["name"]["value"].as_str().unwrap_or_default().trim(),
+            "",
+            "{page}: {control}"
+        );
     }
 }
 
@@ -61,9 +81,9 @@ fn six_clicks_lead_from_an_alert_through_a_dry_run_to_a_delivered_message() {
     let digest = "fetch('/api/plugins').then((answer) => answer.json()).then((plugins) => plugins[0].digest)";
     let before = browser.evaluate(digest);
     std::fs::rename(candidate, stage.plugins().join("hook.toml")).expect("the candidate goes live");
-    assert!(
-        outboxd_test_support::wait_for(outboxd_test_support::stage::PATIENCE, || browser.evaluate(digest) != before)
-    );
+    assert!(outboxd_test_support::wait_for(outboxd_test_support::stage::PATIENCE, || browser
+        .evaluate(digest)
+        != before));
     click(&mut browser, "[href*='/confirm/redrive']", "Redrive 3 dead letters?");
     click(&mut browser, ".question button", "Redriven: 3.");
     stage.wait_until_delivered(ids.len());

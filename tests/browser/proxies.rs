@@ -1,4 +1,5 @@
-//! The admin UI in a browser behind nginx, under a path prefix, through a tunnel, and with the read-only token.
+//! The admin UI in a browser behind nginx, under a path prefix, through a tunnel, and with the
+//! read-only token.
 
 use outboxd_test_support::browser::Browser;
 use outboxd_test_support::process::SIGHUP;
@@ -12,7 +13,8 @@ use outboxd_test_support::stage::Stage;
 /// Configures the tokens `s3cret-canary` and `look-canary`, and `more` top-level keys.
 fn with_tokens(stage: &Stage, more: &str) {
     let mut config = format!("{more}\n");
-    for (key, token) in [("admin_token", "s3cret-canary"), ("admin_read_only_token", "look-canary")] {
+    for (key, token) in [("admin_token", "s3cret-canary"), ("admin_read_only_token", "look-canary")]
+    {
         std::fs::write(stage.path().join(key), token).expect("written");
         config += &format!("{key} = {{ file = {key:?} }}\n");
     }
@@ -36,7 +38,11 @@ fn discard_a_message(browser: &mut Browser, stage: &Stage, site: &str) {
     assert_eq!(stage.show(&id)["state"], "dead", "{site}: {}", browser.text());
     let url = browser.evaluate("location.href");
     assert!(url.as_str().is_some_and(|url| url.starts_with(site) && url.contains(&id)), "{url}");
-    assert_eq!(browser.evaluate("getComputedStyle(document.body).margin"), "0px", "{site} has no stylesheet");
+    assert_eq!(
+        browser.evaluate("getComputedStyle(document.body).margin"),
+        "0px",
+        "{site} has no stylesheet"
+    );
     assert_eq!(browser.evaluate("typeof refresh"), "function", "{site} has no script");
 }
 
@@ -48,7 +54,11 @@ fn submit_a_forged_form(browser: &mut Browser, site: &str, id: &str) {
     browser.navigate_by(|browser| {
         browser.evaluate(&script);
     });
-    assert!(browser.text().contains("requests of other sites are not served"), "{}", browser.text());
+    assert!(
+        browser.text().contains("requests of other sites are not served"),
+        "{}",
+        browser.text()
+    );
 }
 
 #[test]
@@ -84,9 +94,14 @@ fn without_a_token_forms_work_through_a_tunnel_but_not_under_a_rebound_name() {
     let tunnel = Proxy::for_port(port.parse().expect("a port"));
     discard_a_message(&mut browser, &stage, &format!("http://localhost:{}/", tunnel.port()));
     browser.open(&format!("http://evil.example:{}/", tunnel.port()));
-    assert!(browser.text().contains("the Host of this request is not served here"), "{}", browser.text());
+    assert!(
+        browser.text().contains("the Host of this request is not served here"),
+        "{}",
+        browser.text()
+    );
 
-    let nginx = Nginx::start(&stage, &format!("location / {{ proxy_pass http://127.0.0.1:{port}; }}"));
+    let nginx =
+        Nginx::start(&stage, &format!("location / {{ proxy_pass http://127.0.0.1:{port}; }}"));
     // Browsers treat localhost like an HTTPS site: both get Sec-Fetch-Site.
     discard_a_message(&mut browser, &stage, &format!("http://localhost:{}/", nginx.port));
     let id = stage.publish("unrouted", "{}");
@@ -112,9 +127,13 @@ fn the_read_only_token_sees_no_action_and_is_revoked_by_a_reload() {
     let controls = "[...document.querySelectorAll('main :is(button, .button, [type=checkbox])')]\
         .filter((control) => control.checkVisibility()).map((control) => control.textContent).join()";
     let message = format!("messages/{id}");
-    for (path, visible) in
-        [("", ""), ("failures", ""), ("messages?state=dead", "Search"), (&message, ""), ("changes", "")]
-    {
+    for (path, visible) in [
+        ("", ""),
+        ("failures", ""),
+        ("messages?state=dead", "Search"),
+        (&message, ""),
+        ("changes", ""),
+    ] {
         browser.open(&format!("{site}{path}"));
         assert!(browser.text().contains("Read-only"), "{}", browser.text());
         assert_eq!(browser.evaluate(controls), visible, "/{path}");

@@ -1,5 +1,6 @@
-//! Producers race to replace and cancel messages while relays are killed and stopped. The last committed payload of each
-//! replace key must arrive, no attempt may start after a committed cancel, and no tick of a schedule may be doubled.
+//! Producers race to replace and cancel messages while relays are killed and stopped. The last
+//! committed payload of each replace key must arrive, no attempt may start after a committed
+//! cancel, and no tick of a schedule may be doubled.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -9,7 +10,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use fastrand::Rng;
 use outboxd_client::{
-    Cancelled, NewMessage, Outbox, OutboxDatabase, PublishError, ReplaceKey, cancel, cancel_id, publish, replace,
+    Cancelled, NewMessage, Outbox, OutboxDatabase, PublishError, ReplaceKey, cancel, cancel_id,
+    publish, replace,
 };
 use outboxd_test_support::wait_for;
 use sqlx::Connection;
@@ -83,10 +85,14 @@ fn round<DB: OutboxDatabase>(url: Option<String>) {
     relays.iter().for_each(|relay| relay.add_manifest("ticks", TICKS));
     relays.iter_mut().for_each(|relay| relay.start());
 
-    let found =
-        |count: fn(&Cancelled) -> u64| committed.cancels.lock().unwrap().iter().map(|one| count(&one.1)).sum::<u64>();
-    let has_raced =
-        || found(|one| one.in_flight) >= 10 && found(|one| one.attempted) > 0 && found(|one| one.cancelled) > 0;
+    let found = |count: fn(&Cancelled) -> u64| {
+        committed.cancels.lock().unwrap().iter().map(|one| count(&one.1)).sum::<u64>()
+    };
+    let has_raced = || {
+        found(|one| one.in_flight) >= 10
+            && found(|one| one.attempted) > 0
+            && found(|one| one.cancelled) > 0
+    };
     thread::scope(|scope| {
         for number in 0..PRODUCERS {
             let url = stage.database();
@@ -105,17 +111,26 @@ fn round<DB: OutboxDatabase>(url: Option<String>) {
         wait_for(PATIENCE, has_raced);
         stop.store(true, SeqCst);
     });
-    let is_drained =
-        wait_for(PATIENCE, || block_on(database::unfinished(stage.database())).is_ok_and(|left| left == 0));
+    let is_drained = wait_for(PATIENCE, || {
+        block_on(database::unfinished(stage.database())).is_ok_and(|left| left == 0)
+    });
     drop(relays);
 
     let problems = check(&committed, &stage.sink.deliveries());
     let replaced = committed.tickets.load(SeqCst);
     let cancels = committed.cancels.lock().unwrap().len();
-    println!("{replaced} replacements, {cancels} cancels, {} of them in flight", found(|one| one.in_flight));
-    assert!(problems.is_empty() && is_drained, "drained: {is_drained}, {problems:#?}; see {:?}", stage.keep());
+    println!(
+        "{replaced} replacements, {cancels} cancels, {} of them in flight",
+        found(|one| one.in_flight)
+    );
+    assert!(
+        problems.is_empty() && is_drained,
+        "drained: {is_drained}, {problems:#?}; see {:?}",
+        stage.keep()
+    );
     assert!(has_raced(), "too few cancels met an attempt");
-    let (messages, ticks) = block_on(database::ticks(stage.database())).expect("the database is up");
+    let (messages, ticks) =
+        block_on(database::ticks(stage.database())).expect("the database is up");
     assert!(messages == ticks && ticks > 1, "{messages} messages for {ticks} ticks");
 }
 
@@ -128,7 +143,9 @@ fn check(committed: &Committed, deliveries: &[Delivery]) -> Vec<String> {
             problems.push(format!("the last payload of {key} in {topic} is lost: {last}"));
             continue;
         };
-        let is_late = |(_, id): &&(u64, Uuid)| *id != last && of(*id).any(|delivery| delivery.at > arrived.at);
+        let is_late = |(_, id): &&(u64, Uuid)| {
+            *id != last && of(*id).any(|delivery| delivery.at > arrived.at)
+        };
         if let Some((_, late)) = versions.iter().find(is_late).filter(|_| *topic == ORDERED_TOPIC) {
             problems.push(format!("{late} arrived after the last payload of {key}"));
         }
@@ -137,8 +154,11 @@ fn check(committed: &Committed, deliveries: &[Delivery]) -> Vec<String> {
         let later = of(*id).filter(|delivery| delivery.at > *at).count() as u64;
         let is_miscounted = found.cancelled + found.attempted + found.in_flight != 1;
         // An attempt starts with its claim, so the request of one in flight may still follow.
-        if is_miscounted || later > found.in_flight || (found.cancelled > 0 && of(*id).count() > 0) {
-            problems.push(format!("{id} was sent {later} times after its cancel, which returned {found:?}"));
+        if is_miscounted || later > found.in_flight || (found.cancelled > 0 && of(*id).count() > 0)
+        {
+            problems.push(format!(
+                "{id} was sent {later} times after its cancel, which returned {found:?}"
+            ));
         }
     }
     let survivors = committed.survivors.lock().unwrap();
@@ -147,7 +167,12 @@ fn check(committed: &Committed, deliveries: &[Delivery]) -> Vec<String> {
     problems
 }
 
-async fn produce<DB: OutboxDatabase>(url: &str, mut rng: Rng, committed: &Committed, stop: &AtomicBool) {
+async fn produce<DB: OutboxDatabase>(
+    url: &str,
+    mut rng: Rng,
+    committed: &Committed,
+    stop: &AtomicBool,
+) {
     let mut connection = DB::Connection::connect(url).await.expect("connect");
     while !stop.load(SeqCst) {
         // A transaction that fails, as in a deadlock, is rolled back and recorded nowhere.
@@ -179,7 +204,11 @@ async fn replace_one<DB: OutboxDatabase>(
     Ok(())
 }
 
-async fn publish_and_cancel<DB: OutboxDatabase>(connection: &mut DB::Connection, rng: &mut Rng, committed: &Committed) {
+async fn publish_and_cancel<DB: OutboxDatabase>(
+    connection: &mut DB::Connection,
+    rng: &mut Rng,
+    committed: &Committed,
+) {
     let outbox = Outbox::default();
     let key = Uuid::new_v4().to_string();
     let topic = [TOPIC, ORDERED_TOPIC][rng.usize(..2)];

@@ -44,7 +44,12 @@ pub fn check(evidence: &Evidence) -> Verdict {
         messages: evidence.database.orders.len(),
         rolled_back: evidence.commits.rolled_back.len(),
         unknown: evidence.commits.unknown.len(),
-        unknown_committed: evidence.commits.unknown.iter().filter(|id| evidence.database.orders.contains(id)).count(),
+        unknown_committed: evidence
+            .commits
+            .unknown
+            .iter()
+            .filter(|id| evidence.database.orders.contains(id))
+            .count(),
         ..Verdict::default()
     };
     check_commits(evidence, &mut verdict);
@@ -53,10 +58,17 @@ pub fn check(evidence: &Evidence) -> Verdict {
 
     let mut by_fault: HashMap<usize, usize> = HashMap::new();
     for id in &evidence.database.orders {
-        check_message(evidence, *id, deliveries.get(id).map_or(&[], Vec::as_slice), &mut by_fault, &mut verdict);
+        check_message(
+            evidence,
+            *id,
+            deliveries.get(id).map_or(&[], Vec::as_slice),
+            &mut by_fault,
+            &mut verdict,
+        );
     }
     for (fault, count) in by_fault {
-        let most = verdict.duplicates_max.entry(Cause::Fault(evidence.faults[fault].kind)).or_default();
+        let most =
+            verdict.duplicates_max.entry(Cause::Fault(evidence.faults[fault].kind)).or_default();
         *most = count.max(*most);
     }
     for cause in [Cause::LeaseExpiry, Cause::NoResponse] {
@@ -72,7 +84,9 @@ pub fn check(evidence: &Evidence) -> Verdict {
 fn check_commits(evidence: &Evidence, verdict: &mut Verdict) {
     for id in &evidence.commits.committed {
         if !evidence.database.orders.contains(id) {
-            verdict.lost.push(format!("{id}: its commit was answered, and the database has no trace of it"));
+            verdict.lost.push(format!(
+                "{id}: its commit was answered, and the database has no trace of it"
+            ));
         }
     }
     for id in &evidence.commits.rolled_back {
@@ -85,7 +99,11 @@ fn check_commits(evidence: &Evidence, verdict: &mut Verdict) {
     }
 }
 
-fn check_phantoms(evidence: &Evidence, deliveries: &HashMap<Uuid, Vec<&Delivery>>, verdict: &mut Verdict) {
+fn check_phantoms(
+    evidence: &Evidence,
+    deliveries: &HashMap<Uuid, Vec<&Delivery>>,
+    verdict: &mut Verdict,
+) {
     for id in deliveries.keys().filter(|id| !evidence.database.orders.contains(id)) {
         verdict.phantom.push(format!("{id}: it was delivered and never committed"));
     }
@@ -93,7 +111,11 @@ fn check_phantoms(evidence: &Evidence, deliveries: &HashMap<Uuid, Vec<&Delivery>
 
 /// Checks that no message of an ordered key is sent before the previous one was settled. Both times
 /// are from this machine's clock, and settle times are rounded to milliseconds.
-fn check_order(evidence: &Evidence, deliveries: &HashMap<Uuid, Vec<&Delivery>>, verdict: &mut Verdict) {
+fn check_order(
+    evidence: &Evidence,
+    deliveries: &HashMap<Uuid, Vec<&Delivery>>,
+    verdict: &mut Verdict,
+) {
     for pair in evidence.commits.in_order.values().flat_map(|of_key| of_key.windows(2)) {
         let settled = evidence.database.rows.get(&pair[0]).and_then(|row| row.delivered_at);
         let handed_over = deliveries.get(&pair[1]).and_then(|deliveries| deliveries.first());
@@ -102,9 +124,9 @@ fn check_order(evidence: &Evidence, deliveries: &HashMap<Uuid, Vec<&Delivery>>, 
         if handed_over.at + Duration::from_millis(2) < settled {
             let earlier = pair[0];
             let later = pair[1];
-            verdict
-                .broken
-                .push(format!("{later}: handed over before {earlier}, the one before it of its key, was settled"));
+            verdict.broken.push(format!(
+                "{later}: handed over before {earlier}, the one before it of its key, was settled"
+            ));
         }
     }
 }
@@ -120,7 +142,8 @@ fn check_message(
         verdict.lost.push(format!("{id}: committed, and its row is gone"));
         return;
     };
-    let accepted: Vec<&Delivery> = deliveries.iter().filter(|delivery| delivery.accepted).copied().collect();
+    let accepted: Vec<&Delivery> =
+        deliveries.iter().filter(|delivery| delivery.accepted).copied().collect();
     if row.state != "delivered" {
         verdict.lost.push(format!("{id}: still {} ({:?}) after the drain", row.state, row.reason));
         return;
@@ -129,17 +152,22 @@ fn check_message(
         verdict.lost.push(format!("{id}: delivered as its row says, and the target never took it"));
         return;
     }
-    if row.results.iter().rposition(|result| result == "delivered") != Some(row.results.len().wrapping_sub(1))
+    if row.results.iter().rposition(|result| result == "delivered")
+        != Some(row.results.len().wrapping_sub(1))
         || row.results.iter().filter(|result| *result == "delivered").count() != 1
     {
-        verdict.broken.push(format!("{id}: something was settled after its success: {:?}", row.results));
+        verdict
+            .broken
+            .push(format!("{id}: something was settled after its success: {:?}", row.results));
     }
 
     // The attempt number rises with every claim, so a settle of a lower one came from a lost lease.
     if row.settled_attempt != Some(row.attempts) {
         let settled = row.settled_attempt;
         let attempts = row.attempts;
-        verdict.broken.push(format!("{id}: settled by attempt {settled:?}, though attempt {attempts} had the lease"));
+        verdict.broken.push(format!(
+            "{id}: settled by attempt {settled:?}, though attempt {attempts} had the lease"
+        ));
     }
 
     if accepted.len() == 1 {
@@ -153,10 +181,17 @@ fn check_message(
         match explain(evidence, id, pair[0], pair[1]) {
             Some(Explanation::Fault(index)) => {
                 *by_fault.entry(index).or_default() += 1;
-                *verdict.duplicates.entry(Cause::Fault(evidence.faults[index].kind)).or_default() += 1;
+                *verdict
+                    .duplicates
+                    .entry(Cause::Fault(evidence.faults[index].kind))
+                    .or_default() += 1;
             }
-            Some(Explanation::LeaseExpiry) => *verdict.duplicates.entry(Cause::LeaseExpiry).or_default() += 1,
-            Some(Explanation::NoResponse) => *verdict.duplicates.entry(Cause::NoResponse).or_default() += 1,
+            Some(Explanation::LeaseExpiry) => {
+                *verdict.duplicates.entry(Cause::LeaseExpiry).or_default() += 1
+            }
+            Some(Explanation::NoResponse) => {
+                *verdict.duplicates.entry(Cause::NoResponse).or_default() += 1
+            }
             None => verdict.unexplained.push(format!("{id}: {}", DeliveryList(&accepted))),
         }
     }
@@ -175,8 +210,15 @@ fn check_nothing_after(
     verdict: &mut Verdict,
 ) {
     for late in accepted.iter().filter(|delivery| delivery.at > settled + settled_within()) {
-        if !evidence.faults.iter().any(|fault| sender_just_resumed(fault, late) && fault.from <= settled) {
-            verdict.broken.push(format!("{id}: handed over again after it was settled: {}", DeliveryList(accepted)));
+        if !evidence
+            .faults
+            .iter()
+            .any(|fault| sender_just_resumed(fault, late) && fault.from <= settled)
+        {
+            verdict.broken.push(format!(
+                "{id}: handed over again after it was settled: {}",
+                DeliveryList(accepted)
+            ));
         }
     }
 }
@@ -199,15 +241,25 @@ const NO_RESPONSE_MIN: Duration = Duration::from_secs(9);
 /// - The second sender was paused when it should have sent its request, and sent it late.
 /// - A relay logged that it had lost the lease.
 /// - The target didn't respond in time.
-fn explain(evidence: &Evidence, id: Uuid, first: &Delivery, second: &Delivery) -> Option<Explanation> {
+fn explain(
+    evidence: &Evidence,
+    id: Uuid,
+    first: &Delivery,
+    second: &Delivery,
+) -> Option<Explanation> {
     // A call without a response continues until its sender is gone.
-    let settled_by = first.responded_at.map_or(second.at, |responded_at| responded_at + settled_within());
-    let hit = |fault: &Fault| fault.can_explain(first.incarnation) && fault.overlaps(first.at, settled_by);
+    let settled_by =
+        first.responded_at.map_or(second.at, |responded_at| responded_at + settled_within());
+    let hit = |fault: &Fault| {
+        fault.can_explain(first.incarnation) && fault.overlaps(first.at, settled_by)
+    };
     let was_paused = |fault: &Fault| sender_just_resumed(fault, second) && fault.from <= first.at;
-    let explaining = evidence.faults.iter().enumerate().filter(|(_, fault)| hit(fault) || was_paused(fault));
+    let explaining =
+        evidence.faults.iter().enumerate().filter(|(_, fault)| hit(fault) || was_paused(fault));
     // If several faults fit, prefer a kill, since the relay loses all of its results. Then prefer a
     // fault of this relay alone.
-    let rank = |fault: &Fault| (fault.kind != FaultKind::Killed, fault.incarnation.is_none(), !hit(fault));
+    let rank =
+        |fault: &Fault| (fault.kind != FaultKind::Killed, fault.incarnation.is_none(), !hit(fault));
     if let Some((index, _)) = explaining.min_by_key(|(_, fault)| rank(fault)) {
         return Some(Explanation::Fault(index));
     }
@@ -259,7 +311,16 @@ mod tests {
         let database = DatabaseContents { orders: [id].into(), rows: [(id, row)].into() };
         let commits = CommitResults { committed: vec![id], ..CommitResults::default() };
         let deliveries = vec![delivery(id, 1, 100)];
-        (id, Evidence { commits, database, deliveries, faults: Vec::new(), lost_leases: HashSet::new() })
+        (
+            id,
+            Evidence {
+                commits,
+                database,
+                deliveries,
+                faults: Vec::new(),
+                lost_leases: HashSet::new(),
+            },
+        )
     }
 
     /// The message is delivered again by process 2, two seconds later, and settled only then.
@@ -364,7 +425,11 @@ mod tests {
             evidence.faults.push(fault.clone());
             let verdict = check(&evidence);
             assert_eq!(verdict.duplicates.get(&Cause::Fault(fault.kind)), Some(&1), "{fault:?}");
-            assert_eq!(verdict.duplicates_max.get(&Cause::Fault(fault.kind)), Some(&1), "{fault:?}");
+            assert_eq!(
+                verdict.duplicates_max.get(&Cause::Fault(fault.kind)),
+                Some(&1),
+                "{fault:?}"
+            );
             assert!(verdict.is_clean(), "{fault:?}");
         }
         for fault in unexplained {

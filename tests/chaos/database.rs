@@ -93,7 +93,9 @@ pub async fn create_orders(url: &str) {
 /// The errors of the messages' last attempts, on PostgreSQL.
 pub async fn last_errors(url: &str) -> String {
     let mut connection = PgConnection::connect(url).await.expect("connect");
-    let query = sqlx::query_scalar::<_, String>("select coalesce(string_agg(last_error, ' '), '') from outbox");
+    let query = sqlx::query_scalar::<_, String>(
+        "select coalesce(string_agg(last_error, ' '), '') from outbox",
+    );
     let errors = query.fetch_one(&mut connection).await.expect("the errors");
     connection.close().await.expect("close");
     errors
@@ -106,7 +108,8 @@ pub async fn unfinished(url: &str) -> Result<i64, sqlx::Error> {
 
 /// The number of messages in the topic `ticks`, and of the different ticks that their headers name.
 pub async fn ticks(url: &str) -> Result<(i64, i64), sqlx::Error> {
-    const TICKS: &str = "select count(*), count(distinct headers) from outbox where topic = 'ticks'";
+    const TICKS: &str =
+        "select count(*), count(distinct headers) from outbox where topic = 'ticks'";
     Ok(query_rows!(url, sqlx::query_as::<_, (i64, i64)>(TICKS))?[0])
 }
 
@@ -150,15 +153,29 @@ pub async fn read(url: &str) -> DatabaseContents {
 /// Returns the result of `pragma integrity_check` on an SQLite file, which is "ok" if it is intact.
 pub async fn integrity(url: &str) -> String {
     let mut connection = SqliteConnection::connect(url).await.expect("connect");
-    let result = sqlx::query_scalar("pragma integrity_check").fetch_one(&mut connection).await.expect("a check");
+    let result = sqlx::query_scalar("pragma integrity_check")
+        .fetch_one(&mut connection)
+        .await
+        .expect("a check");
     connection.close().await.expect("close");
     result
 }
 
 fn row((_, state, reason, attempts, delivered_ms, history): Columns) -> Row {
     let entries: Vec<Value> = serde_json::from_str(&history).expect("a history");
-    let results = entries.iter().map(|entry| entry["result"].as_str().unwrap_or_default().to_owned()).collect();
+    let results = entries
+        .iter()
+        .map(|entry| entry["result"].as_str().unwrap_or_default().to_owned())
+        .collect();
     let settled_attempt = entries.last().and_then(|entry| entry["attempt"].as_i64());
     let at = |ms: i64| UNIX_EPOCH + Duration::from_millis(u64::try_from(ms).unwrap_or_default());
-    Row { state, reason, attempts, delivered_at: delivered_ms.map(at), results, settled_attempt, history }
+    Row {
+        state,
+        reason,
+        attempts,
+        delivered_at: delivered_ms.map(at),
+        results,
+        settled_attempt,
+        history,
+    }
 }

@@ -84,8 +84,10 @@ impl FaultCounts {
 }
 
 fn shuffled(counts_by_kind: &[(FaultKind, usize)], rng: &mut Rng) -> VecDeque<FaultKind> {
-    let mut faults: Vec<FaultKind> =
-        counts_by_kind.iter().flat_map(|(kind, count)| std::iter::repeat_n(*kind, *count)).collect();
+    let mut faults: Vec<FaultKind> = counts_by_kind
+        .iter()
+        .flat_map(|(kind, count)| std::iter::repeat_n(*kind, *count))
+        .collect();
     rng.shuffle(&mut faults);
     faults.into()
 }
@@ -102,7 +104,13 @@ impl Deadline {
 
 /// Injects one relay's faults. `count` is the number of relays. The relay is running before and
 /// afterwards.
-pub fn inject_relay_faults(relay: &mut Relay<'_>, count: usize, counts: &FaultCounts, seed: Seed, deadline: Deadline) {
+pub fn inject_relay_faults(
+    relay: &mut Relay<'_>,
+    count: usize,
+    counts: &FaultCounts,
+    seed: Seed,
+    deadline: Deadline,
+) {
     let mut rng = seed.stream(&format!("relay {}", relay.number));
     for kind in counts.of_relay(relay.number as usize, count, &mut rng) {
         let wait = Duration::from_millis(rng.u64(50..600));
@@ -120,9 +128,13 @@ pub fn inject_relay_faults(relay: &mut Relay<'_>, count: usize, counts: &FaultCo
             FaultKind::Swapped => relay.swap_plugins(),
             _ => {
                 let status = relay.shut_down();
-                // A status without a code means that the signal killed the relay: it came before the relay listened for
-                // it, and so before any claim.
-                assert!(matches!(status.code(), Some(0) | None), "relay {}: {status} after SIGTERM", relay.number);
+                // A status without a code means that the signal killed the relay: it came before
+                // the relay listened for it, and so before any claim.
+                assert!(
+                    matches!(status.code(), Some(0) | None),
+                    "relay {}: {status} after SIGTERM",
+                    relay.number
+                );
                 relay.start();
             }
         }
@@ -152,13 +164,17 @@ pub fn inject_database_faults(
         sleep(wait);
         let from = SystemTime::now();
         match kind {
-            FaultKind::DatabaseKilled | FaultKind::DatabaseCrashed | FaultKind::DatabaseStopped => server.restart(kind),
+            FaultKind::DatabaseKilled | FaultKind::DatabaseCrashed | FaultKind::DatabaseStopped => {
+                server.restart(kind)
+            }
             FaultKind::DatabaseFrozen => server.freeze(long),
             FaultKind::BackendsTerminated => server.terminate_backends(),
             FaultKind::Cut => proxy.cut(),
             FaultKind::HalfOpen => proxy.half_open(),
             FaultKind::Blackhole => apply_to_proxy(proxy, Behavior::Blackhole, long),
-            FaultKind::Delayed => apply_to_proxy(proxy, Behavior::Delay(Duration::from_secs(2)), long),
+            FaultKind::Delayed => {
+                apply_to_proxy(proxy, Behavior::Delay(Duration::from_secs(2)), long)
+            }
             FaultKind::RepliesSwallowed => {
                 apply_to_proxy(proxy, Behavior::SwallowReplies { after_bytes: bytes }, long / 3)
             }

@@ -13,8 +13,8 @@ pub enum FaultKind {
     Killed,
     /// SIGSTOP of a relay for longer than its lease, then SIGCONT.
     Paused,
-    /// SIGSTOP of a relay on SQLite, as all others see it: a relay that is paused during a write holds the only write
-    /// lock.
+    /// SIGSTOP of a relay on SQLite, as all others see it: a relay that is paused during a write
+    /// holds the only write lock.
     WriterPaused,
     /// SIGTERM of a relay, which then shuts down gracefully. It must cause no duplicate.
     ShutDown,
@@ -34,7 +34,8 @@ pub enum FaultKind {
     BackendsTerminated,
     /// The server's clock set an hour ahead or behind.
     DatabaseClockStepped,
-    /// A memory limit that gives a relay no further memory (RLIMIT_DATA), until it has ended or the limit is lifted.
+    /// A memory limit that gives a relay no further memory (RLIMIT_DATA), until it has ended or the
+    /// limit is lifted.
     OutOfMemory,
     /// A full disk of the database.
     DiskFull,
@@ -124,7 +125,8 @@ impl FaultLog {
     /// Returns the time between two moments, without the stalls of the machine.
     pub fn elapsed_without_stalls(&self, from: SystemTime, until: SystemTime) -> Duration {
         let stalls = self.all().into_iter().filter(|fault| fault.kind == FaultKind::MachineStalled);
-        let within = stalls.filter_map(|fault| fault.until.min(until).duration_since(fault.from.max(from)).ok());
+        let within = stalls
+            .filter_map(|fault| fault.until.min(until).duration_since(fault.from.max(from)).ok());
         until.duration_since(from).unwrap_or_default().saturating_sub(within.sum())
     }
 }

@@ -1,4 +1,5 @@
-//! A message that kills every relay that touches it. No guest can kill a relay, so the target kills the sender.
+//! A message that kills every relay that touches it. No guest can kill a relay, so the target kills
+//! the sender.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +23,11 @@ const DEAD_WITHIN: Duration = Duration::from_secs(60);
 #[test]
 fn a_poison_message_kills_at_most_three_relays_and_is_the_only_dead_letter_on_postgres() {
     let _exclusive = run_exclusively();
-    poison(Stage::new(Some(TestPostgres::shared().database()), LeaseExpiryLimit::Default, RESPONSE_TIME_MAX));
+    poison(Stage::new(
+        Some(TestPostgres::shared().database()),
+        LeaseExpiryLimit::Default,
+        RESPONSE_TIME_MAX,
+    ));
 }
 
 #[test]
@@ -69,7 +74,10 @@ fn poison(stage: Stage) {
     let lost = &round.verdict.lost;
     let deaths = deaths.load(Ordering::Relaxed);
     assert!(deaths <= 3, "{deaths} relays died of one message");
-    assert!(matches!(&lost[..], [only] if only.contains(&poison.to_string()) && only.contains("crashed")), "{lost:?}");
+    assert!(
+        matches!(&lost[..], [only] if only.contains(&poison.to_string()) && only.contains("crashed")),
+        "{lost:?}"
+    );
     assert!(round.verdict.messages > 50, "too few innocents to tell");
     assert_eq!(
         (&round.verdict.phantom[..], &round.verdict.unexplained[..], &round.verdict.broken[..]),

@@ -116,7 +116,10 @@ pub trait SalesDatabase: OutboxDatabase {
 macro_rules! impl_sales_database {
     ($database:ty, $publish:literal) => {
         impl SalesDatabase for $database {
-            async fn execute(transaction: &mut Transaction<'_, Self>, sql: &'static str) -> Result<(), sqlx::Error> {
+            async fn execute(
+                transaction: &mut Transaction<'_, Self>,
+                sql: &'static str,
+            ) -> Result<(), sqlx::Error> {
                 sqlx::query(sql).execute(&mut **transaction).await.map(drop)
             }
 
@@ -124,12 +127,19 @@ macro_rules! impl_sales_database {
                 transaction: &mut Transaction<'_, Self>,
                 route: &Route,
             ) -> Result<String, sqlx::Error> {
-                let query = sqlx::query_scalar($publish).bind(route.topic()).bind(PAYLOAD).bind(route.key.clone());
+                let query = sqlx::query_scalar($publish)
+                    .bind(route.topic())
+                    .bind(PAYLOAD)
+                    .bind(route.key.clone());
                 query.fetch_one(&mut **transaction).await
             }
 
-            async fn insert_order(transaction: &mut Transaction<'_, Self>, message: Uuid) -> Result<(), sqlx::Error> {
-                let query = sqlx::query("insert into orders (message) values ($1)").bind(message.to_string());
+            async fn insert_order(
+                transaction: &mut Transaction<'_, Self>,
+                message: Uuid,
+            ) -> Result<(), sqlx::Error> {
+                let query = sqlx::query("insert into orders (message) values ($1)")
+                    .bind(message.to_string());
                 query.execute(&mut **transaction).await.map(drop)
             }
         }
@@ -137,21 +147,38 @@ macro_rules! impl_sales_database {
 }
 
 impl_sales_database!(sqlx::Postgres, "select outbox_publish($1, $2::json, key => $3)::text");
-impl_sales_database!(sqlx::Sqlite, "insert into outbox (topic, payload, key) values ($1, $2, $3) returning id");
+impl_sales_database!(
+    sqlx::Sqlite,
+    "insert into outbox (topic, payload, key) values ($1, $2, $3) returning id"
+);
 
 impl SalesDatabase for sqlx::MySql {
-    async fn execute(transaction: &mut Transaction<'_, Self>, sql: &'static str) -> Result<(), sqlx::Error> {
+    async fn execute(
+        transaction: &mut Transaction<'_, Self>,
+        sql: &'static str,
+    ) -> Result<(), sqlx::Error> {
         sqlx::raw_sql(sql).execute(&mut **transaction).await.map(drop)
     }
 
-    async fn publish_in_sql(transaction: &mut Transaction<'_, Self>, route: &Route) -> Result<String, sqlx::Error> {
+    async fn publish_in_sql(
+        transaction: &mut Transaction<'_, Self>,
+        route: &Route,
+    ) -> Result<String, sqlx::Error> {
         let call = sqlx::query("call outbox_publish_with(?, ?, ?, null, null, null, null)");
-        call.bind(route.topic()).bind(PAYLOAD).bind(route.key.clone()).execute(&mut **transaction).await?;
+        call.bind(route.topic())
+            .bind(PAYLOAD)
+            .bind(route.key.clone())
+            .execute(&mut **transaction)
+            .await?;
         sqlx::query_scalar("select cast(@outbox_id as char)").fetch_one(&mut **transaction).await
     }
 
-    async fn insert_order(transaction: &mut Transaction<'_, Self>, message: Uuid) -> Result<(), sqlx::Error> {
-        let query = sqlx::query("insert into orders (message) values (?)").bind(message.to_string());
+    async fn insert_order(
+        transaction: &mut Transaction<'_, Self>,
+        message: Uuid,
+    ) -> Result<(), sqlx::Error> {
+        let query =
+            sqlx::query("insert into orders (message) values (?)").bind(message.to_string());
         query.execute(&mut **transaction).await.map(drop)
     }
 }
@@ -179,7 +206,11 @@ pub struct Producer {
 
 impl Producer {
     /// Makes sales until `stop` is cancelled. It slows down while `may_continue` returns false.
-    pub async fn run<DB: SalesDatabase>(mut self, stop: CancellationToken, may_continue: impl Fn() -> bool) {
+    pub async fn run<DB: SalesDatabase>(
+        mut self,
+        stop: CancellationToken,
+        may_continue: impl Fn() -> bool,
+    ) {
         let mut connection: Option<DB::Connection> = None;
         while !stop.is_cancelled() {
             let pause = if may_continue() { self.rng.u64(2..30) } else { 50 };
@@ -209,8 +240,11 @@ impl Producer {
         route: Route,
     ) -> Option<DB::Connection> {
         let mut sale = Sale::default();
-        let sold =
-            timeout(DATABASE_TIMEOUT, transaction::<DB>(&mut connection, interface, end, &route, &mut sale)).await;
+        let sold = timeout(
+            DATABASE_TIMEOUT,
+            transaction::<DB>(&mut connection, interface, end, &route, &mut sale),
+        )
+        .await;
         let done = matches!(sold, Ok(Ok(())));
         let mut commits = self.commit_log.lock();
         match sale.stage {
@@ -301,7 +335,8 @@ pub async fn sell_large(url: &str, count: usize, bytes: usize) -> Vec<Uuid> {
     let mut transaction = connection.begin().await.expect("begin");
     let payload = format!("\"{}\"", "x".repeat(bytes));
     let messages = vec![NewMessage::from_json(TOPIC, payload); count];
-    let published = publish_all(&mut transaction, &Outbox::default(), &messages).await.expect("publish");
+    let published =
+        publish_all(&mut transaction, &Outbox::default(), &messages).await.expect("publish");
     let ids: Vec<Uuid> = published.into_iter().map(|published| published.id).collect();
     for id in &ids {
         SalesDatabase::insert_order(&mut transaction, *id).await.expect("the order");
@@ -318,7 +353,11 @@ pub async fn sell_at_once<DB: SalesDatabase>(url: &str, count: usize) -> Vec<Uui
     let mut transaction = connection.begin().await.expect("begin");
     let mut ids = Vec::with_capacity(count);
     for _ in 0..count {
-        ids.push(order::<DB>(&mut transaction, Interface::Client, &Route::default()).await.expect("publish"));
+        ids.push(
+            order::<DB>(&mut transaction, Interface::Client, &Route::default())
+                .await
+                .expect("publish"),
+        );
     }
     transaction.commit().await.expect("commit");
     // MySQL may hang up before TLS has been shut down.

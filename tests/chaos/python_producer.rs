@@ -27,7 +27,11 @@ impl PythonProducer {
         let python = tool("python").join("bin/python");
         let script = outboxd_test_support::repository().join("tests/chaos/producer.py");
         let mut command = Command::new(python);
-        command.arg(script).args([url, TOPIC, &seed.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .arg(script)
+            .args([url, TOPIC, &seed.to_string()])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let starter = Starter::new();
         let mut child = starter.start(command).expect("python starts");
         let output = child.stdout.take().expect("a pipe");
@@ -36,7 +40,9 @@ impl PythonProducer {
             let mut count = 0;
             for line in BufReader::new(output).lines() {
                 let line = line.expect("its output is text");
-                let parsed = line.split_once(' ').and_then(|(result, id)| Some((result, Uuid::parse_str(id).ok()?)));
+                let parsed = line
+                    .split_once(' ')
+                    .and_then(|(result, id)| Some((result, Uuid::parse_str(id).ok()?)));
                 let (result, id) = parsed.unwrap_or_else(|| panic!("producer.py says {line:?}"));
                 commit_log.record_reported(result, id);
                 count += 1;

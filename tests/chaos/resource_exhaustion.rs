@@ -46,7 +46,12 @@ fn nothing_is_lost_when_the_disk_of_sqlite_is_full() {
     let disk = SmallDisk::mount(24);
     let database = format!("sqlite:{}", disk.folder().join("outbox.db").display());
     let stage = Stage::new(Some(database.clone()), LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
-    fill_disk_repeatedly(stage, &disk, || disk.fill(), || assert_eq!(block_on(database::integrity(&database)), "ok"));
+    fill_disk_repeatedly(
+        stage,
+        &disk,
+        || disk.fill(),
+        || assert_eq!(block_on(database::integrity(&database)), "ok"),
+    );
 }
 
 fn fill_disk_repeatedly(stage: Stage, disk: &SmallDisk, fill: impl Fn(), recover: impl Fn()) {
@@ -57,7 +62,10 @@ fn fill_disk_repeatedly(stage: Stage, disk: &SmallDisk, fill: impl Fn(), recover
     let began = Instant::now();
     for _ in 0..3 {
         let before = SystemTime::now();
-        assert!(wait_for(PATIENCE, || stage.sink.first_since(before, |_| true).is_some()), "nothing was delivered");
+        assert!(
+            wait_for(PATIENCE, || stage.sink.first_since(before, |_| true).is_some()),
+            "nothing was delivered"
+        );
 
         let from = SystemTime::now();
         fill();
@@ -76,7 +84,8 @@ fn fill_disk_repeatedly(stage: Stage, disk: &SmallDisk, fill: impl Fn(), recover
 /// Writes a megabyte of WAL per statement until one fails. The server allocates its WAL files in
 /// advance, so a full disk alone doesn't stop it.
 fn write_until_it_fails(url: &str) {
-    const WRITE: &str = "select pg_logical_emit_message(false, 'ballast', repeat('x', 1 << 20)) is not null";
+    const WRITE: &str =
+        "select pg_logical_emit_message(false, 'ballast', repeat('x', 1 << 20)) is not null";
     block_on(async {
         let Ok(mut connection) = PgConnection::connect(url).await else { return };
         for _ in 0..300 {
@@ -95,7 +104,8 @@ fn a_relay_that_gets_no_connection_waits_for_one() {
     let stage = Stage::new(Some(server.url()), LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
     block_on(database::create_orders(stage.database()));
     let ids = block_on(sell_at_once::<sqlx::Postgres>(stage.database(), 10));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let mut taken = Vec::new();
     while let Ok(connection) = runtime.block_on(PgConnection::connect(stage.database())) {
         taken.push(connection);
@@ -103,7 +113,11 @@ fn a_relay_that_gets_no_connection_waits_for_one() {
     }
     let mut relay = stage.relay();
     relay.start();
-    assert!(wait_for(PATIENCE, || stage.logs().contains("reaching the database fails")), "{}", stage.logs());
+    assert!(
+        wait_for(PATIENCE, || stage.logs().contains("reaching the database fails")),
+        "{}",
+        stage.logs()
+    );
     sleep(Duration::from_secs(2));
     assert!(relay.is_running(), "it gave up: {}", stage.logs());
     // The log has one line, not one per try.
@@ -112,14 +126,20 @@ fn a_relay_that_gets_no_connection_waits_for_one() {
     let freed = SystemTime::now();
     drop(taken);
 
-    let all = || ids.iter().all(|id| stage.sink.first_since(freed, |delivery| delivery.id == *id).is_some());
+    let all = || {
+        ids.iter().all(|id| stage.sink.first_since(freed, |delivery| delivery.id == *id).is_some())
+    };
     assert!(wait_for(PATIENCE, all), "{}", stage.logs());
 }
 
 #[test]
 fn a_relay_that_ran_out_of_file_descriptors_continues_when_it_has_some() {
     let _exclusive = run_exclusively();
-    let stage = Stage::new(Some(TestPostgres::shared().database()), LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
+    let stage = Stage::new(
+        Some(TestPostgres::shared().database()),
+        LeaseExpiryLimit::High,
+        RESPONSE_TIME_MAX,
+    );
     block_on(database::create_orders(stage.database()));
     let mut relay = stage.relay();
     relay.start();
@@ -127,7 +147,8 @@ fn a_relay_that_ran_out_of_file_descriptors_continues_when_it_has_some() {
     // The relay keeps its open descriptors, but needs another to reach the target.
     limit(relay.pid(), "--nofile=3:");
     let ids = block_on(sell_at_once::<sqlx::Postgres>(stage.database(), 40));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let noticed = || {
         let errors = runtime.block_on(database::last_errors(stage.database()));
         (stage.logs() + &errors).contains("Too many open files")
@@ -139,14 +160,20 @@ fn a_relay_that_ran_out_of_file_descriptors_continues_when_it_has_some() {
     let freed = SystemTime::now();
     limit(relay.pid(), "--nofile=1024:");
 
-    let all = || ids.iter().all(|id| stage.sink.first_since(freed, |delivery| delivery.id == *id).is_some());
+    let all = || {
+        ids.iter().all(|id| stage.sink.first_since(freed, |delivery| delivery.id == *id).is_some())
+    };
     assert!(wait_for(PATIENCE, all), "{}", stage.logs());
 }
 
 #[test]
 fn nothing_is_lost_when_a_relay_gets_no_more_memory() {
     let _exclusive = run_exclusively();
-    let stage = Stage::new(Some(TestPostgres::shared().database()), LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
+    let stage = Stage::new(
+        Some(TestPostgres::shared().database()),
+        LeaseExpiryLimit::High,
+        RESPONSE_TIME_MAX,
+    );
     let seed = Seed::of_run();
     let producers = Producers::start(&stage, stage.database(), seed);
     let mut starved = stage.relay();
@@ -158,8 +185,12 @@ fn nothing_is_lost_when_a_relay_gets_no_more_memory() {
     let mut refused = 0;
     for _ in 0..STARVATIONS {
         let before = SystemTime::now();
-        let delivers =
-            || stage.sink.first_since(before, |delivery| delivery.incarnation == starved.incarnation()).is_some();
+        let delivers = || {
+            stage
+                .sink
+                .first_since(before, |delivery| delivery.incarnation == starved.incarnation())
+                .is_some()
+        };
         assert!(wait_for(PATIENCE, delivers), "it delivers nothing: {}", starved.log());
 
         let from = SystemTime::now();
@@ -167,7 +198,11 @@ fn nothing_is_lost_when_a_relay_gets_no_more_memory() {
         limit(starved.pid(), &format!("--data={}:", data_bytes(starved.pid())));
         // The messages need more memory than the relay can get.
         let large = block_on(sell_large(stage.database(), LARGE_COUNT, LARGE_BYTES));
-        let all = || large.iter().all(|id| stage.sink.first_since(from, |delivery| delivery.id == *id).is_some());
+        let all = || {
+            large
+                .iter()
+                .all(|id| stage.sink.first_since(from, |delivery| delivery.id == *id).is_some())
+        };
         wait_for(lease() * 2, || !starved.is_running() || all());
         if starved.is_running() {
             refused += usize::from(starved.log()[log_start..].to_lowercase().contains("memory"));
@@ -186,7 +221,8 @@ fn nothing_is_lost_when_a_relay_gets_no_more_memory() {
     assert!(round.verdict.is_clean(), "{:?}", round.verdict);
 }
 
-/// Sets a soft limit of a running process, in the form that prlimit takes; the process keeps what it has.
+/// Sets a soft limit of a running process, in the form that prlimit takes; the process keeps what
+/// it has.
 fn limit(pid: u32, which: &str) {
     let limited = Command::new("prlimit").args([&format!("--pid={pid}"), which]).status();
     assert!(limited.expect("prlimit, of util-linux").success());
@@ -194,8 +230,10 @@ fn limit(pid: u32, which: &str) {
 
 /// The memory of a process that RLIMIT_DATA counts.
 fn data_bytes(pid: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("a process that runs");
-    let data = status.lines().find_map(|line| line.strip_prefix("VmData:")).expect("how much data it has");
+    let status =
+        std::fs::read_to_string(format!("/proc/{pid}/status")).expect("a process that runs");
+    let data =
+        status.lines().find_map(|line| line.strip_prefix("VmData:")).expect("how much data it has");
     let kilobytes: u64 = data.trim().trim_end_matches(" kB").parse().expect("a number of kB");
     kilobytes * 1024
 }

@@ -49,7 +49,9 @@ pub fn run_exclusively() -> MutexGuard<'static, ()> {
 fn drain(runtime: &Runtime, stage: &Stage) {
     let mut last = (i64::MAX, Instant::now());
     wait_for(DRAINED_WITHIN, || {
-        let Ok(left) = runtime.block_on(database::unfinished(stage.database())) else { return false };
+        let Ok(left) = runtime.block_on(database::unfinished(stage.database())) else {
+            return false;
+        };
         if left < last.0 {
             last = (left, Instant::now());
         }
@@ -59,7 +61,11 @@ fn drain(runtime: &Runtime, stage: &Stage) {
 
 /// Waits for `work` in a test that is not asynchronous.
 pub fn block_on<T>(work: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(work)
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime")
+        .block_on(work)
 }
 
 /// The applications of a round, on threads of their own.
@@ -82,8 +88,11 @@ impl Producers {
             .expect("a runtime");
         runtime.block_on(database::create_orders(stage.database()));
         let commit_log = Arc::<CommitLog>::default();
-        let python = |commit_log| PythonProducer::start(url, seed.stream("other language").u64(..), commit_log);
-        let python_producer = if url.starts_with("postgres") { python(commit_log.clone()) } else { None };
+        let python = |commit_log| {
+            PythonProducer::start(url, seed.stream("other language").u64(..), commit_log)
+        };
+        let python_producer =
+            if url.starts_with("postgres") { python(commit_log.clone()) } else { None };
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
         let producers = Producers { runtime, commit_log, stop, tasks, python_producer };
@@ -204,8 +213,9 @@ impl LogCounts {
 }
 
 impl Round {
-    /// Runs `run_round` once. If `OUTBOXD_CHAOS_MINUTES` is set, it repeats it with new seeds for that long.
-    /// Each rare event must be seen in some round: a run that has missed one gets up to four more rounds.
+    /// Runs `run_round` once. If `OUTBOXD_CHAOS_MINUTES` is set, it repeats it with new seeds for
+    /// that long. Each rare event must be seen in some round: a run that has missed one gets up to
+    /// four more rounds.
     pub fn repeat(suite: &'static str, run_round: impl Fn(Seed) -> Round) {
         let lease = (lease() != LEASE_DEFAULT).then(|| format!(" lease {}ms", lease().as_millis()));
         let mut run = ChaosRun::begin(&format!("{suite}{}", lease.unwrap_or_default()));
@@ -260,7 +270,10 @@ impl Round {
     /// Fails a round that ended before half of its kills: the machine was too slow for a result.
     pub fn require_kills(mut self, asked: usize) -> Round {
         if 2 * self.kills() < asked && self.failure.is_none() {
-            self.failure = Some(format!("only {} of {asked} kills before the round's time was over", self.kills()));
+            self.failure = Some(format!(
+                "only {} of {asked} kills before the round's time was over",
+                self.kills()
+            ));
         }
         self
     }
@@ -315,7 +328,11 @@ impl fmt::Display for Round {
             verdict.lost.len(),
             verdict.phantom.len()
         )?;
-        writeln!(f, "  duplicates by {:?}; at most by one {:?}", verdict.duplicates, verdict.duplicates_max)?;
+        writeln!(
+            f,
+            "  duplicates by {:?}; at most by one {:?}",
+            verdict.duplicates, verdict.duplicates_max
+        )?;
         let LogCounts { fenced, unknown, lease_lost } = log_counts;
         writeln!(
             f,
@@ -327,12 +344,20 @@ impl fmt::Display for Round {
 impl Round {
     /// Fails the round if the checker found a violation, or if one fault caused more duplicates
     /// than `duplicates_max` allows. It then prints the evidence, and keeps the stage's folder.
-    pub fn fail_on_violations(mut self, stage: Stage, duplicates_max: impl Fn(Cause) -> usize) -> Round {
+    pub fn fail_on_violations(
+        mut self,
+        stage: Stage,
+        duplicates_max: impl Fn(Cause) -> usize,
+    ) -> Round {
         println!("{self}");
         let verdict = &self.verdict;
-        let too_many = verdict.duplicates_max.iter().filter(|(cause, count)| **count > duplicates_max(**cause));
-        let too_many: Vec<String> =
-            too_many.map(|(cause, count)| format!("{count} duplicates by one fault: {cause:?}")).collect();
+        let too_many = verdict
+            .duplicates_max
+            .iter()
+            .filter(|(cause, count)| **count > duplicates_max(**cause));
+        let too_many: Vec<String> = too_many
+            .map(|(cause, count)| format!("{count} duplicates by one fault: {cause:?}"))
+            .collect();
         let violations = [
             ("lost", &verdict.lost),
             ("phantom", &verdict.phantom),
@@ -343,7 +368,10 @@ impl Round {
         let mut text = String::new();
         for (what, which) in violations.into_iter().filter(|(_, which)| !which.is_empty()) {
             let with_evidence = |violation: &String| {
-                let id = violation.split_once(':').map(|(id, _)| id).filter(|id| Uuid::parse_str(id).is_ok());
+                let id = violation
+                    .split_once(':')
+                    .map(|(id, _)| id)
+                    .filter(|id| Uuid::parse_str(id).is_ok());
                 [vec![violation.clone()], id.map(|id| stage.evidence_about(id)).unwrap_or_default()]
                     .concat()
                     .join("\n    ")

@@ -41,7 +41,12 @@ impl Server {
         let server = TestMySql::start();
         let proxy = Proxy::for_socket(server.socket());
         let url = server.database();
-        Server { proxy_url: TestMySql::url_through(&proxy, &url), url, proxy, process: Process::MySql(server) }
+        Server {
+            proxy_url: TestMySql::url_through(&proxy, &url),
+            url,
+            proxy,
+            process: Process::MySql(server),
+        }
     }
 
     /// Kills, crashes or stops the server, and starts it again.
@@ -56,7 +61,11 @@ impl Server {
                 server.restart();
             }
             Process::MySql(server) => {
-                server.stop_with(if kind == FaultKind::DatabaseStopped { SIGTERM } else { SIGKILL });
+                server.stop_with(if kind == FaultKind::DatabaseStopped {
+                    SIGTERM
+                } else {
+                    SIGKILL
+                });
                 server.restart();
             }
         }
@@ -86,7 +95,10 @@ impl Server {
             where db = database() and id <> connection_id()";
         let terminate = async {
             let Process::MySql(server) = &self.process else {
-                return sqlx::query(TERMINATE).execute(&mut PgConnection::connect(&self.url).await?).await.map(drop);
+                return sqlx::query(TERMINATE)
+                    .execute(&mut PgConnection::connect(&self.url).await?)
+                    .await
+                    .map(drop);
             };
             let mut connection = MySqlConnection::connect(&self.url).await?;
             for kill in sqlx::query_scalar::<_, String>(KILLS).fetch_all(&mut connection).await? {

@@ -83,8 +83,16 @@ impl Sink {
     pub fn start(file: &Path, response_time_max: Duration) -> Sink {
         let file = File::create(file).expect("the sink's file");
         let (writer, received) = mpsc::unbounded_channel();
-        std::thread::Builder::new().name("sink writes".into()).spawn(move || write(file, received)).expect("a thread");
-        let shared = Arc::new(Shared { log: Mutex::default(), writer, response_time_max, hook: Mutex::new(None) });
+        std::thread::Builder::new()
+            .name("sink writes".into())
+            .spawn(move || write(file, received))
+            .expect("a thread");
+        let shared = Arc::new(Shared {
+            log: Mutex::default(),
+            writer,
+            response_time_max,
+            hook: Mutex::new(None),
+        });
 
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -92,7 +100,8 @@ impl Sink {
             .enable_all()
             .build()
             .expect("a runtime");
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port of 127.0.0.1");
+        let listener =
+            std::net::TcpListener::bind("127.0.0.1:0").expect("a free port of 127.0.0.1");
         listener.set_nonblocking(true).expect("non-blocking");
         let address = listener.local_addr().expect("an address");
         let app = Router::new().route("/", post(receive)).with_state(shared.clone());
@@ -117,12 +126,23 @@ impl Sink {
 
     /// Returns the messages that a process has sent, and for which it has got no response.
     pub fn awaiting_response(&self, incarnation: u32) -> Vec<Uuid> {
-        let is_open = |delivery: &&Delivery| delivery.incarnation == incarnation && delivery.responded_at.is_none();
-        lock(&self.shared.log).deliveries.iter().filter(is_open).map(|delivery| delivery.id).collect()
+        let is_open = |delivery: &&Delivery| {
+            delivery.incarnation == incarnation && delivery.responded_at.is_none()
+        };
+        lock(&self.shared.log)
+            .deliveries
+            .iter()
+            .filter(is_open)
+            .map(|delivery| delivery.id)
+            .collect()
     }
 
     /// Returns the time of the first delivery at or after `since` that `matches`.
-    pub fn first_since(&self, since: SystemTime, matches: impl Fn(&Delivery) -> bool) -> Option<SystemTime> {
+    pub fn first_since(
+        &self,
+        since: SystemTime,
+        matches: impl Fn(&Delivery) -> bool,
+    ) -> Option<SystemTime> {
         let log = lock(&self.shared.log);
         log.deliveries
             .iter()
@@ -159,7 +179,8 @@ async fn receive(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Statu
     let id = header("webhook-id").and_then(|text| text.parse::<Uuid>().ok());
     let incarnation = header("x-sender").and_then(|text| text.strip_prefix(SENDER)?.parse().ok());
     let Some((id, incarnation)) = id.zip(incarnation) else { return StatusCode::BAD_REQUEST };
-    let reaction = lock(&shared.hook).as_ref().map_or(Reaction::Accept, |hook| hook(id, incarnation));
+    let reaction =
+        lock(&shared.hook).as_ref().map_or(Reaction::Accept, |hook| hook(id, incarnation));
     if reaction == Reaction::Hang {
         std::future::pending::<()>().await;
     }
@@ -178,7 +199,9 @@ async fn receive(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Statu
         (log.deliveries.len() - 1, accepted, random)
     };
     let (written, is_written) = oneshot::channel();
-    let _ = shared.writer.send((format!("{},{id},{incarnation},{accepted}\n", milliseconds(at)), written));
+    let _ = shared
+        .writer
+        .send((format!("{},{id},{incarnation},{accepted}\n", milliseconds(at)), written));
     let _ = is_written.await;
     tokio::time::sleep(response_time(random / 100, shared.response_time_max)).await;
     lock(&shared.log).deliveries[index].responded_at = Some(SystemTime::now());

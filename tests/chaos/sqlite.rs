@@ -21,13 +21,18 @@ const ROUND_MAX: Duration = Duration::from_secs(300);
 const CHECK_EVERY: Duration = Duration::from_secs(3);
 
 /// The faults in one round.
-const FAULTS: FaultCounts = FaultCounts { kills: 200, pauses: 10, shutdowns: 10, ..FaultCounts::NONE };
+const FAULTS: FaultCounts =
+    FaultCounts { kills: 200, pauses: 10, shutdowns: 10, ..FaultCounts::NONE };
 
 #[test]
 fn nothing_is_lost_when_relays_on_sqlite_are_killed() {
     let _exclusive = run_exclusively();
     Round::repeat("sqlite", |seed| {
-        run_round(seed).require_events(&[RareEvent::Recovered, RareEvent::Duplicate, RareEvent::InOrder])
+        run_round(seed).require_events(&[
+            RareEvent::Recovered,
+            RareEvent::Duplicate,
+            RareEvent::InOrder,
+        ])
     });
 }
 
@@ -49,7 +54,11 @@ fn run_round(seed: Seed) -> Round {
         });
         let killers: Vec<_> = relays
             .iter_mut()
-            .map(|relay| scope.spawn(|| inject_relay_faults(relay, RELAYS, &FAULTS, seed, Deadline(began + ROUND_MAX))))
+            .map(|relay| {
+                scope.spawn(|| {
+                    inject_relay_faults(relay, RELAYS, &FAULTS, seed, Deadline(began + ROUND_MAX))
+                })
+            })
             .collect();
         let ended: Vec<_> = killers.into_iter().map(thread::ScopedJoinHandle::join).collect();
         over.store(true, Ordering::Relaxed);

@@ -29,10 +29,13 @@ pub const LEASE_DEFAULT: Duration = Duration::from_secs(2);
 /// also makes the checker more lenient about paused and disconnected relays, so the printed totals
 /// mention it.
 pub fn lease() -> Duration {
-    static LEASE: LazyLock<Duration> = LazyLock::new(|| match std::env::var("OUTBOXD_CHAOS_LEASE_MS") {
-        Ok(text) => Duration::from_millis(text.trim().parse().expect("OUTBOXD_CHAOS_LEASE_MS is a whole number")),
-        Err(_) => LEASE_DEFAULT,
-    });
+    static LEASE: LazyLock<Duration> =
+        LazyLock::new(|| match std::env::var("OUTBOXD_CHAOS_LEASE_MS") {
+            Ok(text) => Duration::from_millis(
+                text.trim().parse().expect("OUTBOXD_CHAOS_LEASE_MS is a whole number"),
+            ),
+            Err(_) => LEASE_DEFAULT,
+        });
     *LEASE
 }
 pub const POLL: Duration = Duration::from_millis(200);
@@ -53,8 +56,8 @@ const GRACE: Duration = Duration::from_secs(10);
 /// for the database.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A starting relay loads its plugins once it has reached the database. That can take several restarts of the server,
-/// and a minute for a connection that goes silent.
+/// A starting relay loads its plugins once it has reached the database. That can take several
+/// restarts of the server, and a minute for a connection that goes silent.
 const STARTS_WITHIN: Duration = Duration::from_secs(120);
 /// The longest time until a running relay serves a new version of a plugin, on a busy machine too.
 const LIVE_WITHIN: Duration = Duration::from_secs(20);
@@ -109,7 +112,11 @@ pub struct Stage {
 
 impl Stage {
     /// Makes a stage. `database` is a URL, or `None` for an SQLite file in the stage's folder.
-    pub fn new(database: Option<String>, lease_expiry_limit: LeaseExpiryLimit, response_time_max: Duration) -> Stage {
+    pub fn new(
+        database: Option<String>,
+        lease_expiry_limit: LeaseExpiryLimit,
+        response_time_max: Duration,
+    ) -> Stage {
         Stage::of(Build::current(), database, lease_expiry_limit, response_time_max)
     }
 
@@ -121,7 +128,8 @@ impl Stage {
         response_time_max: Duration,
     ) -> Stage {
         let dir = TempDir::new().expect("a temporary folder");
-        let database = database.unwrap_or_else(|| format!("sqlite:{}", dir.path().join("outbox.db").display()));
+        let database = database
+            .unwrap_or_else(|| format!("sqlite:{}", dir.path().join("outbox.db").display()));
         let sink = Sink::start(&dir.path().join("deliveries.csv"), response_time_max);
         let stage = Stage {
             build,
@@ -135,8 +143,11 @@ impl Stage {
             relays: AtomicU32::new(0),
         };
         stalls::watch(stage.path(), &stage.faults);
-        let migrated =
-            stage.command(&stage.build.program, stage.path()).arg("migrate").status().expect("outboxd starts");
+        let migrated = stage
+            .command(&stage.build.program, stage.path())
+            .arg("migrate")
+            .status()
+            .expect("outboxd starts");
         assert!(migrated.success(), "outboxd migrate fails");
         stage
     }
@@ -160,7 +171,8 @@ impl Stage {
         let folder = self.path().join(format!("relay-{number}"));
         fs::create_dir_all(folder.join("plugins")).expect("a folder");
         for name in ["webhook", "ordered"] {
-            fs::copy(&self.build.webhook, folder.join(format!("plugins/{name}.wasm"))).expect("the plugin");
+            fs::copy(&self.build.webhook, folder.join(format!("plugins/{name}.wasm")))
+                .expect("the plugin");
         }
         let lease_expiry_limit = match self.lease_expiry_limit {
             LeaseExpiryLimit::Default => "",
@@ -197,8 +209,13 @@ impl Stage {
     fn command(&self, program: &Path, folder: &Path) -> Command {
         let mut command = Command::new(program);
         // Services run without backtraces, and writing one needs memory.
-        command.current_dir(folder).env_remove("RUST_BACKTRACE").env("OUTBOXD_DATABASE", &self.database);
-        command.env("OUTBOXD_CACHE", std::env::temp_dir().join("outboxd-test-cache")).stdin(Stdio::null());
+        command
+            .current_dir(folder)
+            .env_remove("RUST_BACKTRACE")
+            .env("OUTBOXD_DATABASE", &self.database);
+        command
+            .env("OUTBOXD_CACHE", std::env::temp_dir().join("outboxd-test-cache"))
+            .stdin(Stdio::null());
         command
     }
 
@@ -221,12 +238,18 @@ impl Stage {
     /// Returns a message's history, and the log lines that name it.
     pub fn evidence_about(&self, id: &str) -> Vec<String> {
         let histories = fs::read_to_string(self.path().join("histories.txt")).unwrap_or_default();
-        histories.lines().chain(self.logs().lines()).filter(|line| line.contains(id)).map(String::from).collect()
+        histories
+            .lines()
+            .chain(self.logs().lines())
+            .filter(|line| line.contains(id))
+            .map(String::from)
+            .collect()
     }
 
     /// The logs of all relays.
     pub fn logs(&self) -> String {
-        let of = |number| fs::read(self.path().join(format!("relay-{number}/log"))).unwrap_or_default();
+        let of =
+            |number| fs::read(self.path().join(format!("relay-{number}/log"))).unwrap_or_default();
         let relays = self.relays.load(Ordering::Relaxed);
         (0..relays).map(|number| String::from_utf8_lossy(&of(number)).into_owned()).collect()
     }
@@ -259,7 +282,8 @@ pub struct Relay<'s> {
 impl Relay<'_> {
     /// Adds a built-in plugin.
     pub fn add_manifest(&self, name: &str, manifest: &str) {
-        fs::write(self.folder.join(format!("plugins/{name}.toml")), manifest).expect("the manifest");
+        fs::write(self.folder.join(format!("plugins/{name}.toml")), manifest)
+            .expect("the manifest");
     }
 
     pub fn start(&mut self) {
@@ -267,12 +291,18 @@ impl Relay<'_> {
         let mut pids = self.stage.pids.lock();
         self.incarnation = u32::try_from(pids.len()).expect("fewer processes");
         self.write_manifests();
-        let log = File::options().create(true).append(true).open(self.folder.join("log")).expect("a log file");
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.folder.join("log"))
+            .expect("a log file");
         self.log_start = log.metadata().expect("the log's size").len() as usize;
         let mut command = self.stage.command(&self.program, &self.folder);
         // The incarnation is in the environment and not in the manifest, because a relay may start
         // with the last good version of a plugin, which has the previous process's manifest.
-        command.env("SENDER", format!("{SENDER}{}", self.incarnation)).envs(self.environment.iter().cloned());
+        command
+            .env("SENDER", format!("{SENDER}{}", self.incarnation))
+            .envs(self.environment.iter().cloned());
         // This shows whether a relay saw the response to a request that it sent again.
         command.env("OUTBOXD_LOG", "info,outboxd_relay::delivery=debug");
         command.env_remove("OUTBOXD_DATABASE").arg("run").stdout(Stdio::null()).stderr(log);
@@ -284,7 +314,11 @@ impl Relay<'_> {
     /// Writes a new version of the plugins' manifests; each file is replaced as a whole.
     fn write_manifests(&mut self) {
         self.plugin_version += 1;
-        let limits = if is_automatic() { String::new() } else { format!("[limits]\nconcurrency = {CONCURRENCY}\n") };
+        let limits = if is_automatic() {
+            String::new()
+        } else {
+            format!("[limits]\nconcurrency = {CONCURRENCY}\n")
+        };
         let manifest = |topic, order| {
             format!(
                 "topics = [{topic:?}]\n{order}\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n\
@@ -295,11 +329,14 @@ impl Relay<'_> {
             )
         };
         let aside = self.folder.join("manifest");
-        for (name, manifest) in
-            [("webhook", manifest(TOPIC, "")), ("ordered", manifest(ORDERED_TOPIC, "ordered = true"))]
-        {
+        for (name, manifest) in [
+            ("webhook", manifest(TOPIC, "")),
+            ("ordered", manifest(ORDERED_TOPIC, "ordered = true")),
+        ] {
             let place = self.folder.join(format!("plugins/{name}.toml"));
-            fs::write(&aside, manifest).and_then(|()| fs::rename(&aside, place)).expect("the manifest");
+            fs::write(&aside, manifest)
+                .and_then(|()| fs::rename(&aside, place))
+                .expect("the manifest");
         }
     }
 
@@ -308,9 +345,17 @@ impl Relay<'_> {
         let from = SystemTime::now();
         let before = self.log().matches(" serves ").count();
         self.write_manifests();
-        assert!(wait_for(STARTS_WITHIN, || self.has_started()), "a relay does not start:\n{}", self.log());
+        assert!(
+            wait_for(STARTS_WITHIN, || self.has_started()),
+            "a relay does not start:\n{}",
+            self.log()
+        );
         let served = || self.log().matches(" serves ").count();
-        assert!(wait_for(LIVE_WITHIN, || served() > before), "a relay does not swap its plugins:\n{}", self.log());
+        assert!(
+            wait_for(LIVE_WITHIN, || served() > before),
+            "a relay does not swap its plugins:\n{}",
+            self.log()
+        );
         self.stage.faults.record(FaultKind::Swapped, Some(self.incarnation), from);
     }
 
@@ -325,7 +370,8 @@ impl Relay<'_> {
         let path = self.folder.join("outboxd.toml");
         let config = fs::read_to_string(&path).expect("the configuration");
         let others: Vec<_> = config.lines().filter(|line| !line.starts_with("migrate")).collect();
-        fs::write(path, format!("migrate = {migrate:?}\n{}", others.join("\n"))).expect("the configuration");
+        fs::write(path, format!("migrate = {migrate:?}\n{}", others.join("\n")))
+            .expect("the configuration");
     }
 
     /// Sets a variable for the processes that are started from now on.
@@ -401,7 +447,12 @@ impl Relay<'_> {
     fn take_running_process(&mut self) -> Child {
         let mut child = self.child.take().expect("a relay that was started");
         let ended = child.try_wait().expect("our child");
-        assert!(ended.is_none(), "relay {} ended by itself: {ended:?}, see {:?}", self.number, self.folder.join("log"));
+        assert!(
+            ended.is_none(),
+            "relay {} ended by itself: {ended:?}, see {:?}",
+            self.number,
+            self.folder.join("log")
+        );
         child
     }
 }

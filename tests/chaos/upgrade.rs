@@ -17,7 +17,8 @@ use crate::stage::{Build, LeaseExpiryLimit, Relay, Stage};
 use crate::{database, sqlite};
 
 /// The faults of each step.
-const FAULTS: FaultCounts = FaultCounts { kills: 60, pauses: 4, shutdowns: 4, database_kills: 3, ..FaultCounts::NONE };
+const FAULTS: FaultCounts =
+    FaultCounts { kills: 60, pauses: 4, shutdowns: 4, database_kills: 3, ..FaultCounts::NONE };
 /// The first process of each build needs a part of this time to compile the plugin.
 const DELIVERS_WITHIN: Duration = Duration::from_secs(120);
 
@@ -111,7 +112,12 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
     let old = released.join("outboxd");
     let new = Build::current().program;
     let build = Build { program: old.clone(), webhook: released.join("webhook.wasm") };
-    let stage = Stage::of(build, server.map(|server| server.url.clone()), LeaseExpiryLimit::High, RESPONSE_TIME_MAX);
+    let stage = Stage::of(
+        build,
+        server.map(|server| server.url.clone()),
+        LeaseExpiryLimit::High,
+        RESPONSE_TIME_MAX,
+    );
     let producers = Producers::start(&stage, stage.database(), seed);
     let count = if server.is_some() { RELAYS } else { sqlite::RELAYS };
     let mut relays: Vec<_> = (0..count).map(|_| stage.relay()).collect();
@@ -126,7 +132,10 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
         thread::scope(|scope| {
             for (index, relay) in relays.iter_mut().enumerate() {
                 relay.kill();
-                relay.install(if index < count * step.upgraded_percent / 100 { &new } else { &old }, step.migrate);
+                relay.install(
+                    if index < count * step.upgraded_percent / 100 { &new } else { &old },
+                    step.migrate,
+                );
                 relay.start();
                 scope.spawn(|| inject_relay_faults(relay, count, &FAULTS, seed, deadline));
             }
@@ -150,6 +159,13 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
 
 /// Checks that the relay delivers at all, because one that does nothing would lose nothing either.
 fn wait_for_a_delivery(stage: &Stage, relay: &Relay<'_>) {
-    let has_sent = || stage.sink.first_since(UNIX_EPOCH, |sent| sent.incarnation == relay.incarnation()).is_some();
-    assert!(wait_for(DELIVERS_WITHIN, has_sent), "relay {} delivers nothing:\n{}", relay.number, relay.log());
+    let has_sent = || {
+        stage.sink.first_since(UNIX_EPOCH, |sent| sent.incarnation == relay.incarnation()).is_some()
+    };
+    assert!(
+        wait_for(DELIVERS_WITHIN, has_sent),
+        "relay {} delivers nothing:\n{}",
+        relay.number,
+        relay.log()
+    );
 }

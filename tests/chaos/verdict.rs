@@ -45,7 +45,10 @@ pub enum Cause {
 
 impl Verdict {
     pub fn is_clean(&self) -> bool {
-        self.lost.is_empty() && self.phantom.is_empty() && self.unexplained.is_empty() && self.broken.is_empty()
+        self.lost.is_empty()
+            && self.phantom.is_empty()
+            && self.unexplained.is_empty()
+            && self.broken.is_empty()
     }
 
     /// Returns the number of duplicates, explained or not.
@@ -55,7 +58,12 @@ impl Verdict {
 
     /// Returns the number of duplicates, without those that a stall of the machine explains.
     pub fn duplicates_without_stalls(&self) -> usize {
-        self.duplicates() - self.duplicates.get(&Cause::Fault(FaultKind::MachineStalled)).copied().unwrap_or_default()
+        self.duplicates()
+            - self
+                .duplicates
+                .get(&Cause::Fault(FaultKind::MachineStalled))
+                .copied()
+                .unwrap_or_default()
     }
 }
 
@@ -67,7 +75,11 @@ impl fmt::Display for DeliveryList<'_> {
         for delivery in self.0 {
             let at = crate::faults::milliseconds(delivery.at);
             let responded_at = delivery.responded_at.map(crate::faults::milliseconds);
-            write!(f, "[incarnation {} at {at}, answered {responded_at:?}] ", delivery.incarnation)?;
+            write!(
+                f,
+                "[incarnation {} at {at}, answered {responded_at:?}] ",
+                delivery.incarnation
+            )?;
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Follows the tutorial on customer webhooks, with its two receivers and the official libraries that they use.
+//! Follows the tutorial on customer webhooks, with its two receivers and the official libraries
+//! that they use.
 
 use std::io::Read as _;
 use std::net::TcpStream;
@@ -44,13 +45,20 @@ fn two_customers_verify_their_own_events_with_the_official_libraries() {
     let outboxd = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap().to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
     let programs = [outboxd, python.join("bin"), TestPostgres::programs()];
-    let path = std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path))).unwrap();
+    let path =
+        std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path))).unwrap();
     let shell = |script: &str| {
         // The first block creates the project, and the others run in it.
         let project = Some(dir.path().join("shop")).filter(|project| project.exists());
         let mut shell = Command::new("sh");
-        shell.args(["-euc", script]).current_dir(project.as_deref().unwrap_or(dir.path())).env("PATH", &path);
-        shell.env("NODE_PATH", node.join("node_modules")).env("DATABASE_URL", &database).env("OUTBOXD_CACHE", cache());
+        shell
+            .args(["-euc", script])
+            .current_dir(project.as_deref().unwrap_or(dir.path()))
+            .env("PATH", &path);
+        shell
+            .env("NODE_PATH", node.join("node_modules"))
+            .env("DATABASE_URL", &database)
+            .env("OUTBOXD_CACHE", cache());
         shell
     };
     let tutorial = TUTORIAL.replace("9001", "ACME_PORT").replace("9002", &ports[1].to_string());
@@ -61,8 +69,13 @@ fn two_customers_verify_their_own_events_with_the_official_libraries() {
     for block in tutorial.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()) {
         if block.starts_with("python3 acme.py") || block.starts_with("node globex.js") {
             let port = ports[terminals.len()];
-            terminals.push(Terminal(shell(&format!("exec {block}")).stdout(Stdio::piped()).spawn().unwrap()));
-            assert!(wait_for(PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok()), "{block}");
+            terminals.push(Terminal(
+                shell(&format!("exec {block}")).stdout(Stdio::piped()).spawn().unwrap(),
+            ));
+            assert!(
+                wait_for(PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok()),
+                "{block}"
+            );
         } else if !block.starts_with("pip install") {
             let output = shell(block).output().unwrap();
             assert!(output.status.success(), "{block}{output:?}");

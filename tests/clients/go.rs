@@ -14,10 +14,18 @@ pub fn build(folder: &Path, arguments: &[&str]) {
     let _turn = ONE_AT_A_TIME.lock();
     tool("go-modules");
     for file in ["go.mod", "go.sum"] {
-        std::fs::copy(repository().join("tests/clients/frameworks/go").join(file), folder.join(file)).expect("copied");
+        std::fs::copy(
+            repository().join("tests/clients/frameworks/go").join(file),
+            folder.join(file),
+        )
+        .expect("copied");
     }
     let mut go = Command::new(tool("go").join("bin/go"));
-    go.arg("build").args(arguments).current_dir(folder).env("GOTOOLCHAIN", "local").env("GOFLAGS", "-buildvcs=false");
+    go.arg("build")
+        .args(arguments)
+        .current_dir(folder)
+        .env("GOTOOLCHAIN", "local")
+        .env("GOFLAGS", "-buildvcs=false");
     let output = go.output().expect("go starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

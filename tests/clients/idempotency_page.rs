@@ -1,5 +1,5 @@
-//! The receivers in `docs/guides/idempotent-receivers.md` do the work of a message once, even if it comes many times. The code is taken
-//! from the page.
+//! The receivers in `docs/guides/idempotent-receivers.md` do the work of a message once, even if it
+//! comes many times. The code is taken from the page.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -38,7 +38,9 @@ const KEY: &[u8] = b"the key of the receivers";
 /// Returns the headers of a webhook that is signed with [`KEY`].
 pub fn signed(id: &str, body: &str) -> String {
     let now = UNIX_EPOCH.elapsed().expect("a time").as_secs();
-    let mac = Hmac::<sha2::Sha256>::new_from_slice(KEY).expect("a key").chain_update(format!("{id}.{now}.{body}"));
+    let mac = Hmac::<sha2::Sha256>::new_from_slice(KEY)
+        .expect("a key")
+        .chain_update(format!("{id}.{now}.{body}"));
     let signature = STANDARD.encode(mac.finalize().into_bytes());
     format!("webhook-id: {id}\r\nwebhook-timestamp: {now}\r\nwebhook-signature: v1,{signature}\r\n")
 }
@@ -72,7 +74,11 @@ fn eight_at_once(port: u16, id: &str, body: &str) -> Vec<Option<String>> {
     })
 }
 
-fn assert_handles_each_message_once(heading: &str, file: &str, command: impl FnOnce(&std::path::Path) -> Command) {
+fn assert_handles_each_message_once(
+    heading: &str,
+    file: &str,
+    command: impl FnOnce(&std::path::Path) -> Command,
+) {
     use std::os::unix::process::CommandExt as _;
     let stage = Stage::postgres();
     execute(&stage.database, block(PAGE, "Make receivers idempotent"));
@@ -80,12 +86,20 @@ fn assert_handles_each_message_once(heading: &str, file: &str, command: impl FnO
     let proxy = Proxy::for_postgres(TestPostgres::shared().socket_folder());
     let port = reserve_port();
     let program = stage.path().join(file);
-    std::fs::write(&program, block(PAGE, heading).replace("8080", &port.to_string())).expect("written");
+    std::fs::write(&program, block(PAGE, heading).replace("8080", &port.to_string()))
+        .expect("written");
     let mut command = command(&program);
     let key = format!("whsec_{}", STANDARD.encode(KEY));
-    command.env("WEBHOOK_KEY", &key).env("DATABASE_URL", tcp_url(&proxy, &stage.database)).process_group(0);
-    let _receiver = Receiver(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts"));
-    assert!(wait_for(PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok()), "it never listened");
+    command
+        .env("WEBHOOK_KEY", &key)
+        .env("DATABASE_URL", tcp_url(&proxy, &stage.database))
+        .process_group(0);
+    let _receiver =
+        Receiver(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts"));
+    assert!(
+        wait_for(PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok()),
+        "it never listened"
+    );
     let target = format!("http://127.0.0.1:{port}");
     stage.configure("[secrets]\nKEY = { env = 'KEY' }");
     let manifest = format!(
@@ -100,12 +114,21 @@ fn assert_handles_each_message_once(heading: &str, file: &str, command: impl FnO
     // None of the requests finds the id committed, so a receiver that checks for the ID before it
     // works would do the work several times.
     let fresh: Vec<_> = (8..8 + RACES)
-        .flat_map(|order| eight_at_once(port, &uuid::Uuid::now_v7().to_string(), &format!("{{\"order\": {order}}}")))
+        .flat_map(|order| {
+            eight_at_once(
+                port,
+                &uuid::Uuid::now_v7().to_string(),
+                &format!("{{\"order\": {order}}}"),
+            )
+        })
         .collect();
 
-    let forged = post(port, "/", &signed(&uuid::Uuid::now_v7().to_string(), "{}"), r#"{"order": 7}"#);
+    let forged =
+        post(port, "/", &signed(&uuid::Uuid::now_v7().to_string(), "{}"), r#"{"order": 7}"#);
     assert_eq!(forged.as_deref(), Some("401"));
-    let all_are_taken = |statuses: &[Option<String>]| statuses.iter().all(|status| status.as_deref() == Some("204"));
+    let all_are_taken = |statuses: &[Option<String>]| {
+        statuses.iter().all(|status| status.as_deref() == Some("204"))
+    };
     assert!(all_are_taken(&again), "{again:?}");
     assert!(all_are_taken(&fresh), "{fresh:?}");
     assert_eq!(number(&stage.database, "select count(*) from invoices where order_id = 7"), 1);

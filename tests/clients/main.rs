@@ -1,4 +1,5 @@
-//! The docs' code for producers and receivers, run with real drivers and libraries of other languages.
+//! The docs' code for producers and receivers, run with real drivers and libraries of other
+//! languages.
 
 mod endpoints_tutorial;
 mod frameworks;

@@ -1,5 +1,6 @@
-//! Runs the code of the SQL and migration guides. Each block is put into a small program of `publish/`, which places order 7
-//! twice. The second time fails (on PostgreSQL at the commit), and must leave no message.
+//! Runs the code of the SQL and migration guides. Each block is put into a small program of
+//! `publish/`, which places order 7 twice. The second time fails (on PostgreSQL at the commit), and
+//! must leave no message.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,8 +16,10 @@ use outboxd_test_support::docs::block;
 use outboxd_test_support::sql::{database_name, execute, tcp_url};
 use outboxd_test_support::stage::Stage;
 
-const PAGE: &str =
-    concat!(include_str!("../../docs/guides/publishing-sql.md"), include_str!("../../docs/guides/migrations.md"));
+const PAGE: &str = concat!(
+    include_str!("../../docs/guides/publishing-sql.md"),
+    include_str!("../../docs/guides/migrations.md")
+);
 
 /// A shop with a table of orders. Two orders with the same number make the commit fail.
 struct Shop {
@@ -37,11 +40,15 @@ impl Shop {
         Shop { stage, proxy: Some(proxy), url }
     }
 
-    /// Behind PgBouncer, with the orders and the outbox in the schema `app`. `parameters` end the URL.
+    /// Behind PgBouncer, with the orders and the outbox in the schema `app`. `parameters` end the
+    /// URL.
     fn pooled(parameters: &str) -> Shop {
         let stage = Stage::postgres();
         let name = database_name(&stage.database);
-        execute(&stage.database, &format!("create schema app; alter database {name} set search_path = app"));
+        execute(
+            &stage.database,
+            &format!("create schema app; alter database {name} set search_path = app"),
+        );
         execute(&stage.database, ORDERS);
         stage.replace_setting("admin = ", "table = 'app.outbox'\nadmin = ");
         stage.outboxd(&["migrate"]).ok();
@@ -78,15 +85,25 @@ impl Shop {
     /// Writes the program `file` of `publish/` with the page's block in it.
     fn write(&self, file: &str, heading: &str) -> PathBuf {
         let source = outboxd_test_support::repository().join("tests/clients/publish").join(file);
-        let program = std::fs::read_to_string(source).expect("a program").replace("@PAGE@", block(PAGE, heading));
+        let program = std::fs::read_to_string(source)
+            .expect("a program")
+            .replace("@PAGE@", block(PAGE, heading));
         // The file gets another name, since `django.py` would hide Django.
-        let path = self.stage.path().join(if file == "Shop.java" { file.into() } else { format!("page_{file}") });
+        let path = self.stage.path().join(if file == "Shop.java" {
+            file.into()
+        } else {
+            format!("page_{file}")
+        });
         std::fs::write(&path, program).expect("written");
         path
     }
 
     fn run(&self, command: &mut Command) {
-        let output = command.arg(&self.url).current_dir(self.stage.path()).output().expect("the program starts");
+        let output = command
+            .arg(&self.url)
+            .current_dir(self.stage.path())
+            .output()
+            .expect("the program starts");
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{}\n{said}", String::from_utf8_lossy(&output.stdout));
     }
@@ -111,7 +128,11 @@ fn python(shop: &Shop, file: &str, heading: &str) {
 
 fn node(shop: &Shop, file: &str, heading: &str) {
     let node = tool("node");
-    shop.run(Command::new("node").env("NODE_PATH", node.join("node_modules")).arg(shop.write(file, heading)));
+    shop.run(
+        Command::new("node")
+            .env("NODE_PATH", node.join("node_modules"))
+            .arg(shop.write(file, heading)),
+    );
     shop.assert_one_order_published();
 }
 
@@ -168,7 +189,12 @@ fn go_on_postgres() {
 #[test]
 #[ignore = "tests/long frameworks"]
 fn go_on_mysql() {
-    go(&Shop::mysql("NAME@tcp(127.0.0.1:PORT)/NAME"), "mysql", "shop_mysql.go", "Go, go-sql-driver");
+    go(
+        &Shop::mysql("NAME@tcp(127.0.0.1:PORT)/NAME"),
+        "mysql",
+        "shop_mysql.go",
+        "Go, go-sql-driver",
+    );
 }
 
 fn go(shop: &Shop, driver: &str, file: &str, heading: &str) {
@@ -188,7 +214,10 @@ fn java_on_postgres() {
 #[ignore = "tests/long frameworks"]
 fn java_on_mysql() {
     let driver = if TestMySql::is_mariadb() { "mariadb" } else { "mysql" };
-    java(&Shop::mysql(&format!("jdbc:{driver}://127.0.0.1:PORT/NAME?user=NAME")), "Java, Connector/J");
+    java(
+        &Shop::mysql(&format!("jdbc:{driver}://127.0.0.1:PORT/NAME?user=NAME")),
+        "Java, Connector/J",
+    );
 }
 
 fn java(shop: &Shop, heading: &str) {
@@ -202,7 +231,9 @@ fn java(shop: &Shop, heading: &str) {
 #[test]
 #[ignore = "tests/long frameworks"]
 fn recipes_with_a_pooler_and_another_schema() {
-    for (file, heading) in [("psycopg.py", "psycopg"), ("sqlalchemy.py", "SQLAlchemy"), ("django.py", "Django")] {
+    for (file, heading) in
+        [("psycopg.py", "psycopg"), ("sqlalchemy.py", "SQLAlchemy"), ("django.py", "Django")]
+    {
         python(&Shop::pooled(""), file, heading);
     }
     node(&Shop::pooled(""), "pg.js", "Node, pg");
@@ -211,7 +242,8 @@ fn recipes_with_a_pooler_and_another_schema() {
     java(&Shop::pooled("&prepareThreshold=0"), "Java, JDBC");
 }
 
-/// Runs the page's command and a migration on an empty database. A relay must then find the table up to date.
+/// Runs the page's command and a migration on an empty database. A relay must then find the table
+/// up to date.
 fn migrated_by(file: &str, heading: &str, environment: &[(&str, &str)]) {
     let python = tool("python");
     let mut shop = Shop::postgres();
@@ -221,11 +253,19 @@ fn migrated_by(file: &str, heading: &str, environment: &[(&str, &str)]) {
     let command = block(PAGE, "Create the outbox with your migrations");
     let outboxd = shop.stage.command(&[]);
     let mut shell = Command::new("sh");
-    shell.args(["-euc", &format!("outboxd() {{ \"$BINARY\" \"$@\" --config outboxd.toml; }}\n{command}"), "sh"]);
+    shell.args([
+        "-euc",
+        &format!("outboxd() {{ \"$BINARY\" \"$@\" --config outboxd.toml; }}\n{command}"),
+        "sh",
+    ]);
     shop.run(shell.env("BINARY", outboxd.get_program()));
     std::fs::write(shop.stage.path().join("page.py"), block(PAGE, heading)).expect("written");
 
-    shop.run(Command::new(python.join("bin/python")).arg(shop.write(file, heading)).envs(environment.iter().copied()));
+    shop.run(
+        Command::new(python.join("bin/python"))
+            .arg(shop.write(file, heading))
+            .envs(environment.iter().copied()),
+    );
 
     let again = shop.stage.outboxd(&["migrate"]).ok();
     assert!(again.contains("up to date"), "{again}");
@@ -253,14 +293,20 @@ fn a_relay_that_may_not_migrate_waits_for_an_absent_or_incomplete_outbox() {
             "" => stage.replace_setting("admin = ", "table = 'absent'\nadmin = "),
             _ => execute(&stage.database, damage),
         }
-        std::fs::write(stage.plugins().join("orders.toml"), "component = 'builtin:print'\ntopics = ['orders']")
-            .unwrap();
+        std::fs::write(
+            stage.plugins().join("orders.toml"),
+            "component = 'builtin:print'\ntopics = ['orders']",
+        )
+        .unwrap();
         assert!(stage.outboxd(&["run", "--once"]).fails(1).contains("outboxd migrate"));
         let relay = stage.relay();
         relay.wait_for_log("opening the outbox fails");
 
         stage.outboxd(&["migrate"]).ok();
 
-        stage.wait_until(stage.outboxd(&["publish", "orders", "--payload", "{}"]).ok().trim(), "delivered");
+        stage.wait_until(
+            stage.outboxd(&["publish", "orders", "--payload", "{}"]).ok().trim(),
+            "delivered",
+        );
     }
 }

@@ -16,7 +16,8 @@ use outboxd_test_support::stage::Stage;
 const NEW: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 /// A key without its padding, as some services write it.
 const OLD: &str = "whsec_b3VyIG9sZCBrZXkgb2YgMjQgYnl0ZXM";
-/// Keys as `openssl rand -base64 24` and `openssl rand -hex 16` print them. Both can be read as text and as base64.
+/// Keys as `openssl rand -base64 24` and `openssl rand -hex 16` print them. Both can be read as
+/// text and as base64.
 const BARE: &str = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const HEX: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f0";
 /// The first key pair of RFC 8032, section 7.1.
@@ -25,7 +26,8 @@ const PUBLIC: &str = "whpk_11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=";
 const PAYLOAD: &str = r#"{"order": 7,  "note": "naïve – “quoted”", "total": 1.50}"#;
 
 /// Secrets by name.
-const SECRETS: [(&str, &str); 5] = [("NEW", NEW), ("OLD", OLD), ("PRIVATE", PRIVATE), ("BARE", BARE), ("HEX", HEX)];
+const SECRETS: [(&str, &str); 5] =
+    [("NEW", NEW), ("OLD", OLD), ("PRIVATE", PRIVATE), ("BARE", BARE), ("HEX", HEX)];
 
 /// Delivers a message that is signed with the [`SECRETS`] in `setting`, and returns the requests.
 /// The receiver sends `answers` as its first responses.
@@ -34,7 +36,10 @@ fn deliver_signed(setting: &str, answers: Vec<Answer>) -> Vec<Received> {
     let receiver = Receiver::start();
     receiver.script(answers);
     let each = |line: fn(&str) -> String| SECRETS.map(|(name, _)| line(name)).concat();
-    stage.configure(&format!("[secrets]\n{}", each(|name| format!("{name} = {{ env = \"{name}\" }}\n"))));
+    stage.configure(&format!(
+        "[secrets]\n{}",
+        each(|name| format!("{name} = {{ env = \"{name}\" }}\n"))
+    ));
     let manifest = format!(
         "topics = [\"orders\"]\n[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\n{1}\
          [retry]\nmax = \"5s\"\n[settings]\nurl = \"{0}/hooks\"\nsecret = \"{setting}\"\n",
@@ -49,8 +54,11 @@ fn deliver_signed(setting: &str, answers: Vec<Answer>) -> Vec<Received> {
 }
 
 fn request(received: &Received, secret: &str) -> Value {
-    let headers: BTreeMap<&str, &str> =
-        received.headers.keys().filter_map(|name| Some((name.as_str(), received.header(name.as_str())?))).collect();
+    let headers: BTreeMap<&str, &str> = received
+        .headers
+        .keys()
+        .filter_map(|name| Some((name.as_str(), received.header(name.as_str())?)))
+        .collect();
     json!({ "secret": secret, "headers": headers, "body": String::from_utf8_lossy(&received.body) })
 }
 
@@ -96,9 +104,11 @@ fn the_official_python_and_javascript_libraries_accept_only_a_valid_signature() 
 
     for verifier in [python_verifier, javascript_verifier] {
         assert_eq!(run_verifier(&mut verifier(), &genuine), Ok(()), "{genuine:#}");
-        for (refused, why) in
-            [(&forged, "No matching signature"), (&late, "too old"), (&request(received, OLD), "No matching signature")]
-        {
+        for (refused, why) in [
+            (&forged, "No matching signature"),
+            (&late, "too old"),
+            (&request(received, OLD), "No matching signature"),
+        ] {
             let error = run_verifier(&mut verifier(), refused).expect_err(why);
             assert!(error.contains(why), "{error}");
         }
@@ -110,24 +120,34 @@ fn during_a_key_rotation_receivers_can_verify_with_either_key() {
     let [received] = &deliver_signed("NEW OLD PRIVATE", vec![])[..] else { panic!("one request") };
 
     let signatures = received.header("webhook-signature").expect("signed");
-    let kinds: Vec<&str> = signatures.split(' ').filter_map(|one| Some(one.split_once(',')?.0)).collect();
+    let kinds: Vec<&str> =
+        signatures.split(' ').filter_map(|one| Some(one.split_once(',')?.0)).collect();
     assert_eq!(kinds, ["v1", "v1", "v1a"], "{signatures}");
     for verifier in [python_verifier, javascript_verifier] {
         for secret in [NEW, OLD] {
-            assert_eq!(run_verifier(&mut verifier(), &request(received, secret)), Ok(()), "{secret}");
+            assert_eq!(
+                run_verifier(&mut verifier(), &request(received, secret)),
+                Ok(()),
+                "{secret}"
+            );
         }
     }
 }
 
 #[test]
-fn a_key_without_its_prefix_is_verified_by_the_official_libraries_and_by_receivers_that_use_its_text() {
+fn a_key_without_its_prefix_is_verified_by_the_official_libraries_and_by_receivers_that_use_its_text()
+ {
     for (name, key) in [("BARE", BARE), ("HEX", HEX)] {
         let [received] = &deliver_signed(name, vec![])[..] else { panic!("one request") };
 
         for verifier in [python_verifier, javascript_verifier] {
             assert_eq!(run_verifier(&mut verifier(), &request(received, key)), Ok(()), "{name}");
         }
-        assert_eq!(received.verify(&format!("whsec_{key}")), Ok(()), "decoded, as the libraries do");
+        assert_eq!(
+            received.verify(&format!("whsec_{key}")),
+            Ok(()),
+            "decoded, as the libraries do"
+        );
         assert_eq!(received.verify(key), Ok(()), "as text");
     }
 }
@@ -151,7 +171,9 @@ fn a_401_explains_that_the_secret_can_be_read_as_text_or_base64() {
 
     let error = message["last_error"].as_str().expect("an error");
     assert!(
-        error.starts_with("responded with 401: bad signature (secret \"HEX\" can be read as text and as base64"),
+        error.starts_with(
+            "responded with 401: bad signature (secret \"HEX\" can be read as text and as base64"
+        ),
         "{error}"
     );
 }
@@ -163,9 +185,15 @@ fn an_asymmetric_signature_is_verified_with_the_public_key() {
     let mut forged = genuine.clone();
     forged["body"] = json!("{}");
 
-    assert!(received.header("webhook-signature").is_some_and(|signature| signature.starts_with("v1a,")));
-    assert_eq!(run_verifier(&mut script(program("node", "nodejs"), "ed25519.js"), &genuine), Ok(()));
-    let refusal = run_verifier(&mut script(program("node", "nodejs"), "ed25519.js"), &forged).expect_err("forged");
+    assert!(
+        received.header("webhook-signature").is_some_and(|signature| signature.starts_with("v1a,"))
+    );
+    assert_eq!(
+        run_verifier(&mut script(program("node", "nodejs"), "ed25519.js"), &genuine),
+        Ok(())
+    );
+    let refusal = run_verifier(&mut script(program("node", "nodejs"), "ed25519.js"), &forged)
+        .expect_err("forged");
     assert!(refusal.contains("no matching signature"), "{refusal}");
 }
 
@@ -174,8 +202,11 @@ fn every_attempt_has_the_same_id_but_its_own_timestamp_and_signature() {
     let received = deliver_signed("NEW", vec![Answer::status(503).header("retry-after", "2")]);
     let [first, second] = &received[..] else { panic!("two requests") };
 
-    let header = |received: &Received, name: &str| received.header(name).unwrap_or_default().to_owned();
-    let second_of = |received: &Received| header(received, "webhook-timestamp").parse::<u64>().expect("a number");
+    let header =
+        |received: &Received, name: &str| received.header(name).unwrap_or_default().to_owned();
+    let second_of = |received: &Received| {
+        header(received, "webhook-timestamp").parse::<u64>().expect("a number")
+    };
     assert_eq!(first.id(), second.id());
     assert!(Uuid::parse_str(first.id()).is_ok(), "and so without a dot: {}", first.id());
     assert_eq!(header(first, "idempotency-key"), first.id());
@@ -194,28 +225,46 @@ fn each_format_of_the_migration_guide_is_accepted_by_its_vendors_library() {
     for (format, (vendor, secret)) in formats.zip(vendors) {
         let stage = Stage::sqlite();
         let receiver = Receiver::start();
-        let manifest =
-            format!("component = 'builtin:webhook'\ngrants.endpoints.hosts = ['{}']\n{format}", receiver.url(""));
+        let manifest = format!(
+            "component = 'builtin:webhook'\ngrants.endpoints.hosts = ['{}']\n{format}",
+            receiver.url("")
+        );
         std::fs::write(stage.plugins().join("orders.toml"), manifest).unwrap();
         let file = stage.plugins().join("secret.txt");
         let with_secret = |args: &[&str], secret: &str| {
             std::fs::write(&file, secret).unwrap();
-            stage.outboxd(&[&["endpoints"], args, &["--json", "--secret-file", file.to_str().unwrap()]].concat()).ok()
+            stage
+                .outboxd(
+                    &[&["endpoints"], args, &["--json", "--secret-file", file.to_str().unwrap()]]
+                        .concat(),
+                )
+                .ok()
         };
         let accepts = |secret: &str| {
-            stage.outboxd(&["publish", "orders", "--header", "tenant=acme", "--payload", PAYLOAD]).ok();
+            stage
+                .outboxd(&["publish", "orders", "--header", "tenant=acme", "--payload", PAYLOAD])
+                .ok();
             stage.outboxd(&["run", "--once"]).ok();
             let mut verifier = script(program("node", "nodejs"), "vendors.js");
             verifier.arg(vendor).env("NODE_PATH", tool("node").join("node_modules"));
             run_verifier(&mut verifier, &request(receiver.received().last().unwrap(), secret))
         };
 
-        let added: Value = serde_json::from_str(&with_secret(&["add", "acme", &receiver.url("/")], secret)).unwrap();
+        let added: Value =
+            serde_json::from_str(&with_secret(&["add", "acme", &receiver.url("/")], secret))
+                .unwrap();
         assert_eq!(accepts(secret), Ok(()), "{vendor}");
-        assert!(accepts(OLD).is_err_and(|error| error.to_lowercase().contains("signature")), "{vendor}");
+        assert!(
+            accepts(OLD).is_err_and(|error| error.to_lowercase().contains("signature")),
+            "{vendor}"
+        );
 
         let rotated = NEW.replace('M', "N");
         with_secret(&["rotate", added["id"].as_str().unwrap()], &rotated);
-        assert_eq!((accepts(&rotated), accepts(secret).is_ok()), (Ok(()), vendor != "github"), "{vendor}");
+        assert_eq!(
+            (accepts(&rotated), accepts(secret).is_ok()),
+            (Ok(()), vendor != "github"),
+            "{vendor}"
+        );
     }
 }

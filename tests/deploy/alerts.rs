@@ -1,6 +1,7 @@
 //! Causes the condition of each shipped alert on real relays, which a real Prometheus scrapes.
 //!
-//! The rules are those of `docs/deploy/alerts.yml` with shorter times. The job is not named `outboxd`, as with Kubernetes.
+//! The rules are those of `docs/deploy/alerts.yml` with shorter times. The job is not named
+//! `outboxd`, as with Kubernetes.
 
 use std::collections::BTreeSet;
 use std::process::{Child, Command, Stdio};
@@ -31,36 +32,56 @@ impl Prometheus {
     /// A minute of the rules takes a second, and their thresholds are ten seconds.
     fn start() -> Prometheus {
         let folder = TempDir::new().unwrap();
-        let shorten = |rules: String, minutes| rules.replace(&format!("{minutes}m\n"), &format!("{minutes}s\n"));
+        let shorten = |rules: String, minutes| {
+            rules.replace(&format!("{minutes}m\n"), &format!("{minutes}s\n"))
+        };
         let windows = ["5m]", "10m]", "15m]", "offset 10m"]
             .iter()
             .fold(RULES.to_owned(), |rules, time| rules.replace(time, &time.replace('m', "s")));
         let rules = ["> 300", "> 900", "> 1800"]
             .iter()
-            .fold([2, 5, 10].into_iter().fold(windows, shorten), |rules, age| rules.replace(age, "> 10"));
+            .fold([2, 5, 10].into_iter().fold(windows, shorten), |rules, age| {
+                rules.replace(age, "> 10")
+            });
         let config = "global: { scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms }\nrule_files: [rules.yml]\n\
                       scrape_configs: [{ job_name: pods, file_sd_configs: [{ files: [targets.json] }] }]";
         std::fs::write(folder.path().join("rules.yml"), rules).unwrap();
         std::fs::write(folder.path().join("prometheus.yml"), config).unwrap();
         let log = folder.path().join("log");
         let mut command = Command::new(program("prometheus", "prometheus"));
-        command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0"]);
-        command.current_dir(&folder).stdout(Stdio::null()).stderr(std::fs::File::create(&log).unwrap());
+        command.args([
+            "--config.file=prometheus.yml",
+            "--storage.tsdb.path=data",
+            "--web.listen-address=127.0.0.1:0",
+        ]);
+        command
+            .current_dir(&folder)
+            .stdout(Stdio::null())
+            .stderr(std::fs::File::create(&log).unwrap());
         let starter = Starter::new();
         let mut address = None;
         let child = starter.start(command).unwrap();
         assert!(wait_for(PATIENCE, || {
             let log = std::fs::read_to_string(&log).unwrap();
-            let line =
-                log.lines().find(|line| line.contains("Listening on")).filter(|_| log.contains("ready to receive"));
+            let line = log
+                .lines()
+                .find(|line| line.contains("Listening on"))
+                .filter(|_| log.contains("ready to receive"));
             address = line.and_then(|line| line.split("address=").nth(1)).map(str::to_owned);
             address.is_some()
         }));
-        Prometheus { child, address: address.unwrap(), folder, fired: BTreeSet::new(), _starter: starter }
+        Prometheus {
+            child,
+            address: address.unwrap(),
+            folder,
+            fired: BTreeSet::new(),
+            _starter: starter,
+        }
     }
 
     fn scrape(&self, relays: &[&RelayProcess]) {
-        let targets = json!([{ "targets": Vec::from_iter(relays.iter().map(|relay| relay.health())) }]);
+        let targets =
+            json!([{ "targets": Vec::from_iter(relays.iter().map(|relay| relay.health())) }]);
         std::fs::write(self.folder.path().join("targets.json"), targets.to_string()).unwrap();
     }
 
@@ -68,8 +89,14 @@ impl Prometheus {
         let response = get(&self.address, "/api/v1/alerts");
         let json = &response[response.find('{').unwrap()..=response.rfind('}').unwrap()];
         let json: Value = serde_json::from_str(json).unwrap_or_default();
-        let alerts = json["data"]["alerts"].as_array().into_iter().flatten().filter(|alert| alert["state"] == "firing");
-        alerts.map(|alert| alert["labels"]["alertname"].as_str().unwrap().replace("Outboxd", "")).collect()
+        let alerts = json["data"]["alerts"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|alert| alert["state"] == "firing");
+        alerts
+            .map(|alert| alert["labels"]["alertname"].as_str().unwrap().replace("Outboxd", ""))
+            .collect()
     }
 
     #[track_caller]
@@ -80,7 +107,11 @@ impl Prometheus {
             seen.extend(self.firing());
             wanted.is_subset(&seen)
         });
-        assert!(wanted.is_subset(&seen), "never fired: {:?}", Vec::from_iter(wanted.difference(&seen)));
+        assert!(
+            wanted.is_subset(&seen),
+            "never fired: {:?}",
+            Vec::from_iter(wanted.difference(&seen))
+        );
         self.fired.extend(wanted);
     }
 
@@ -122,10 +153,16 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     std::fs::write(stage.plugins().join("hooks.toml"), hooks).unwrap();
     let main = relay(&stage);
     prometheus.scrape(&[&main]);
-    // Prometheus takes up to five seconds to notice a target, which the shortened rules read as minutes without a relay.
-    assert!(wait_for(PATIENCE, || get(&prometheus.address, "/api/v1/targets").contains(r#""health":"up""#)));
+    // Prometheus takes up to five seconds to notice a target, which the shortened rules read as
+    // minutes without a relay.
+    assert!(wait_for(PATIENCE, || get(&prometheus.address, "/api/v1/targets")
+        .contains(r#""health":"up""#)));
     let publish = |topic: &str, key: &str, payload: &str| {
-        stage.outboxd(&["publish", topic, "--key", key, "--payload", payload]).ok().trim().to_owned()
+        stage
+            .outboxd(&["publish", topic, "--key", key, "--payload", payload])
+            .ok()
+            .trim()
+            .to_owned()
     };
     publish("verbs", "a", r#"{"do": "succeed"}"#);
     prometheus.expect_quiet(Duration::from_secs(15));
@@ -148,7 +185,9 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     publish("unknown", "a", "1");
     publish("ordered", "a", r#"{"do": "cancel"}"#);
     publish("ordered", "a", r#"{"do": "succeed"}"#);
-    prometheus.expect("EndpointsFailing TopicParked TopicUnrouted MessagesLate KeysBlocked MessagesWaiting");
+    prometheus.expect(
+        "EndpointsFailing TopicParked TopicUnrouted MessagesLate KeysBlocked MessagesWaiting",
+    );
 
     let sleep = || {
         stage.wait_until(&publish("verbs", "a", r#"{"do": "sleep", "ms": 1500}"#), "processing")["id"]
@@ -160,11 +199,17 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     prometheus.expect("SettlesFenced");
     let mut application = Session::open(&stage.database).unwrap();
     application.execute("begin; create table written (id int)").unwrap();
-    application.execute(&format!("select from outbox where id = '{}' for update", sleep())).unwrap();
+    application
+        .execute(&format!("select from outbox where id = '{}' for update", sleep()))
+        .unwrap();
     prometheus.expect("ResultsLocked SnapshotHeld");
     drop(application);
 
-    let stamp = stage.command(&["environment", "stamp"]).env("OUTBOXD_ENVIRONMENT", "other").output().unwrap();
+    let stamp = stage
+        .command(&["environment", "stamp"])
+        .env("OUTBOXD_ENVIRONMENT", "other")
+        .output()
+        .unwrap();
     assert!(stamp.status.success());
     prometheus.expect("DeliveryStopped");
     stage.outboxd(&["environment", "adopt", "--yes"]).ok();
@@ -174,7 +219,10 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     prometheus.expect("DatabaseDown ListenerLost SettlesUnknown");
 
     let fleet = Stage::sqlite();
-    execute(&fleet.database, "create table tenants (name text); insert into tenants values ('acme'), ('two words')");
+    execute(
+        &fleet.database,
+        "create table tenants (name text); insert into tenants values ('acme'), ('two words')",
+    );
     let discovered = |name: &str, table: &str| {
         format!(
             "[outboxes.{name}]\ndatabase = 'sqlite:{{name}}.db'\ndiscover = {{ database = {:?}, query = 'select name from {table}' }}\n",

@@ -101,7 +101,8 @@ pub fn chosen() -> Target {
 /// The folder of the inputs that are kept for a target.
 pub fn corpus(target: &str) -> PathBuf {
     // Cargo names the folder at run time, since clones may share a target folder.
-    let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    let package =
+        std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     Path::new(&package).join("corpus").join(target)
 }
 
@@ -118,7 +119,8 @@ fn assert_readable(error: &str) {
 
 /// Runs a future to its end while the clock stands still.
 fn wait<T>(future: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(future)
 }
 
@@ -129,8 +131,10 @@ mod tests {
     #[test]
     fn every_saved_input_still_passes() {
         for (name, try_one) in TARGETS {
-            let files: Vec<_> =
-                std::fs::read_dir(corpus(name)).expect(name).map(|file| file.expect(name).path()).collect();
+            let files: Vec<_> = std::fs::read_dir(corpus(name))
+                .expect(name)
+                .map(|file| file.expect(name).path())
+                .collect();
             assert!(!files.is_empty(), "{name} has no corpus");
             for file in files {
                 println!("{}", file.display());

@@ -8,9 +8,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use outboxd::plugin::egress::TcpPeer;
 use outboxd::plugin::{
-    Ceiling, Content, Invoked, Manifest, OnePlugin, PluginHost, PluginOptions, SandboxOptions, Secrets,
+    Ceiling, Content, Invoked, Manifest, OnePlugin, PluginHost, PluginOptions, SandboxOptions,
+    Secrets,
 };
-use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, RetryPolicy};
+use outboxd_core::{
+    Attempt, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, RetryPolicy,
+};
 use outboxd_test_support::guests;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::json;
@@ -36,24 +39,32 @@ fn load(name: &str, component: &Path, secrets: &[(&str, &str)]) -> Result<(), St
     let dir = tempfile::TempDir::new().expect("a temporary folder");
     let place = |file: &str| dir.path().join(file);
     std::fs::copy(component, place(&format!("{name}.wasm"))).expect("the component is copied");
-    std::fs::copy(source.join(format!("{name}.toml")), place(&format!("{name}.toml"))).expect("a manifest");
+    std::fs::copy(source.join(format!("{name}.toml")), place(&format!("{name}.toml")))
+        .expect("a manifest");
     let messages = place(&format!("{name}.tests"));
     std::fs::create_dir(&messages).expect("a folder");
     for entry in std::fs::read_dir(source.join(format!("{name}.tests"))).expect("test cases") {
         let file = entry.expect("an entry").path();
         std::fs::copy(&file, messages.join(file.file_name().expect("a name"))).expect("copied");
     }
-    let secrets = secrets.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect::<Secrets>();
+    let secrets = secrets
+        .iter()
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect::<Secrets>();
     let options = PluginOptions {
         dir: dir.path().into(),
         // The relay of the same test uses this cache too, so a large component is compiled once.
         cache_dir: Some(cache().join("compiled")),
-        ceiling: Ceiling { tcp: vec![TcpPeer::parse("redis.internal:6379").expect("a peer")], ..Ceiling::default() },
+        ceiling: Ceiling {
+            tcp: vec![TcpPeer::parse("redis.internal:6379").expect("a peer")],
+            ..Ceiling::default()
+        },
         sandbox: SandboxOptions { slots: 2, secrets, ..SandboxOptions::default() },
         ..PluginOptions::default()
     };
 
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let list = runtime.block_on(async {
         let host = PluginHost::start(options).expect("a host of plugins");
         host.scan_once().await;
@@ -67,7 +78,10 @@ fn load(name: &str, component: &Path, secrets: &[(&str, &str)]) -> Result<(), St
 
 #[test]
 fn webhook() {
-    assert_eq!(load("webhook", &guests::plugin("webhook"), &[("SHOP_KEY", "whsec_c2hvcA==")]), Ok(()));
+    assert_eq!(
+        load("webhook", &guests::plugin("webhook"), &[("SHOP_KEY", "whsec_c2hvcA==")]),
+        Ok(())
+    );
 }
 
 #[test]
@@ -107,23 +121,40 @@ fn a_plugin_that_fails_its_test_cases_is_rejected() {
 #[test]
 fn slack() {
     let component = guests::example("slack");
-    assert_eq!(load("slack", &component, &[("SLACK_URL", "https://hooks.slack.com/services/T000/B000/XXXX")]), Ok(()));
+    assert_eq!(
+        load(
+            "slack",
+            &component,
+            &[("SLACK_URL", "https://hooks.slack.com/services/T000/B000/XXXX")]
+        ),
+        Ok(())
+    );
 
     let receiver = Receiver::start();
     receiver.script([Answer::status(500).body("rollup_error"), Answer::status(200).body("ok")]);
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nSLACK_URL = { env = \"SLACK_URL\" }");
     let manifest = std::fs::read_to_string(folder("slack").join("slack.toml")).expect("a manifest");
-    stage.install("slack", &component, &manifest.replace("https://hooks.slack.com", &receiver.url("")));
+    stage.install(
+        "slack",
+        &component,
+        &manifest.replace("https://hooks.slack.com", &receiver.url("")),
+    );
     let id = stage.publish("alerts.disk", r#"{"title": "disk full", "detail": {"host": "db-1"}}"#);
     let _relay = stage.relay_in(&[("SLACK_URL", &receiver.url("/services/T000/B000/XXXX"))]);
     let message = stage.wait_until(&id, "delivered");
 
-    assert_eq!(message["history"][0]["error"], "Slack responded with 500: rollup_error", "{message:#}");
+    assert_eq!(
+        message["history"][0]["error"], "Slack responded with 500: rollup_error",
+        "{message:#}"
+    );
     let received = receiver.received();
     assert_eq!(received.len(), 2);
     assert_eq!(received[1].path, "/services/T000/B000/XXXX");
-    assert_eq!(received[1].json(), json!({ "text": ":rotating_light: alerts.disk: disk full (db-1)" }));
+    assert_eq!(
+        received[1].json(),
+        json!({ "text": ":rotating_light: alerts.disk: disk full (db-1)" })
+    );
 }
 
 /// Calls the Slack plugin with the setting `text`, for a message without a key.
@@ -133,8 +164,13 @@ fn invoke_slack(component: &Path, receiver: &Receiver, text: &str, payload: &[u8
     let manifest = format!(
         "topics = [\"alerts.*\"]\n[grants]\nhosts = [\"{target}\"]\n[settings]\nurl = \"{target}/\"\ntext = \"{text}\"\n"
     );
-    let ceiling = Ceiling { private_networks: vec!["127.0.0.0/8".parse().expect("a network")], ..Ceiling::default() };
-    let parsed = Manifest::parse("slack.toml", &manifest, "slack", &ceiling, &RetryPolicy::default()).expect("valid");
+    let ceiling = Ceiling {
+        private_networks: vec!["127.0.0.0/8".parse().expect("a network")],
+        ..Ceiling::default()
+    };
+    let parsed =
+        Manifest::parse("slack.toml", &manifest, "slack", &ceiling, &RetryPolicy::default())
+            .expect("valid");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after the epoch");
     let message = Message {
         id: MessageId(Uuid::now_v7()),
@@ -158,11 +194,14 @@ fn invoke_slack(component: &Path, receiver: &Receiver, text: &str, payload: &[u8
     let component = std::fs::read(component).expect("the component");
     let content = Content::new(component.into(), Some(manifest));
 
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let options = SandboxOptions { slots: 1, ..SandboxOptions::default() };
         let compiled = cache().join("compiled");
-        let plugin = OnePlugin::load(options, Some(&compiled), "slack", content, parsed).await.expect("it loads");
+        let plugin = OnePlugin::load(options, Some(&compiled), "slack", content, parsed)
+            .await
+            .expect("it loads");
         plugin.invoke(&claim).await.expect("it runs")
     })
 }
@@ -172,7 +211,8 @@ fn slack_never_fills_the_key_placeholder_from_the_payload() {
     let component = guests::example("slack");
     let receiver = Receiver::start();
 
-    let invoked = invoke_slack(&component, &receiver, "{topic} ({key})", br#"{"key": "the payload's"}"#);
+    let invoked =
+        invoke_slack(&component, &receiver, "{topic} ({key})", br#"{"key": "the payload's"}"#);
 
     assert_eq!(invoked.outcome, Outcome::Success);
     assert_eq!(receiver.received()[0].json(), json!({ "text": "alerts.disk ()" }));
@@ -209,14 +249,21 @@ fn elasticsearch() {
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nSEARCH_KEY = { env = \"SEARCH_KEY\" }");
     let manifest = include_str!("../../plugins/examples/elasticsearch/elasticsearch.toml");
-    stage.install("elasticsearch", &component, &manifest.replace("https://search.example.com:9200", &receiver.url("")));
+    stage.install(
+        "elasticsearch",
+        &component,
+        &manifest.replace("https://search.example.com:9200", &receiver.url("")),
+    );
     let id = stage.publish("events.Order", r#"{"order": 7}"#);
     let _relay = stage.relay_in(&[("SEARCH_KEY", "a2V5")]);
     stage.wait_until(&id, "delivered");
 
     let received = receiver.received();
     assert_eq!(received.len(), 2);
-    assert_eq!((&*received[1].method, &*received[1].path), ("PUT", &*format!("/events.order/_create/{id}")));
+    assert_eq!(
+        (&*received[1].method, &*received[1].path),
+        ("PUT", &*format!("/events.order/_create/{id}"))
+    );
     assert_eq!(received[1].header("authorization"), Some("ApiKey a2V5"));
     assert_eq!(received[1].json(), json!({ "order": 7 }));
 }
@@ -227,13 +274,23 @@ fn email() {
     assert_eq!(load("email", &component, &[("RESEND_KEY", "re_123")]), Ok(()));
 
     let receiver = Receiver::start();
-    receiver.script([Answer::status(500).body("internal_server_error"), Answer::status(200).body(r#"{"id": "7"}"#)]);
+    receiver.script([
+        Answer::status(500).body("internal_server_error"),
+        Answer::status(200).body(r#"{"id": "7"}"#),
+    ]);
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nRESEND_KEY = { env = \"RESEND_KEY\" }");
     let manifest = std::fs::read_to_string(folder("email").join("email.toml")).expect("a manifest");
     let manifest = manifest.replace("https://api.resend.com", &receiver.url(""));
-    stage.install("email", &component, &format!("{manifest}url = \"{}\"\n", receiver.url("/emails")));
-    let id = stage.publish("mail.welcome", r#"{"to": "ada@example.com", "subject": "Hello", "text": "Hello, Ada"}"#);
+    stage.install(
+        "email",
+        &component,
+        &format!("{manifest}url = \"{}\"\n", receiver.url("/emails")),
+    );
+    let id = stage.publish(
+        "mail.welcome",
+        r#"{"to": "ada@example.com", "subject": "Hello", "text": "Hello, Ada"}"#,
+    );
     let _relay = stage.relay_in(&[("RESEND_KEY", "re_123")]);
     stage.wait_until(&id, "delivered");
 
@@ -242,6 +299,9 @@ fn email() {
     assert!(received.iter().all(|received| received.header("idempotency-key") == Some(&*id)));
     // Resend refuses requests without a user agent.
     assert!(received[1].header("user-agent").is_some_and(|agent| agent.starts_with("outboxd")));
-    assert_eq!((&*received[1].path, received[1].header("authorization")), ("/emails", Some("Bearer re_123")));
+    assert_eq!(
+        (&*received[1].path, received[1].header("authorization")),
+        ("/emails", Some("Bearer re_123"))
+    );
     assert_eq!(received[1].json()["from"], "Shop <shop@example.com>");
 }

@@ -29,8 +29,14 @@ fn invoke(stage: &Stage, file: &str, action: &str) -> String {
     let file = format!("plugins/{file}");
     let payload = json!({ "do": action }).to_string();
     let finished = stage.outboxd(&["plugin", "invoke", &file, "--payload", &payload, "--json"]);
-    let Ok(result) = serde_json::from_str::<Value>(&finished.stdout) else { return finished.stderr };
-    format!("{}: {}", result["outcome"].as_str().expect("an outcome"), result["error"].as_str().unwrap_or_default())
+    let Ok(result) = serde_json::from_str::<Value>(&finished.stdout) else {
+        return finished.stderr;
+    };
+    format!(
+        "{}: {}",
+        result["outcome"].as_str().expect("an outcome"),
+        result["error"].as_str().unwrap_or_default()
+    )
 }
 
 #[test]
@@ -71,15 +77,33 @@ fn typescript_behaves_as_with_tsc() {
 #[test]
 fn a_source_that_cannot_run_is_rejected_with_its_line() {
     for (source, words) in [
-        ("namespace Tax { export const rate = 19; }", "orders.ts:2:1: a namespace that contains values"),
-        ("namespace Init { register() }", "orders.ts:2:1: a namespace that contains values or statements"),
-        ("namespace Init { type Id = string\n register() }", "orders.ts:2:1: a namespace that contains"),
-        ("namespace Init { interface Order {} register() }", "orders.ts:2:1: a namespace that contains"),
-        ("namespace Shop { namespace Init { register() } }", "orders.ts:2:18: a namespace that contains"),
+        (
+            "namespace Tax { export const rate = 19; }",
+            "orders.ts:2:1: a namespace that contains values",
+        ),
+        (
+            "namespace Init { register() }",
+            "orders.ts:2:1: a namespace that contains values or statements",
+        ),
+        (
+            "namespace Init { type Id = string\n register() }",
+            "orders.ts:2:1: a namespace that contains",
+        ),
+        (
+            "namespace Init { interface Order {} register() }",
+            "orders.ts:2:1: a namespace that contains",
+        ),
+        (
+            "namespace Shop { namespace Init { register() } }",
+            "orders.ts:2:18: a namespace that contains",
+        ),
         ("type Text = `a\nb`; throw new Error('late');", "Error: late at orders.ts:3"),
         ("@sealed class Order {}", "orders.ts:2:1: decorators are not supported"),
         ("let total: number; let total: number;", "orders.ts:2: SyntaxError: invalid redefinition"),
-        ("import { post } from './outboxd.js'; post;", "orders.ts:2:22: cannot import \"./outboxd.js\": import from"),
+        (
+            "import { post } from './outboxd.js'; post;",
+            "orders.ts:2:22: cannot import \"./outboxd.js\": import from",
+        ),
         ("import { put } from 'outboxd'; put;", "Could not find export 'put' in module 'outboxd'"),
         (
             "await fetch('http://127.0.0.1:1');",
@@ -107,10 +131,12 @@ fn a_named_key_ignores_checkpoints_and_each_instance_has_its_own_random_values()
         stage.outboxd(&["run", "--once"]).ok();
 
         let received = &target.received()[round * 3..];
-        let keys: Vec<&str> = received.iter().filter_map(|request| request.header("idempotency-key")).collect();
+        let keys: Vec<&str> =
+            received.iter().filter_map(|request| request.header("idempotency-key")).collect();
         assert_eq!(keys, [&id, keys[1], keys[1]]);
         random.insert(keys[1].to_owned());
-        random.extend(received[0].json().as_array().expect("an array").iter().map(Value::to_string));
+        random
+            .extend(received[0].json().as_array().expect("an array").iter().map(Value::to_string));
     }
 
     assert_eq!(random.len(), 8, "{random:?}");
@@ -126,8 +152,12 @@ fn a_named_key_is_a_version_5_uuid_of_the_message_id() {
     let result = invoke(&stage, "orders.js", "");
 
     let (id, key) = result.trim_start_matches("cancel: ").split_once(' ').expect("two UUIDs");
-    let script = "import sys, uuid; print(uuid.uuid5(uuid.UUID(sys.argv[1]), 'charg\\xe9'), end='')";
-    let python = std::process::Command::new("python3").args(["-c", script, id]).output().expect("python3 starts");
+    let script =
+        "import sys, uuid; print(uuid.uuid5(uuid.UUID(sys.argv[1]), 'charg\\xe9'), end='')";
+    let python = std::process::Command::new("python3")
+        .args(["-c", script, id])
+        .output()
+        .expect("python3 starts");
     assert_eq!(key, String::from_utf8_lossy(&python.stdout));
 }
 
@@ -137,12 +167,17 @@ fn fetch_uploads_a_form_and_returns_a_redirect_as_it_is() {
     let redirect = Answer::status(307).header("location", "/b").header("set-cookie", "a=1");
     target.script([redirect.body(vec![0xff; 3])]);
 
-    assert_eq!(invoke(&install_actions(&target), "orders.js", "upload"), "cancel: 307,1,3 [redirected to /b]");
+    assert_eq!(
+        invoke(&install_actions(&target), "orders.js", "upload"),
+        "cancel: 307,1,3 [redirected to /b]"
+    );
 
     let [request] = &target.received()[..] else { panic!("{:?}", target.received()) };
-    let boundary =
-        request.header("content-type").and_then(|value| value.strip_prefix("multipart/form-data; boundary="));
-    let end = [b"\r\n\r\n\0\xff\r\n--", boundary.expect("a boundary").as_bytes(), b"--\r\n"].concat();
+    let boundary = request
+        .header("content-type")
+        .and_then(|value| value.strip_prefix("multipart/form-data; boundary="));
+    let end =
+        [b"\r\n\r\n\0\xff\r\n--", boundary.expect("a boundary").as_bytes(), b"--\r\n"].concat();
     assert!(request.body.ends_with(&end), "{request:?}");
     assert_eq!((&*request.method, &*request.path), ("PUT", "/a%20b"));
     assert_eq!(request.header("accept-encoding"), Some("identity"));
@@ -156,10 +191,14 @@ fn fetch_sends_the_same_with_and_without_a_request_object() {
     assert_eq!(invoke(&install_actions(&target), "orders.js", "fetch-both-ways"), "success: ");
 
     let received = target.received();
-    let sent: Vec<_> = received.iter().map(|sent| (&sent.method, &sent.path, &sent.headers, &sent.body)).collect();
+    let sent: Vec<_> =
+        received.iter().map(|sent| (&sent.method, &sent.path, &sent.headers, &sent.body)).collect();
     assert_eq!(sent.len(), 8);
     sent.chunks(2).for_each(|pair| assert_eq!(pair[0], pair[1]));
-    assert_eq!((received[0].header("x-padded"), received[0].header("7")), (Some("a b"), Some("1.5")));
+    assert_eq!(
+        (received[0].header("x-padded"), received[0].header("7")),
+        (Some("a b"), Some("1.5"))
+    );
 }
 
 #[test]
@@ -169,7 +208,10 @@ fn the_timeout_of_a_signal_ends_a_request_with_a_retry() {
 
     let result = invoke(&install_actions(&target), "orders.js", "timeout");
 
-    assert_eq!(result, "retry: TimeoutError: The operation was aborted due to timeout [the request timed out]");
+    assert_eq!(
+        result,
+        "retry: TimeoutError: The operation was aborted due to timeout [the request timed out]"
+    );
 }
 
 #[test]
@@ -178,7 +220,10 @@ fn of_the_remaining_timers_only_a_forgotten_timeout_fires() {
 
     assert_eq!(invoke(&install_actions(&target), "orders.js", "leave-timers"), "success: ");
 
-    assert_eq!(target.received().iter().map(|request| request.json()).collect::<Vec<_>>(), ["forgotten"]);
+    assert_eq!(
+        target.received().iter().map(|request| request.json()).collect::<Vec<_>>(),
+        ["forgotten"]
+    );
 }
 
 #[test]
@@ -187,7 +232,10 @@ fn remaining_timers_keep_their_order() {
 
     assert_eq!(invoke(&install_actions(&target), "orders.js", "leave-a-chain"), "success: ");
 
-    assert_eq!(target.received().iter().map(|request| request.json()).collect::<Vec<_>>(), [2, 3, 4]);
+    assert_eq!(
+        target.received().iter().map(|request| request.json()).collect::<Vec<_>>(),
+        [2, 3, 4]
+    );
 }
 
 #[test]
@@ -196,7 +244,8 @@ fn an_interval_that_is_left_running_is_reported_unless_it_has_no_ref() {
     for (action, warnings) in [("leave-timers", 1), ("leave-an-interval-without-a-ref", 0)] {
         let payload = json!({ "do": action }).to_string();
 
-        let log = stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", &payload]).stderr;
+        let log =
+            stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", &payload]).stderr;
 
         assert_eq!(log.matches("an interval was still running").count(), warnings, "{log}");
     }
@@ -207,11 +256,13 @@ fn an_ignored_error_response_is_logged_once_and_marks_each_delivered_attempt() {
     for (export, batch) in [("handle", ""), ("handleBatch", "[batch]\ncount = 2")] {
         let target = Receiver::start();
         target.answer(|_| Answer::status(503));
-        let source =
-            format!("export async function {export}() {{ console.log('chatter'); await fetch(process.env.url); }}");
+        let source = format!(
+            "export async function {export}() {{ console.log('chatter'); await fetch(process.env.url); }}"
+        );
         let stage = install("orders.js", &source, &target.url("/confidential"));
         let manifest = stage.plugins().join("orders.toml");
-        std::fs::write(&manifest, std::fs::read_to_string(&manifest).expect("read") + batch).expect("written");
+        std::fs::write(&manifest, std::fs::read_to_string(&manifest).expect("read") + batch)
+            .expect("written");
         let ids = [(); 3].map(|()| stage.publish("orders", "{}"));
 
         let log = stage.outboxd(&["run", "--once"]).stderr;
@@ -228,9 +279,17 @@ fn an_ignored_error_response_is_logged_once_and_marks_each_delivered_attempt() {
 
 #[test]
 fn an_imported_json_file_is_part_of_the_digest_and_must_be_valid() {
-    let stage = install("orders.ts", "import rates from './rates.json'; export function handle() { rates; }", "");
-    let write = |text: &str| std::fs::write(stage.plugins().join("rates.json"), text).expect("written");
-    assert!(invoke(&stage, "orders.ts", "").contains("cannot import \"./rates.json\": there is no such file"));
+    let stage = install(
+        "orders.ts",
+        "import rates from './rates.json'; export function handle() { rates; }",
+        "",
+    );
+    let write =
+        |text: &str| std::fs::write(stage.plugins().join("rates.json"), text).expect("written");
+    assert!(
+        invoke(&stage, "orders.ts", "")
+            .contains("cannot import \"./rates.json\": there is no such file")
+    );
 
     let digests = ["[19]", "[20"].map(|text| {
         write(text);
@@ -255,7 +314,10 @@ fn post_sends_bytes_unchanged() {
 fn a_returned_response_is_named_by_its_class() {
     let result = invoke(&install_actions(&Receiver::start()), "orders.js", "return-a-response");
 
-    assert!(result.starts_with("fault: ") && result.contains("returned an object of class Response"), "{result}");
+    assert!(
+        result.starts_with("fault: ") && result.contains("returned an object of class Response"),
+        "{result}"
+    );
 }
 
 #[test]
@@ -274,7 +336,10 @@ fn mistakes_and_unsupported_calls_are_faults_that_name_their_line() {
         ("rsa", "crypto.subtle does not support the algorithm RSA-PSS"),
         ("sign-with-a-placeholder", "the key is a placeholder, not the secret"),
         ("object-as-body", "convert an object with JSON.stringify"),
-        ("post-parameters", "contains a URLSearchParams, which JSON would turn into {}: convert it first, or send"),
+        (
+            "post-parameters",
+            "contains a URLSearchParams, which JSON would turn into {}: convert it first, or send",
+        ),
         ("post-a-form", "the body contains a FormData"),
         ("post-a-blob", "the body contains a Blob"),
         ("post-headers", "the body contains a Headers"),
@@ -283,20 +348,24 @@ fn mistakes_and_unsupported_calls_are_faults_that_name_their_line() {
     ] {
         let result = invoke(&stage, "orders.js", action);
 
-        let is_named = result.starts_with("fault: ") && result.contains(words) && result.contains("orders.js:");
+        let is_named = result.starts_with("fault: ")
+            && result.contains(words)
+            && result.contains("orders.js:");
         assert!(is_named, "{action}: {result}");
     }
-    assert!(invoke(&stage, "orders.js", "poll-for-ever").contains("timers keep starting new timers"));
+    assert!(
+        invoke(&stage, "orders.js", "poll-for-ever").contains("timers keep starting new timers")
+    );
     assert_eq!(target.count(), 0);
 }
 
 #[test]
 fn a_snapshot_keeps_no_random_state_or_missing_variable_and_maps_its_stack_traces() {
-    // One line that comes from line 3 of a library, and from `export` on, from line 7 of the handler.
+    // One line that comes from line 3 of a library, and from `export` on, from line 7 of the
+    // handler.
     let bundle = "const a=Math.random();function b(){throw Error(Math.random()+' '+crypto.randomUUID())}\
                   export function handle(){b()}const c=process.env.REGION";
-    let map =
-        json!({ "version": 3, "sources": ["node_modules/b/index.js", "src/orders.ts"], "mappings": "AAEA,sFCIA" });
+    let map = json!({ "version": 3, "sources": ["node_modules/b/index.js", "src/orders.ts"], "mappings": "AAEA,sFCIA" });
     let stage = install("bundle.txt", "", "");
     std::fs::write(stage.path().join("bundle.js"), bundle).expect("written");
     std::fs::write(stage.path().join("bundle.js.map"), map.to_string()).expect("written");
@@ -304,7 +373,8 @@ fn a_snapshot_keeps_no_random_state_or_missing_variable_and_maps_its_stack_trace
 
     let results = [(); 2].map(|()| invoke(&stage, "orders.wasm", ""));
 
-    let [first, second] = results.each_ref().map(|result| result.split_whitespace().collect::<Vec<_>>());
+    let [first, second] =
+        results.each_ref().map(|result| result.split_whitespace().collect::<Vec<_>>());
     assert!(first[2] != second[2] && first[3] != second[3], "{results:?}");
     assert_eq!(first[4..7], ["at", "handle", "(src/orders.ts:7)"], "{results:?}");
     std::fs::write(stage.plugins().join("orders.toml"), "settings.REGION = 'eu'").expect("written");

@@ -66,19 +66,36 @@ fn rust() {
     });
 }
 
-const JS_HANDLER: &str = "export { handle } from './does.ts';\nexport { handleBatch } from './rows.js';\n";
+const JS_HANDLER: &str =
+    "export { handle } from './does.ts';\nexport { handleBatch } from './rows.js';\n";
 const JS_MISTAKES: &[(&str, &str, &str)] = &[
     ("return-a-cancel", "cancel", "no order"),
     ("return-a-retry", "retry", "not now"),
-    ("return-an-error", "fault", "handle returned an error instead of throwing it: Error: no order"),
-    ("return-a-value", "fault", "handle returned {\"ok\":true}: return nothing when the message is delivered"),
+    (
+        "return-an-error",
+        "fault",
+        "handle returned an error instead of throwing it: Error: no order",
+    ),
+    (
+        "return-a-value",
+        "fault",
+        "handle returned {\"ok\":true}: return nothing when the message is delivered",
+    ),
     ("throw-a-text", "fault", "handle threw \"boom\": throw an Error"),
     ("throw-an-object", "fault", "handle threw {\"code\":7}: throw an Error"),
     ("throw-nothing", "fault", "handle threw nothing: throw an Error"),
     ("wait-for-ever", "fault", "handle waits for a promise that never settles"),
     ("fail-after-the-answer", "retry", "no response: denied"),
-    ("fail-in-a-timer", "fault", "TypeError: cannot read property 'total' of null\n    at never (does.ts:"),
-    ("fail-by-itself", "fault", "TypeError: cannot read property 'total' of null\n    at never (does.ts:"),
+    (
+        "fail-in-a-timer",
+        "fault",
+        "TypeError: cannot read property 'total' of null\n    at never (does.ts:",
+    ),
+    (
+        "fail-by-itself",
+        "fault",
+        "TypeError: cannot read property 'total' of null\n    at never (does.ts:",
+    ),
     ("wrap-an-error", "retry", "Error: billing is down"),
     ("ask-elsewhere", "retry", "TypeError: fetch failed: no response: denied"),
     ("send-nothing", "fault", "the body is of type undefined, which JSON cannot hold"),
@@ -152,22 +169,42 @@ fn python() {
         mistakes: &[
             ("return-a-cancel", "cancel", "no order"),
             ("return-a-retry", "retry", "not now"),
-            ("return-an-error", "fault", "handle returned an error instead of raising it: ValueError: no order"),
-            ("return-a-value", "fault", "handle returned {'ok': True}: return nothing when the message is delivered"),
+            (
+                "return-an-error",
+                "fault",
+                "handle returned an error instead of raising it: ValueError: no order",
+            ),
+            (
+                "return-a-value",
+                "fault",
+                "handle returned {'ok': True}: return nothing when the message is delivered",
+            ),
             ("wait-for-ever", "fault", "handle waits for something that never comes"),
             ("fail-after-the-answer", "fault", "LookupError: too late\n  File \"app.py\", line "),
             ("fail-by-itself", "fault", "KeyError: 'total'\n  File \"app.py\", line "),
             ("wrap-an-error", "retry", "RuntimeError: billing is down"),
             ("ask-elsewhere", "retry", "no response: denied"),
-            ("forget-an-await", "fault", "coroutine 'two' was never awaited; write `await` before its call"),
-            ("forget-a-raise", "fault", "was discarded: raise it, or return it from the handler, at app.py:"),
+            (
+                "forget-an-await",
+                "fault",
+                "coroutine 'two' was never awaited; write `await` before its call",
+            ),
+            (
+                "forget-a-raise",
+                "fault",
+                "was discarded: raise it, or return it from the handler, at app.py:",
+            ),
             ("loop-for-ever", "fault", "(limits.cpu), last seen at app.py:"),
             ("read-the-environment", "cancel", "True"),
             ("exit", "fault", "SystemExit: 0"),
             ("sign-a-token", "cancel", "4uf27E8eqwMf with a key of 11 bytes"),
             ("lose-a-thread", "fault", "cannot start the thread"),
             ("sign-with-a-placeholder", "fault", "the key is a placeholder, not the secret"),
-            ("use-the-runtime", "cancel", "checked; the key is 4ce72e36-7680-5297-9bb7-2c7085056e85"),
+            (
+                "use-the-runtime",
+                "cancel",
+                "checked; the key is 4ce72e36-7680-5297-9bb7-2c7085056e85",
+            ),
         ],
     });
 }
@@ -189,10 +226,22 @@ fn go() {
         mistakes: &[
             ("elsewhere", "retry", "denied: https://elsewhere.example"),
             ("dial", "retry", "a plugin has no sockets: import _ \"outboxd/nethttp\""),
-            ("forget-a-request", "fault", "a goroutine sent a request after the handler had returned"),
+            (
+                "forget-a-request",
+                "fault",
+                "a goroutine sent a request after the handler had returned",
+            ),
             ("forget-a-send", "fault", "a goroutine sent a message after the handler had returned"),
-            ("forget-a-sleeper", "fault", "the handler returned while a goroutine of its own still ran"),
-            ("panic", "fault", "panic: runtime error: index out of range [14] with length 0, at plugin.go:"),
+            (
+                "forget-a-sleeper",
+                "fault",
+                "the handler returned while a goroutine of its own still ran",
+            ),
+            (
+                "panic",
+                "fault",
+                "panic: runtime error: index out of range [14] with length 0, at plugin.go:",
+            ),
             ("exit", "fault", "called exit(0) before returning"),
             ("unregistered", "fault", "the plugin has no handler: call outboxd.Handle in init"),
         ],
@@ -234,7 +283,10 @@ fn check_language(language: &Language) {
         "read_secrets = ['JWT_KEY']\ntcp = [\"{0}\"]\n[brokers]\nevents = {{ url = \"redis://{0}\" }}\n",
         redis.address()
     );
-    stage.configure(&(peers + "[secrets]\nJWT_KEY = { file = 'jwt-key' }\nBILLING_KEY = { env = \"BILLING_KEY\" }"));
+    stage.configure(
+        &(peers
+            + "[secrets]\nJWT_KEY = { file = 'jwt-key' }\nBILLING_KEY = { env = \"BILLING_KEY\" }"),
+    );
     follow_the_guide(language, &stage, &receiver);
     grant_more(&stage, &receiver, (language.page == RUST).then_some(&redis));
     mistakes_are_named(&stage, language.mistakes);
@@ -263,13 +315,20 @@ fn follow_the_guide(language: &Language, stage: &Stage, receiver: &Receiver) {
     assert_eq!(commands.pop().as_deref(), Some("outboxd run"), "the page ends with the relay");
 
     for command in commands {
-        run(stage, &language.tools, &command.replace("127.0.0.1:9000", &receiver.address().to_string()));
+        run(
+            stage,
+            &language.tools,
+            &command.replace("127.0.0.1:9000", &receiver.address().to_string()),
+        );
         if command.starts_with("outboxd plugin new") {
             replace_handler(language, &stage.path().join("orders"));
         }
     }
     // `plugin invoke` has sent a request.
-    assert_eq!(receiver.received().last().expect("a request").json(), json!({ "id": 7, "total": 12.5 }));
+    assert_eq!(
+        receiver.received().last().expect("a request").json(),
+        json!({ "id": 7, "total": 12.5 })
+    );
 }
 
 /// Replaces the template's handler by the test's own, which calls the template's for orders.
@@ -281,10 +340,17 @@ fn replace_handler(language: &Language, project: &Path) {
         ("outboxd_plugin::handler!(deliver);\n\nfn", "pub fn"),
         ("\nstruct Order", "\npub struct Order"),
     ];
-    let template = exported.iter().fold(template, |text, (own, exported)| text.replace(own, exported));
+    let template =
+        exported.iter().fold(template, |text, (own, exported)| text.replace(own, exported));
     let cases = [
-        ("orders.tests/waits-until-a-date.json", include_str!("guides/cases/waits-until-a-date.json")),
-        ("orders.tests/waits-without-a-time.json", include_str!("guides/cases/waits-without-a-time.json")),
+        (
+            "orders.tests/waits-until-a-date.json",
+            include_str!("guides/cases/waits-until-a-date.json"),
+        ),
+        (
+            "orders.tests/waits-without-a-time.json",
+            include_str!("guides/cases/waits-without-a-time.json"),
+        ),
     ];
     for (file, text) in std::iter::once(&(to, &*template)).chain(language.handler).chain(&cases) {
         let file = project.join(file);
@@ -297,30 +363,38 @@ fn replace_handler(language: &Language, project: &Path) {
 fn run(stage: &Stage, tools: &[PathBuf], command: &str) {
     let bin = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().expect("a folder").to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::iter::once(bin).chain(tools.iter().cloned()).chain(std::env::split_paths(&path));
+    let folders =
+        std::iter::once(bin).chain(tools.iter().cloned()).chain(std::env::split_paths(&path));
     let path = std::env::join_paths(folders).expect("a path");
     let mut shell = Command::new("sh");
     shell.args(["-euc", command]).current_dir(stage.path()).env("PATH", path);
     shell.env("OUTBOXD_CACHE", cache());
     let output = shell.output().expect("sh starts");
     let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    assert!(output.status.success(), "{command}\n{}\n{}", said(&output.stdout), said(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{command}\n{}\n{}",
+        said(&output.stdout),
+        said(&output.stderr)
+    );
 }
 
 /// Extends the guide's manifest: an instance serves many messages, each message has one attempt,
 /// and the examples get their settings and grants.
 fn grant_more(stage: &Stage, receiver: &Receiver, tcp_peer: Option<&Redis>) {
     let file = stage.plugins().join("orders.toml");
-    let grants =
-        "[grants]\nread_secrets = ['JWT_KEY']\npublish = [\"mail.*\"]\nbrokers = { events = [\"payments\"] }\n";
-    let mut manifest = std::fs::read_to_string(&file).expect("the manifest").replace("[grants]\n", grants);
+    let grants = "[grants]\nread_secrets = ['JWT_KEY']\npublish = [\"mail.*\"]\nbrokers = { events = [\"payments\"] }\n";
+    let mut manifest =
+        std::fs::read_to_string(&file).expect("the manifest").replace("[grants]\n", grants);
     let target = receiver.url("");
     // The manifest ends with `[settings]`.
     if let Some(address) = tcp_peer.map(Redis::address) {
         manifest = manifest.replace("[grants]\n", &format!("[grants]\ntcp = [\"{address}\"]\n"));
         manifest += &format!("redis = \"{address}\"\n");
     }
-    manifest += &format!("api = {target:?}\n[grants.secrets]\nBILLING_KEY = [{target:?}]\n[retry]\nmax_attempts = 1\n");
+    manifest += &format!(
+        "api = {target:?}\n[grants.secrets]\nBILLING_KEY = [{target:?}]\n[retry]\nmax_attempts = 1\n"
+    );
     if !manifest.contains("[instances]") {
         manifest += "[instances]\nreuse = 100\n";
     }
@@ -333,7 +407,8 @@ fn two_requests_of_each_message_arrive_once(stage: &Stage, receiver: &Receiver) 
 
     let mut delivered = Value::Null;
     let all = wait_for(PATIENCE * 4, || {
-        let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+        let stats: Value =
+            serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
         delivered = stats[0]["delivered"].clone();
         // A command of the guide has published a message before.
         delivered == MESSAGES + 1
@@ -341,13 +416,18 @@ fn two_requests_of_each_message_arrive_once(stage: &Stage, receiver: &Receiver) 
     assert!(all, "{delivered} of {MESSAGES} messages were delivered");
 
     let received = receiver.received().into_iter();
-    let received: Vec<Received> = received.filter(|request| request.json()["random"].is_array()).collect();
-    let mut keys: Vec<&str> = received.iter().filter_map(|request| request.header("idempotency-key")).collect();
-    let mut expected: Vec<String> = ids.iter().flat_map(|id| [id.clone(), format!("{id}-2")]).collect();
+    let received: Vec<Received> =
+        received.filter(|request| request.json()["random"].is_array()).collect();
+    let mut keys: Vec<&str> =
+        received.iter().filter_map(|request| request.header("idempotency-key")).collect();
+    let mut expected: Vec<String> =
+        ids.iter().flat_map(|id| [id.clone(), format!("{id}-2")]).collect();
     keys.sort_unstable();
     expected.sort_unstable();
     assert_eq!(keys, expected);
-    let random = received.iter().map(|request| request.json()["random"].as_array().expect("an array").clone());
+    let random = received
+        .iter()
+        .map(|request| request.json()["random"].as_array().expect("an array").clone());
     let random: Vec<String> = random.flatten().map(|value| value.to_string()).collect();
     assert_eq!(random.iter().collect::<BTreeSet<_>>().len(), random.len());
     assert!(random.len() > received.len());
@@ -357,7 +437,14 @@ fn two_requests_of_each_message_arrive_once(stage: &Stage, receiver: &Receiver) 
 fn mistakes_are_named(stage: &Stage, mistakes: &[(&str, &str, &str)]) {
     for (mistake, outcome, words) in mistakes {
         let payload = json!({ "do": mistake }).to_string();
-        let finished = stage.outboxd(&["plugin", "invoke", "plugins/orders.wasm", "--payload", &payload, "--json"]);
+        let finished = stage.outboxd(&[
+            "plugin",
+            "invoke",
+            "plugins/orders.wasm",
+            "--payload",
+            &payload,
+            "--json",
+        ]);
 
         let said: Value = serde_json::from_str(&finished.stdout).expect("JSON");
         let error = said["error"].as_str().unwrap_or_default();
@@ -372,12 +459,16 @@ fn the_api_with_a_token_gets_one_invoice(stage: &Stage, receiver: &Receiver) {
         ("/customers", _) if request.json()["email"] == "error@shop.example" => {
             Answer::status(200).body(r#"{"error": "try later"}"#)
         }
-        ("/customers", _) if request.json()["email"] == "wrong" => Answer::status(422).body("no address"),
+        ("/customers", _) if request.json()["email"] == "wrong" => {
+            Answer::status(422).body("no address")
+        }
         ("/customers", _) => Answer::status(201).body(r#"{"id": "c-7"}"#),
         ("/invoices", Some("c-7")) => Answer::status(201).body(r#"{"id": "i-7"}"#),
         _ => Answer::status(200),
     });
-    let order = |email: &str| json!({ "do": "invoice", "id": "7", "email": email, "total": 12.5 }).to_string();
+    let order = |email: &str| {
+        json!({ "do": "invoice", "id": "7", "email": email, "total": 12.5 }).to_string()
+    };
     let before = receiver.count();
 
     stage.wait_until(&stage.publish("orders", &order("me@shop.example")), "delivered");
@@ -386,44 +477,57 @@ fn the_api_with_a_token_gets_one_invoice(stage: &Stage, receiver: &Receiver) {
     let paths: Vec<&str> = received.iter().map(|request| request.path.as_str()).collect();
     assert_eq!(paths, ["/customers", "/invoices"]);
     assert!(received.iter().all(|request| request.header("authorization") == Some("Bearer key-7")));
-    assert_eq!(received[1].headers.get_all("idempotency-key").iter().collect::<Vec<_>>(), ["invoice-7"]);
+    assert_eq!(
+        received[1].headers.get_all("idempotency-key").iter().collect::<Vec<_>>(),
+        ["invoice-7"]
+    );
     assert_eq!(received[1].json(), json!({ "customer": "c-7", "total": 12.5 }));
     let ids = stage.publish_lines("orders", &[order("error@shop.example"), order("wrong")]);
-    for (id, reason, words) in
-        [(&ids[0], "retry", r#"{"error": "try later"}"#), (&ids[1], "cancelled", "HTTP 422: no address")]
-    {
+    for (id, reason, words) in [
+        (&ids[0], "retry", r#"{"error": "try later"}"#),
+        (&ids[1], "cancelled", "HTTP 422: no address"),
+    ] {
         let message = stage.wait_until(id, "dead");
         let error = message["last_error"].as_str().unwrap_or_default();
         assert!(message["reason"] == reason && error.contains(words), "{message:#}");
     }
 }
 
-/// Checks that the template's handler gives up on a payload that is not an order, and names the reason.
+/// Checks that the template's handler gives up on a payload that is not an order, and names the
+/// reason.
 fn a_payload_that_is_not_an_order_is_cancelled(stage: &Stage) {
     let payloads = ["null", "7", r#""order""#, "[1]", "{}"];
     let ids = stage.publish_lines("orders", &payloads.map(str::to_owned));
     for (id, payload) in ids.iter().zip(payloads) {
         let message = stage.wait_until(id, "dead");
 
-        let has_expected_error =
-            message["last_error"].as_str().is_some_and(|error| error.starts_with("the payload is "));
+        let has_expected_error = message["last_error"]
+            .as_str()
+            .is_some_and(|error| error.starts_with("the payload is "));
         assert!(has_expected_error && message["reason"] == "cancelled", "{payload}: {message:#}");
     }
 }
 
 /// Checks responses that are not UTF-8, or whose text is cut within a character. They must not
 /// count as a fault of the plugin.
-fn unusual_response_bodies_appear_in_the_error(stage: &Stage, receiver: &Receiver, response_bytes: usize) {
-    // These are Latin-1, an overlong encoding, a surrogate, a character beyond the last, and half a character.
+fn unusual_response_bodies_appear_in_the_error(
+    stage: &Stage,
+    receiver: &Receiver,
+    response_bytes: usize,
+) {
+    // These are Latin-1, an overlong encoding, a surrogate, a character beyond the last, and half a
+    // character.
     let no_utf8 = b"told: \xe9 \xc0\xaf \xed\xa0\x80 \xf4\x90\x80\x80 \xe2\x82".to_vec();
-    for body in [no_utf8, format!("told: {}", "€".repeat(response_bytes / "€".len())).into_bytes()] {
+    for body in [no_utf8, format!("told: {}", "€".repeat(response_bytes / "€".len())).into_bytes()]
+    {
         receiver.script([Answer::status(400).body(body)]);
 
         let id = stage.publish("orders", r#"{"id": 7, "total": 1.5}"#);
 
         let message = stage.wait_until(&id, "dead");
-        let has_expected_error =
-            message["last_error"].as_str().is_some_and(|error| error.starts_with("HTTP 400: told: "));
+        let has_expected_error = message["last_error"]
+            .as_str()
+            .is_some_and(|error| error.starts_with("HTTP 400: told: "));
         assert!(has_expected_error, "{message:#}");
     }
 
@@ -431,7 +535,9 @@ fn unusual_response_bodies_appear_in_the_error(stage: &Stage, receiver: &Receive
     // message.
     let long = Answer::status(400).body("x".repeat(response_bytes / 3));
     receiver.script(vec![long; LARGE_RESPONSES]);
-    for id in stage.publish_lines("orders", &vec![r#"{"id": 7, "total": 1.5}"#.to_owned(); LARGE_RESPONSES]) {
+    for id in stage
+        .publish_lines("orders", &vec![r#"{"id": 7, "total": 1.5}"#.to_owned(); LARGE_RESPONSES])
+    {
         let message = stage.wait_until(&id, "dead");
         assert_eq!(message["reason"], "cancelled", "{message:#}");
     }

@@ -1,4 +1,5 @@
-//! Handlers in each language: the guides' projects, the JavaScript engine, and the plugins in `plugins/`.
+//! Handlers in each language: the guides' projects, the JavaScript engine, and the plugins in
+//! `plugins/`.
 
 mod bundled_plugins;
 mod engine;

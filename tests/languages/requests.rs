@@ -16,7 +16,9 @@ fn never() -> Answer {
 fn keys(source: &Source, from: usize) -> BTreeMap<String, String> {
     let received = source.target.received().into_iter().skip(from);
     received
-        .map(|request| (request.path.clone(), request.header("idempotency-key").unwrap()[36..].to_owned()))
+        .map(|request| {
+            (request.path.clone(), request.header("idempotency-key").unwrap()[36..].to_owned())
+        })
         .collect()
 }
 
@@ -24,7 +26,9 @@ fn keys(source: &Source, from: usize) -> BTreeMap<String, String> {
 fn requests_beyond_the_limit_wait_for_a_slot_and_an_abort_frees_one() {
     let source = Source::new();
     source.manifest("[limits]\nrequests_at_once = 3");
-    source.target.answer(|request| if request.path.starts_with("/hangs") { never() } else { Answer::status(200) });
+    source.target.answer(|request| {
+        if request.path.starts_with("/hangs") { never() } else { Answer::status(200) }
+    });
 
     let result = source.call(
         "const controller = new AbortController();
@@ -47,8 +51,7 @@ fn requests_beyond_the_limit_wait_for_a_slot_and_an_abort_frees_one() {
 fn an_uncaught_abort_is_a_retry_and_a_forgotten_request_is_still_sent() {
     let source = Source::new();
     source.target.script([never()]);
-    let aborts =
-        "const c = new AbortController(); setTimeout(() => c.abort(), 200); await send('/', { signal: c.signal });";
+    let aborts = "const c = new AbortController(); setTimeout(() => c.abort(), 200); await send('/', { signal: c.signal });";
 
     assert!(source.call(aborts, "{}").starts_with("retry: AbortError"));
     assert_eq!(source.call("send('/a').then(() => send('/b'));", "{}"), "success: ");
@@ -65,22 +68,26 @@ fn idempotency_keys_and_test_cases_follow_the_order_in_which_requests_start() {
 
     source.call(body, "{}");
 
-    assert_eq!(Vec::from_iter(keys(&source, 0).into_values()), ["", "-2", "-3", "-4", "-5", "-6", "-7"]);
-    let requests =
-        Vec::from_iter((1..=7).map(|n| json!({ "method": "POST", "url": source.target.url(&format!("/{n}")) })));
+    assert_eq!(
+        Vec::from_iter(keys(&source, 0).into_values()),
+        ["", "-2", "-3", "-4", "-5", "-6", "-7"]
+    );
+    let requests = Vec::from_iter(
+        (1..=7).map(|n| json!({ "method": "POST", "url": source.target.url(&format!("/{n}")) })),
+    );
     let replies = Vec::from_iter((1..=7).map(|n| json!({ "status": 400 + n })));
     let expect = json!({ "outcome": "cancel", "error": "401,402,403,404,405,406,407", "requests": requests });
     let case = json!({ "message": { "payload": {} }, "replies": replies, "expect": expect });
     std::fs::create_dir(source.stage.plugins().join("orders.tests")).unwrap();
-    std::fs::write(source.stage.plugins().join("orders.tests/order.json"), case.to_string()).unwrap();
+    std::fs::write(source.stage.plugins().join("orders.tests/order.json"), case.to_string())
+        .unwrap();
     source.stage.outboxd(&["plugin", "test", "plugins/orders.js"]).ok();
 }
 
 #[test]
 fn a_request_keeps_its_idempotency_key_whichever_response_comes_first() {
     let source = Source::new();
-    let chains =
-        "await Promise.all(['a', 'b'].map(async (name) => { await send(`/${name}`); await send(`/${name}-next`); }));";
+    let chains = "await Promise.all(['a', 'b'].map(async (name) => { await send(`/${name}`); await send(`/${name}-next`); }));";
 
     let attempts = ["/a", "/b"].map(|slow| {
         let delay = move |path: &str| Duration::from_millis(if path == slow { 200 } else { 0 });
@@ -108,25 +115,42 @@ fn a_redirect_keeps_credentials_only_within_its_origin() {
 
     assert_eq!(source.call(follows, "{}"), "cancel: true,/seen");
 
-    let ([_, moved, _], [away, seen]) = (&source.target.received()[..], &other.received()[..]) else { panic!() };
+    let ([_, moved, _], [away, seen]) = (&source.target.received()[..], &other.received()[..])
+    else {
+        panic!()
+    };
     assert_eq!((moved.header("x-key"), moved.header("signature")), (Some(KEY), Some("v1")));
-    assert_eq!((away.header("x-key"), away.header("signature"), &away.body[..]), (None, None, &b"7"[..]));
+    assert_eq!(
+        (away.header("x-key"), away.header("signature"), &away.body[..]),
+        (None, None, &b"7"[..])
+    );
     assert_eq!((&*seen.method, seen.body.len()), ("GET", 0));
     assert_eq!(Vec::from_iter(keys(&source, 0).into_values()), ["", "", "-2"]);
 
     source.manifest("read_secrets = ['KEY']");
-    source.target.script([redirect(307, "http://elsewhere.invalid/"), redirect(307, &other.url("/"))]);
+    source
+        .target
+        .script([redirect(307, "http://elsewhere.invalid/"), redirect(307, &other.url("/"))]);
     assert!(source.call(follows, "{}").contains("is not granted"));
-    let result = source.call("await send('/', { body: o.readSecret('KEY'), redirect: 'follow' });", "{}");
-    assert!(result.starts_with("retry: ") && result.contains("may contain a secret") && other.count() == 2, "{result}");
+    let result =
+        source.call("await send('/', { body: o.readSecret('KEY'), redirect: 'follow' });", "{}");
+    assert!(
+        result.starts_with("retry: ")
+            && result.contains("may contain a secret")
+            && other.count() == 2,
+        "{result}"
+    );
 }
 
 #[test]
 fn a_body_is_decompressed_and_one_that_cannot_be_read_whole_fails_when_it_is_read() {
     let source = Source::new();
     source.manifest("[limits]\ndownload = '1KiB'");
-    let gzip = b"\x1f\x8b\x08\0\0\0\0\0\x02\x03\xf3\x48\xcd\xc9\xc9\x07\0\x82\x89\xd1\xf7\x05\0\0\0";
-    let encoded = |encoding, body: &[u8]| Answer::status(200).header("content-encoding", encoding).body(body.to_vec());
+    let gzip =
+        b"\x1f\x8b\x08\0\0\0\0\0\x02\x03\xf3\x48\xcd\xc9\xc9\x07\0\x82\x89\xd1\xf7\x05\0\0\0";
+    let encoded = |encoding, body: &[u8]| {
+        Answer::status(200).header("content-encoding", encoding).body(body.to_vec())
+    };
     for (answer, result) in [
         (encoded("gzip", gzip), "cancel: Hello"),
         (encoded("gzip", &gzip[..20]), "the response cannot be decompressed"),
@@ -138,11 +162,17 @@ fn a_body_is_decompressed_and_one_that_cannot_be_read_whole_fails_when_it_is_rea
 
             let got = source.call(&format!("throw o.cancel({reads});"), "{}");
 
-            assert!(got == result || (got.starts_with("retry: ") && got.contains(result)), "{reads}: {got}");
+            assert!(
+                got == result || (got.starts_with("retry: ") && got.contains(result)),
+                "{reads}: {got}"
+            );
         }
     }
     source.target.answer(|_| Answer::status(200).body("x".repeat(2000)));
-    assert_eq!(source.call("await (await send('/')).body?.cancel(); o.post(api, {});", "{}"), "success: ");
+    assert_eq!(
+        source.call("await (await send('/')).body?.cancel(); o.post(api, {});", "{}"),
+        "success: "
+    );
 }
 
 #[test]
@@ -164,7 +194,10 @@ fn an_error_names_its_cause() {
 
     let result = Source::new().call(throws, "{}");
 
-    assert!(result.contains("Error: billing failed; caused by RangeError: no such plan"), "{result}");
+    assert!(
+        result.contains("Error: billing failed; caused by RangeError: no such plan"),
+        "{result}"
+    );
 }
 
 #[test]
@@ -182,7 +215,10 @@ fn a_request_from_a_timer_never_takes_the_key_of_one_that_follows_a_response() {
     });
 
     assert_eq!(attempts[0]["/timer"], attempts[1]["/timer"]);
-    assert!(attempts.iter().all(|attempt| attempt["/second"] != attempts[0]["/timer"]), "{attempts:?}");
+    assert!(
+        attempts.iter().all(|attempt| attempt["/second"] != attempts[0]["/timer"]),
+        "{attempts:?}"
+    );
 }
 
 #[test]
@@ -190,7 +226,8 @@ fn an_interval_stops_when_the_handler_returns_although_requests_are_in_flight() 
     let source = Source::new();
     source.target.answer(|_| Answer::status(200).after(Duration::from_millis(100)));
 
-    let result = source.call("await new Promise((done) => setInterval(() => done(void send('/')), 20));", "{}");
+    let result = source
+        .call("await new Promise((done) => setInterval(() => done(void send('/')), 20));", "{}");
 
     assert_eq!((&*result, source.target.count()), ("success: ", 1));
 }

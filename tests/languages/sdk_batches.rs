@@ -16,17 +16,21 @@ const ONE_ATTEMPT: &str = "[retry]\nmax_attempts = 1\n";
 fn install(target: &Receiver, more: &str) -> Stage {
     let stage = Stage::sqlite();
     let url = target.url("");
-    let manifest = format!("[grants]\nhosts = [{url:?}]\n[settings]\nurl = {url:?}\n{ONE_ATTEMPT}{more}");
+    let manifest =
+        format!("[grants]\nhosts = [{url:?}]\n[settings]\nurl = {url:?}\n{ONE_ATTEMPT}{more}");
     std::fs::write(stage.plugins().join("orders.toml"), manifest).expect("written");
-    std::fs::write(stage.plugins().join("orders.js"), include_str!("engine/batches.js")).expect("written");
+    std::fs::write(stage.plugins().join("orders.js"), include_str!("engine/batches.js"))
+        .expect("written");
     stage
 }
 
 fn publish(stage: &Stage, action: &str) -> Vec<String> {
-    stage.publish_lines("orders", &[0, 1, 2, 3].map(|n| json!({ "do": action, "n": n }).to_string()))
+    stage
+        .publish_lines("orders", &[0, 1, 2, 3].map(|n| json!({ "do": action, "n": n }).to_string()))
 }
 
-/// Runs a relay, and compares each message's error. An empty one means that the message is delivered.
+/// Runs a relay, and compares each message's error. An empty one means that the message is
+/// delivered.
 fn assert_errors(stage: &Stage, ids: &[String], errors: [&str; 4]) {
     let _relay = stage.relay();
     for (id, error) in ids.iter().zip(errors) {
@@ -44,7 +48,8 @@ fn settled_promises_are_outcomes_with_and_without_batches() {
         assert_errors(&stage, &publish(&stage, "settle"), ["", "one", "two", ""]);
 
         let received = target.received();
-        let keys: BTreeSet<_> = received.iter().filter_map(|request| request.header("idempotency-key")).collect();
+        let keys: BTreeSet<_> =
+            received.iter().filter_map(|request| request.header("idempotency-key")).collect();
         assert_eq!((received.len(), keys.len()), (4, 4));
     }
 }
@@ -73,7 +78,10 @@ fn an_exception_fails_only_the_message_that_causes_it() {
 
     assert_errors(&stage, &publish(&stage, "throw-for-one"), ["", "RangeError: one", "", ""]);
 
-    assert_eq!(target.received().iter().filter_map(|request| request.json().as_u64()).sum::<u64>(), 3);
+    assert_eq!(
+        target.received().iter().filter_map(|request| request.json().as_u64()).sum::<u64>(),
+        3
+    );
 }
 
 #[test]
@@ -89,10 +97,20 @@ fn mistakes_in_a_batch_handler_do_not_count_as_deliveries() {
     ] {
         let payload = json!({ "do": action }).to_string();
 
-        let finished = stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", &payload, "--json"]);
+        let finished = stage.outboxd(&[
+            "plugin",
+            "invoke",
+            "plugins/orders.js",
+            "--payload",
+            &payload,
+            "--json",
+        ]);
 
         let result: Value = serde_json::from_str(&finished.stdout).expect("JSON");
-        assert!(result["outcome"] == outcome && result["error"].to_string().contains(words), "{action}: {result}");
+        assert!(
+            result["outcome"] == outcome && result["error"].to_string().contains(words),
+            "{action}: {result}"
+        );
     }
 }
 
@@ -103,7 +121,8 @@ fn configure(stage: &Stage, redis: &Redis) {
 #[test]
 fn send_all_to_broker_returns_an_outcome_for_each_message() {
     let redis = Redis::start();
-    let stage = install(&Receiver::start(), &format!("{BATCH}[grants.brokers]\nevents = [\"orders\"]\n"));
+    let stage =
+        install(&Receiver::start(), &format!("{BATCH}[grants.brokers]\nevents = [\"orders\"]\n"));
     configure(&stage, &redis);
 
     assert_errors(&stage, &publish(&stage, "send"), ["", "denied", "", ""]);
@@ -118,11 +137,15 @@ fn builtin_broker_sends_a_batch_with_each_messages_own_id_and_key() {
     configure(&stage, &redis);
     let manifest = "component = \"builtin:broker\"\n[grants.brokers]\nevents = [\"eu\"]\n\
                     [settings]\nbroker = \"events\"\ndestination = \"{key}\"\n";
-    std::fs::write(stage.plugins().join("orders.toml"), [manifest, ONE_ATTEMPT, BATCH].concat()).expect("written");
+    std::fs::write(stage.plugins().join("orders.toml"), [manifest, ONE_ATTEMPT, BATCH].concat())
+        .expect("written");
     let with_key = |key| stage.publish_lines_of_key("orders", key, &["7".into()]).remove(0);
     let ids = [with_key("eu"), stage.publish("orders", "7"), with_key("us"), with_key("eu")];
 
     assert_errors(&stage, &ids, ["", "key", "denied", ""]);
 
-    assert_eq!(redis.entries("eu"), [&ids[0], &ids[3]].map(|id| ["id", id.as_str(), "key", "eu", "payload", "7"]));
+    assert_eq!(
+        redis.entries("eu"),
+        [&ids[0], &ids[3]].map(|id| ["id", id.as_str(), "key", "eu", "payload", "7"])
+    );
 }

@@ -23,7 +23,10 @@ fn a_placeholder_is_filled_in_after_a_url_library_has_escaped_it() {
         assert_eq!(source.call(&sends, "{}"), "success: ");
 
         assert_eq!(source.paths(), ["/botkey-4f9c/2a7b?key=key-4f9c%2F2a7b"]);
-        assert_eq!(source.target.received()[0].header("authorization"), Some(&*format!("Bearer {KEY}")));
+        assert_eq!(
+            source.target.received()[0].header("authorization"),
+            Some(&*format!("Bearer {KEY}"))
+        );
     }
 }
 
@@ -35,21 +38,33 @@ fn a_placeholder_that_cannot_be_filled_in_is_never_sent() {
             ("send('/', { body: JSON.stringify({ key }) })", "inside a body; use readSecret"),
             ("send('/', { body: btoa(`a${key}`) })", "inside a body"),
             ("send('/', { body: new URLSearchParams({ key }) })", "inside a form body"),
-            ("send('/', { headers: { authorization: `Basic ${btoa(`me:${key}`)}` } })", "inside a Basic header"),
+            (
+                "send('/', { headers: { authorization: `Basic ${btoa(`me:${key}`)}` } })",
+                "inside a Basic header",
+            ),
             ("send(`/?data=${btoa(key)}`)", "once it is encoded"),
         ] {
-            let result = source.call(&format!("const key = {placeholder}; await {sends};"), r#""Hi {{name}}""#);
+            let result = source
+                .call(&format!("const key = {placeholder}; await {sends};"), r#""Hi {{name}}""#);
 
             assert!(
-                result.starts_with("retry: ") && result.contains(error) && result.contains("\"KEY\""),
+                result.starts_with("retry: ")
+                    && result.contains(error)
+                    && result.contains("\"KEY\""),
                 "{sends}: {result}"
             );
         }
     }
     for (uses, error) in [
         ("o.save({ auth: o.setting('auth') })", "store the secret's name instead"),
-        ("await crypto.subtle.digest('SHA-256', new TextEncoder().encode(`a${o.secret('KEY')}`))", "use readSecret"),
-        ("await send('/', { headers: { authorization: ['{{', 'secret:KEY}}'].join('') } })", "must come from secret()"),
+        (
+            "await crypto.subtle.digest('SHA-256', new TextEncoder().encode(`a${o.secret('KEY')}`))",
+            "use readSecret",
+        ),
+        (
+            "await send('/', { headers: { authorization: ['{{', 'secret:KEY}}'].join('') } })",
+            "must come from secret()",
+        ),
     ] {
         assert!(source.call(uses, "{}").contains(error), "{uses}");
     }
@@ -60,7 +75,8 @@ fn a_placeholder_that_cannot_be_filled_in_is_never_sent() {
 fn a_placeholder_from_a_message_or_a_response_is_never_filled_in() {
     let source = Source::new();
     source.target.answer(|_| Answer::status(200).body("{{secret:KEY}}"));
-    let payload = json!({ "plain": "{{secret:KEY}}", "encoded": "e3tzZWNyZXQ6S0VZfX0=" }).to_string();
+    let payload =
+        json!({ "plain": "{{secret:KEY}}", "encoded": "e3tzZWNyZXQ6S0VZfX0=" }).to_string();
     let copies = "await send(`/?a=${text}&b=${encodeURIComponent(text)}`, { body: text, headers: { text, authorization: o.setting('auth') } });";
     let from_response = "await (await fetch(api)).text()";
 
@@ -68,20 +84,31 @@ fn a_placeholder_from_a_message_or_a_response_is_never_filled_in() {
         assert_eq!(source.call(&format!("const text = {text}; {copies}"), &payload), "success: ");
 
         let request = source.target.received().pop().unwrap();
-        assert_eq!((request.header("text"), &request.body[..]), (Some("{{secret:KEY}}"), &b"{{secret:KEY}}"[..]));
+        assert_eq!(
+            (request.header("text"), &request.body[..]),
+            (Some("{{secret:KEY}}"), &b"{{secret:KEY}}"[..])
+        );
         assert!(
-            !request.path.contains("4f9c") && request.header("authorization").unwrap().ends_with(KEY),
+            !request.path.contains("4f9c")
+                && request.header("authorization").unwrap().ends_with(KEY),
             "{request:?}"
         );
     }
 
-    // A handler that writes the placeholder itself can't tell it from such text, so the request is refused.
+    // A handler that writes the placeholder itself can't tell it from such text, so the request is
+    // refused.
     source.manifest("");
     let manifest = source.stage.plugins().join("orders.toml");
-    std::fs::write(&manifest, std::fs::read_to_string(&manifest).unwrap().replace("{{secret:KEY}}", "")).unwrap();
+    std::fs::write(
+        &manifest,
+        std::fs::read_to_string(&manifest).unwrap().replace("{{secret:KEY}}", ""),
+    )
+    .unwrap();
     for (text, payload) in [("payload.plain", &*payload), (from_response, "{}")] {
         let result = source.call(
-            &format!("o.log('{{{{secret:KEY}}}}'); await send('/', {{ headers: {{ text: {text} }} }});"),
+            &format!(
+                "o.log('{{{{secret:KEY}}}}'); await send('/', {{ headers: {{ text: {text} }} }});"
+            ),
             payload,
         );
 
@@ -92,8 +119,7 @@ fn a_placeholder_from_a_message_or_a_response_is_never_filled_in() {
 #[test]
 fn a_secret_is_readable_only_if_both_files_allow_it_and_stays_redacted() {
     let source = Source::new();
-    let reads =
-        "const key = o.readSecret('KEY'); await send('/', { body: key }); throw o.cancel(`${key} ${btoa(key)}`);";
+    let reads = "const key = o.readSecret('KEY'); await send('/', { body: key }); throw o.cancel(`${key} ${btoa(key)}`);";
     assert!(source.call(reads, "{}").contains("reading the secret \"KEY\" is not granted"));
 
     source.manifest("read_secrets = ['KEY']");
@@ -116,7 +142,12 @@ fn node_verifies_a_token_of_each_algorithm() {
     let signs = "await send('/', { body: o.signJwt({ iss: 'é' }, { secret: 'KEY', algorithm: payload, header: { kid: '7' } }) });";
     for (algorithm, key, format, file) in [
         ("RS256", "'rsa', { modulusLength: 2048 }", "pkcs1", "pem"),
-        ("RS256", "'rsa', { modulusLength: 2048 }", "pkcs8", "JSON.stringify({ private_key: pem })"),
+        (
+            "RS256",
+            "'rsa', { modulusLength: 2048 }",
+            "pkcs8",
+            "JSON.stringify({ private_key: pem })",
+        ),
         ("ES256", "'ec', { namedCurve: 'P-256' }", "pkcs8", r"pem.replaceAll('\n', '\\n')"),
         ("EdDSA", "'ed25519'", "pkcs8", "pem"),
     ] {
@@ -137,7 +168,10 @@ fn node_verifies_a_token_of_each_algorithm() {
             const content = Buffer.from(parts.slice(0, 2).join('.'));
             console.log(require('crypto').verify('{algorithm}' === 'EdDSA' ? null : 'sha256', content, key, signature), `${{header}}${{claims}}`);"
         ));
-        assert_eq!(verified.trim(), format!(r#"true {{"typ":"JWT","kid":"7","alg":"{algorithm}"}}{{"iss":"é"}}"#));
+        assert_eq!(
+            verified.trim(),
+            format!(r#"true {{"typ":"JWT","kid":"7","alg":"{algorithm}"}}{{"iss":"é"}}"#)
+        );
     }
     assert!(source.call(signs, "\"RS256\"").contains("secret \"KEY\" is not a key for RS256"));
 }

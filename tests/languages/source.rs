@@ -23,10 +23,17 @@ impl Source {
 
     /// `more` starts in `[grants]`.
     pub fn manifest(&self, more: &str) {
-        let settings = format!("[settings]\napi = {:?}\nauth = 'Bearer {{{{secret:KEY}}}}'", self.target.url(""));
-        let grants = "[grants]\nhosts = ['http://127.0.0.1:*']\nsecrets.KEY = ['http://127.0.0.1:*']";
-        std::fs::write(self.stage.plugins().join("orders.toml"), format!("{settings}\n{grants}\n{more}"))
-            .expect("written");
+        let settings = format!(
+            "[settings]\napi = {:?}\nauth = 'Bearer {{{{secret:KEY}}}}'",
+            self.target.url("")
+        );
+        let grants =
+            "[grants]\nhosts = ['http://127.0.0.1:*']\nsecrets.KEY = ['http://127.0.0.1:*']";
+        std::fs::write(
+            self.stage.plugins().join("orders.toml"),
+            format!("{settings}\n{grants}\n{more}"),
+        )
+        .expect("written");
     }
 
     /// `body` can use the SDK as `o`, `api`, `payload`, and `send(path, options)`, which POSTs.
@@ -45,9 +52,22 @@ impl Source {
     /// Returns the outcome and the error.
     pub fn call(&self, body: &str, payload: &str) -> String {
         self.write(body);
-        let finished = self.stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", payload, "--json"]);
-        let Ok(result) = serde_json::from_str::<Value>(&finished.stdout) else { return finished.stderr };
-        format!("{}: {}", result["outcome"].as_str().expect("an outcome"), result["error"].as_str().unwrap_or_default())
+        let finished = self.stage.outboxd(&[
+            "plugin",
+            "invoke",
+            "plugins/orders.js",
+            "--payload",
+            payload,
+            "--json",
+        ]);
+        let Ok(result) = serde_json::from_str::<Value>(&finished.stdout) else {
+            return finished.stderr;
+        };
+        format!(
+            "{}: {}",
+            result["outcome"].as_str().expect("an outcome"),
+            result["error"].as_str().unwrap_or_default()
+        )
     }
 
     pub fn paths(&self) -> Vec<String> {

@@ -8,7 +8,8 @@ use outboxd_core::{Attempt, Blame, Jitter, Outcome, Reason, RetryPolicy, Transit
 use crate::protocol::{RowState, Write};
 use crate::space::{Model, explore};
 
-const FAULTS: [&str; 6] = ["relay crashed", "database crashed", "refused", "unanswered", "interrupted", "redriven"];
+const FAULTS: [&str; 6] =
+    ["relay crashed", "database crashed", "refused", "unanswered", "interrupted", "redriven"];
 
 /// All variants except the first are bugs, which the checks must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -51,7 +52,14 @@ const PENDING: Row = Row { state: RowState::Pending, has_lapsed: false, holder: 
 
 impl World {
     fn new(rules: Rules) -> World {
-        World { rules, row: PENDING, flushed: PENDING, tasks: [None; 2], sends: 0, is_redriven: false }
+        World {
+            rules,
+            row: PENDING,
+            flushed: PENDING,
+            tasks: [None; 2],
+            sends: 0,
+            is_redriven: false,
+        }
     }
 
     fn with_task(mut self, relay: usize, task: Option<Task>) -> World {
@@ -73,7 +81,10 @@ impl World {
             None if matches!(self.row.state, RowState::Pending | RowState::Processing) => {
                 let has_lapsed = self.row.has_lapsed || self.row.state == RowState::Processing;
                 let row = Row { state: RowState::Processing, has_lapsed, holder: Some(relay) };
-                steps.push(("claimed", World { row, ..self }.with_task(relay, Some(Task::Claimed { has_lapsed }))));
+                steps.push((
+                    "claimed",
+                    World { row, ..self }.with_task(relay, Some(Task::Claimed { has_lapsed })),
+                ));
             }
             None => {}
             Some(Task::Claimed { has_lapsed }) => {
@@ -106,8 +117,10 @@ impl World {
                     Write::Dead => RowState::Dead,
                     Write::Pending | Write::Released => RowState::Pending,
                 };
-                let keeps_lapse = write == Write::Released && self.rules != Rules::ReleaseForgetsLeaseExpiry;
-                let row = Row { state, has_lapsed: self.row.has_lapsed && keeps_lapse, holder: None };
+                let keeps_lapse =
+                    write == Write::Released && self.rules != Rules::ReleaseForgetsLeaseExpiry;
+                let row =
+                    Row { state, has_lapsed: self.row.has_lapsed && keeps_lapse, holder: None };
                 steps.push(("settled", self.committed(row).with_task(relay, None)));
             }
             Some(Task::Ended(_)) => steps.push(("fenced", self.with_task(relay, None))),
@@ -153,13 +166,15 @@ impl Model for World {
     }
 
     fn is_finished(&self) -> bool {
-        matches!(self.flushed.state, RowState::Delivered | RowState::Dead) && self.tasks == [None; 2]
+        matches!(self.flushed.state, RowState::Delivered | RowState::Dead)
+            && self.tasks == [None; 2]
     }
 }
 
 #[test]
 fn only_an_operator_causes_a_second_send() {
-    let events = explore(World::new(Rules::AsBuilt), &FAULTS).unwrap_or_else(|broken| panic!("{broken}"));
+    let events =
+        explore(World::new(Rules::AsBuilt), &FAULTS).unwrap_or_else(|broken| panic!("{broken}"));
 
     let rare = ["lapsed into doubt", "found its lease lost", "fenced"];
     assert!(FAULTS.iter().chain(&rare).all(|event| events.contains(event)), "{events:?}");
@@ -168,7 +183,9 @@ fn only_an_operator_causes_a_second_send() {
 #[test]
 fn the_checks_find_a_lease_that_is_not_durable_an_ignored_lease_expiry_and_a_retry_in_doubt() {
     use Rules::*;
-    for rules in [CallsBeforeTheFlush, CallsAfterLeaseExpiry, ReleaseForgetsLeaseExpiry, RetriesInDoubt] {
+    for rules in
+        [CallsBeforeTheFlush, CallsAfterLeaseExpiry, ReleaseForgetsLeaseExpiry, RetriesInDoubt]
+    {
         let found = explore(World::new(rules), &FAULTS).err().unwrap_or_default();
 
         assert!(found.starts_with("sent again without an operator"), "{rules:?}: {found}");

@@ -1,5 +1,6 @@
-//! One message whose handler sends three requests with checkpoints between them, and publishes a follow-up. A
-//! subscriber's copy is a follow-up too. The core's own code counts the steps and makes their idempotency keys.
+//! One message whose handler sends three requests with checkpoints between them, and publishes a
+//! follow-up. A subscriber's copy is a follow-up too. The core's own code counts the steps and
+//! makes their idempotency keys.
 
 use std::collections::BTreeSet;
 
@@ -52,16 +53,24 @@ impl World {
                 return "idle";
             }
             self.calls[relay] = Some(Call { column: self.column.clone(), has_sent: false });
-            return if self.lease.replace(relay) == Some(1 - relay) { "taken over" } else { "claimed" };
+            return if self.lease.replace(relay) == Some(1 - relay) {
+                "taken over"
+            } else {
+                "claimed"
+            };
         };
         let last = Checkpoint::from_column(&column);
         let request = done(&column) + 1;
         if !has_sent {
-            self.sent.insert((request, Checkpoint::idempotency_key(last.as_ref(), MessageId(Uuid::nil()))));
+            self.sent.insert((
+                request,
+                Checkpoint::idempotency_key(last.as_ref(), MessageId(Uuid::nil())),
+            ));
             self.calls[relay] = Some(Call { column, has_sent: true });
             "sent"
         } else if request < REQUESTS && (has_lease || self.bug == Some(Bug::SavesWithoutAFence)) {
-            self.column = Checkpoint::after(last.as_ref(), vec![request]).expect("a new step").to_column();
+            self.column =
+                Checkpoint::after(last.as_ref(), vec![request]).expect("a new step").to_column();
             self.confirmed = self.confirmed.max(request);
             self.calls[relay] = Some(Call { column: self.column.clone(), has_sent: false });
             "saved"
@@ -71,7 +80,8 @@ impl World {
             self.follow_ups += 1;
             "settled"
         } else {
-            self.follow_ups += u8::from(request == REQUESTS && self.bug == Some(Bug::PublishesWithoutAFence));
+            self.follow_ups +=
+                u8::from(request == REQUESTS && self.bug == Some(Bug::PublishesWithoutAFence));
             "fenced"
         }
     }
@@ -85,7 +95,10 @@ impl Model for World {
             let mut crashed = self.clone();
             let event = worked.work(relay);
             if event == "settled" {
-                steps.push(("settled without an answer", World { calls: self.calls.clone(), ..worked.clone() }));
+                steps.push((
+                    "settled without an answer",
+                    World { calls: self.calls.clone(), ..worked.clone() },
+                ));
             }
             crashed.calls[relay] = None;
             steps.extend([(event, worked), ("crashed", crashed)]);
@@ -96,10 +109,19 @@ impl Model for World {
     fn broken_invariant(&self) -> Option<&'static str> {
         let (requests, keys): (BTreeSet<_>, BTreeSet<_>) = self.sent.iter().cloned().unzip();
         let invariants = [
-            (self.follow_ups == u8::from(self.is_delivered), "a follow-up does not share its cause's fate"),
+            (
+                self.follow_ups == u8::from(self.is_delivered),
+                "a follow-up does not share its cause's fate",
+            ),
             (done(&self.column) >= self.confirmed, "a checkpoint is lost"),
-            (requests.len() == self.sent.len() && keys.len() == self.sent.len(), "a request has no key of its own"),
-            (!self.is_delivered || requests.len() == usize::from(REQUESTS), "a request is left out"),
+            (
+                requests.len() == self.sent.len() && keys.len() == self.sent.len(),
+                "a request has no key of its own",
+            ),
+            (
+                !self.is_delivered || requests.len() == usize::from(REQUESTS),
+                "a request is left out",
+            ),
         ];
         invariants.into_iter().find(|(holds, _)| !holds).map(|(_, broken)| broken)
     }
@@ -118,7 +140,9 @@ fn a_follow_up_is_published_once_and_each_step_keeps_its_idempotency_key() {
 
 #[test]
 fn the_checks_find_a_missing_fence() {
-    for (bug, broken) in [(Bug::SavesWithoutAFence, "a checkpoint"), (Bug::PublishesWithoutAFence, "a follow-up")] {
+    for (bug, broken) in
+        [(Bug::SavesWithoutAFence, "a checkpoint"), (Bug::PublishesWithoutAFence, "a follow-up")]
+    {
         let found = explore(World { bug: Some(bug), ..World::default() }, &FAULTS).unwrap_err();
 
         assert!(found.starts_with(broken), "{found}");

@@ -25,10 +25,21 @@ struct World {
 
 impl World {
     fn assign_slots(&mut self, holds_all: bool) {
-        let order = self.limit.map_or(Order::ByKey { on_dead: OnDead::Block }, |per_key| Order::Limited { per_key });
-        let messages =
-            (0..).zip(&self.messages).map(|(id, &(state, is_due))| KeyMessage { id, state, is_due }).collect();
-        let key = Key { order, head: self.head, turns: self.turns.clone(), rests: self.rests, failures: 0, messages };
+        let order = self
+            .limit
+            .map_or(Order::ByKey { on_dead: OnDead::Block }, |per_key| Order::Limited { per_key });
+        let messages = (0..)
+            .zip(&self.messages)
+            .map(|(id, &(state, is_due))| KeyMessage { id, state, is_due })
+            .collect();
+        let key = Key {
+            order,
+            head: self.head,
+            turns: self.turns.clone(),
+            rests: self.rests,
+            failures: 0,
+            messages,
+        };
         let arranged = key.arrange(holds_all);
         arranged.held.iter().for_each(|id| self.messages[*id] = (Held, false));
         for id in arranged.given {
@@ -42,8 +53,11 @@ impl World {
     }
 
     fn may_claim(&self, id: usize) -> bool {
-        let has_slot =
-            if self.limit.is_some() { self.turns.contains(&id) && !self.rests } else { self.head == Some(id) };
+        let has_slot = if self.limit.is_some() {
+            self.turns.contains(&id) && !self.rests
+        } else {
+            self.head == Some(id)
+        };
         has_slot || self.claims_without_a_slot
     }
 
@@ -66,15 +80,19 @@ impl Model for World {
                 steps.push((event, world));
             }
         };
-        step("published", self.messages.len() < MESSAGES, &|world| world.messages.push((Pending, true)));
+        step("published", self.messages.len() < MESSAGES, &|world| {
+            world.messages.push((Pending, true))
+        });
         // A relay finds a key only by a due message, or among the free keys.
-        let is_found =
-            self.messages.iter().any(|(_, is_due)| *is_due) || self.has_row && self.head.is_none() && !self.rests;
+        let is_found = self.messages.iter().any(|(_, is_due)| *is_due)
+            || self.has_row && self.head.is_none() && !self.rests;
         step("looked", is_found, &|world| world.assign_slots(false));
         step("held", is_found, &|world| world.assign_slots(true));
         step("rested", self.rests, &|world| world.rests = false);
         for (id, &(state, is_due)) in self.messages.iter().enumerate() {
-            step("claimed", is_due && self.may_claim(id), &|world| world.messages[id] = (Processing, false));
+            step("claimed", is_due && self.may_claim(id), &|world| {
+                world.messages[id] = (Processing, false)
+            });
             step("due", state == Pending && !is_due, &|world| world.messages[id].1 = true);
             step("lapsed", state == Processing && !is_due, &|world| world.messages[id].1 = true);
             step("delivered", state == Processing, &|world| world.settle(id, Delivered));
@@ -91,9 +109,11 @@ impl Model for World {
 
     fn broken_invariant(&self) -> Option<&'static str> {
         let runs = |message: &&(State, bool)| **message == (Processing, false);
-        let mut behind_the_first = self.messages.iter().skip_while(|(state, _)| *state == Delivered).skip(1);
+        let mut behind_the_first =
+            self.messages.iter().skip_while(|(state, _)| *state == Delivered).skip(1);
         match self.limit {
-            Some(limit) => (self.messages.iter().filter(runs).count() > limit as usize).then_some("too many at once"),
+            Some(limit) => (self.messages.iter().filter(runs).count() > limit as usize)
+                .then_some("too many at once"),
             None => behind_the_first.find(runs).map(|_| "out of order"),
         }
     }
@@ -106,7 +126,8 @@ impl Model for World {
 #[test]
 fn order_and_limits_always_hold_and_no_message_is_held_for_ever() {
     for limit in [None, Some(1), Some(2)] {
-        let events = explore(World { limit, ..World::default() }, &FAULTS).unwrap_or_else(|broken| panic!("{broken}"));
+        let events = explore(World { limit, ..World::default() }, &FAULTS)
+            .unwrap_or_else(|broken| panic!("{broken}"));
 
         assert!(FAULTS.iter().all(|fault| events.contains(fault)), "{events:?}");
     }
@@ -115,7 +136,9 @@ fn order_and_limits_always_hold_and_no_message_is_held_for_ever() {
 #[test]
 fn the_checks_find_a_claim_without_a_slot() {
     for (limit, broken) in [(None, "out of order"), (Some(2), "too many at once")] {
-        let found = explore(World { limit, claims_without_a_slot: true, ..World::default() }, &FAULTS).unwrap_err();
+        let found =
+            explore(World { limit, claims_without_a_slot: true, ..World::default() }, &FAULTS)
+                .unwrap_err();
 
         assert!(found.starts_with(broken), "{found}");
     }

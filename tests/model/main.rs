@@ -19,7 +19,10 @@ use protocol::{Event, MAX_ATTEMPTS, MAX_LAPSES, RELAYS, Rules, World};
 
 /// Visits every state, after normalizing it with `form`. Returns the number of states and the
 /// events that occurred, or the first step that breaks an invariant.
-fn explore<const N: usize>(rules: Rules, form: fn(World<N>) -> World<N>) -> Result<(u64, BTreeSet<Event>), String> {
+fn explore<const N: usize>(
+    rules: Rules,
+    form: fn(World<N>) -> World<N>,
+) -> Result<(u64, BTreeSet<Event>), String> {
     let start = form(World::new());
     let mut known = HashSet::from([start.packed()]);
     let mut waiting = VecDeque::from([start]);
@@ -50,7 +53,9 @@ fn check<const N: usize>(world: &World<N>, event: Event, next: &World<N>) -> Res
         // A message that has exhausted its attempts or lease expiries may be claimed, even
         // repeatedly if the response is lost. Only calling its handler breaks the rule.
         let is_called = event == Event::Claimed && row != new;
-        if is_called && (u32::from(new.attempts) > MAX_ATTEMPTS || u32::from(new.lapses) >= MAX_LAPSES) {
+        if is_called
+            && (u32::from(new.attempts) > MAX_ATTEMPTS || u32::from(new.lapses) >= MAX_LAPSES)
+        {
             return fail("a message that was spent is called");
         }
     }
@@ -60,8 +65,10 @@ fn check<const N: usize>(world: &World<N>, event: Event, next: &World<N>) -> Res
         Event::UnexplainedDuplicate => return fail("a message came twice without a cause"),
         _ => {}
     }
-    let at_work = next.relays.iter().filter(|relay| !relay.is_paused).filter_map(|relay| relay.task);
-    let at_work = at_work.filter(|task| task.is_trusted && task.result.is_none() && !task.was_discarded);
+    let at_work =
+        next.relays.iter().filter(|relay| !relay.is_paused).filter_map(|relay| relay.task);
+    let at_work =
+        at_work.filter(|task| task.is_trusted && task.result.is_none() && !task.was_discarded);
     let at_work: Vec<u8> = at_work.map(|task| task.message).collect();
     if at_work.len() == 2 && at_work[0] == at_work[1] {
         return fail("two relays work on one message, and both trust their leases");
@@ -100,7 +107,8 @@ fn the_invariants_hold_in_every_state_and_everything_can_end() {
     }
 }
 
-/// A reduced state must have the same successors as the state that it stands for, and break the same invariants.
+/// A reduced state must have the same successors as the state that it stands for, and break the
+/// same invariants.
 #[test]
 fn the_reduced_space_behaves_like_the_whole_space() {
     let start = World::<1>::new().sorted();
@@ -109,8 +117,10 @@ fn the_reduced_space_behaves_like_the_whole_space() {
     while let Some(world) = waiting.pop_front() {
         let [whole, reduced] = [world, world.reduced()].map(|world| {
             let next = world.next(Rules::AsBuilt).into_iter();
-            next.map(|(event, next)| (next.reduced().packed(), check(&world, event, &next).is_err()))
-                .collect::<BTreeSet<_>>()
+            next.map(|(event, next)| {
+                (next.reduced().packed(), check(&world, event, &next).is_err())
+            })
+            .collect::<BTreeSet<_>>()
         });
         assert_eq!(whole, reduced, "{world:?} is not {:?}", world.reduced());
         for (_, next) in world.next(Rules::AsBuilt) {
@@ -120,7 +130,8 @@ fn the_reduced_space_behaves_like_the_whole_space() {
             }
         }
     }
-    let (stand, ..) = explore::<1>(Rules::AsBuilt, World::reduced).unwrap_or_else(|broken| panic!("{broken}"));
+    let (stand, ..) =
+        explore::<1>(Rules::AsBuilt, World::reduced).unwrap_or_else(|broken| panic!("{broken}"));
     assert!(stand < known.len() as u64, "the reduction merges no states");
 }
 

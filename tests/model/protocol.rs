@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use outboxd_core::{
-    Attempt, Blame, Claim, Jitter, LeaseId, Message, MessageId, Order, Outcome, Payload, Reason, RetryPolicy,
-    Transition, admit, decide,
+    Attempt, Blame, Claim, Jitter, LeaseId, Message, MessageId, Order, Outcome, Payload, Reason,
+    RetryPolicy, Transition, admit, decide,
 };
 use uuid::Uuid;
 
@@ -18,8 +18,8 @@ pub const MAX_MESSAGES: usize = 3;
 pub const MAX_ATTEMPTS: u32 = 3;
 pub const MAX_LAPSES: u32 = 2;
 
-/// The fence of a settle, and the leases that a relay trusts. All variants except the first are bugs, which the checks
-/// must find.
+/// The fence of a settle, and the leases that a relay trusts. All variants except the first are
+/// bugs, which the checks must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rules {
     AsBuilt,
@@ -57,8 +57,8 @@ pub enum Write {
     Dead,
 }
 
-/// A relay's work on one message. Lease ids never repeat, so the model only needs to know whether the task has the
-/// row's lease.
+/// A relay's work on one message. Lease ids never repeat, so the model only needs to know whether
+/// the task has the row's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Task {
     pub message: u8,
@@ -126,7 +126,14 @@ impl Event {
         use Event::*;
         !matches!(
             self,
-            ClaimResponseLost | SettleResponseLost | Failed | Crashed | Paused | Stopping | Discarded | Redriven
+            ClaimResponseLost
+                | SettleResponseLost
+                | Failed
+                | Crashed
+                | Paused
+                | Stopping
+                | Discarded
+                | Redriven
         )
     }
 }
@@ -173,7 +180,8 @@ impl<const N: usize> World<N> {
         if me.is_paused {
             let mut world = with(&|relay| relay.is_paused = false);
             if let Some(task) = &mut world.relays[relay].task {
-                task.is_trusted &= task.has_the_lease && !self.rows[task.message as usize].is_lease_expired;
+                task.is_trusted &=
+                    task.has_the_lease && !self.rows[task.message as usize].is_lease_expired;
             }
             next.push((Event::Resumed, world));
             return;
@@ -200,7 +208,8 @@ impl<const N: usize> World<N> {
                     let result = decided(outcome, task.attempt);
                     let mut world = with_task(Some(Task { result: Some(result), ..task }));
                     let row = &mut world.rows[task.message as usize];
-                    let is_duplicate = event == Event::Succeeded && row.has_succeeded && !row.may_repeat;
+                    let is_duplicate =
+                        event == Event::Succeeded && row.has_succeeded && !row.may_repeat;
                     row.has_succeeded |= event == Event::Succeeded;
                     let is_wrong = result == Write::Delivered && event != Event::Succeeded;
                     next.push(match (is_duplicate, is_wrong) {
@@ -212,13 +221,20 @@ impl<const N: usize> World<N> {
                 if !task.is_trusted {
                     next.push((Event::NoticedLostLease, with_task(None)));
                 }
-                self.renew(task, with_task(Some(Task { is_trusted: true, ..task })), with_task(None), next);
+                self.renew(
+                    task,
+                    with_task(Some(Task { is_trusted: true, ..task })),
+                    with_task(None),
+                    next,
+                );
             }
             Some(write) => {
                 let (found, world) = self.settled(task, write, rules);
                 let is_late = self.rows[task.message as usize].is_lease_expired;
                 let (event, unanswered) = match found {
-                    true if !task.has_the_lease => (Event::SettledWithoutLease, Event::SettledWithoutLease),
+                    true if !task.has_the_lease => {
+                        (Event::SettledWithoutLease, Event::SettledWithoutLease)
+                    }
                     true if is_late => (Event::SettledLate, Event::SettleResponseLost),
                     true => (Event::Settled, Event::SettleResponseLost),
                     false => (Event::Fenced, Event::SettleResponseLost),
@@ -248,8 +264,13 @@ impl<const N: usize> World<N> {
         // count would change nothing, since a refused message never gets an attempt back.
         let attempts = (row.attempts + 1).min(MAX_ATTEMPTS as u8 + 1);
         let lapses = (row.lapses + u8::from(has_lapsed)).min(MAX_LAPSES as u8);
-        world.rows[message] =
-            Row { state: RowState::Processing, attempts, lapses, is_lease_expired: false, ..self.rows[message] };
+        world.rows[message] = Row {
+            state: RowState::Processing,
+            attempts,
+            lapses,
+            is_lease_expired: false,
+            ..self.rows[message]
+        };
         next.push((Event::ClaimResponseLost, world));
         let refused = admit(&claim(attempts, lapses), &policy(), MAX_LAPSES).err();
         let (event, result) = match refused {
@@ -272,7 +293,13 @@ impl<const N: usize> World<N> {
 
     /// `kept` and `lost` are the worlds after the relay has learned that it has kept or lost its
     /// lease.
-    fn renew(&self, task: Task, mut kept: World<N>, lost: World<N>, next: &mut Vec<(Event, World<N>)>) {
+    fn renew(
+        &self,
+        task: Task,
+        mut kept: World<N>,
+        lost: World<N>,
+        next: &mut Vec<(Event, World<N>)>,
+    ) {
         if task.has_the_lease {
             kept.rows[task.message as usize].is_lease_expired = false;
             next.push((Event::Renewed, kept));
@@ -315,33 +342,45 @@ impl<const N: usize> World<N> {
     fn next_of_message(&self, message: usize, rules: Rules, next: &mut Vec<(Event, World<N>)>) {
         let row = self.rows[message];
         let mut world = *self;
-        let of_it =
-            |relay: &&Relay| relay.task.is_some_and(|task| task.message as usize == message && task.has_the_lease);
+        let of_it = |relay: &&Relay| {
+            relay.task.is_some_and(|task| task.message as usize == message && task.has_the_lease)
+        };
         let holder = self.relays.iter().find(of_it);
         match row.state {
             RowState::Processing if !row.is_lease_expired => {
                 // A relay trusts its lease for a shorter time than the database grants it, unless
                 // the relay has stalled.
-                let is_trusted =
-                    holder.is_some_and(|relay| !relay.is_paused && relay.task.is_some_and(|task| task.is_trusted));
+                let is_trusted = holder.is_some_and(|relay| {
+                    !relay.is_paused && relay.task.is_some_and(|task| task.is_trusted)
+                });
                 if !is_trusted || rules == Rules::TrustsTooLong {
                     world.rows[message] = Row { is_lease_expired: true, may_repeat: true, ..row };
-                    let in_a_call = holder.and_then(|relay| relay.task).is_some_and(|task| task.result.is_none());
-                    next.push((if in_a_call { Event::LeaseExpiredDuringCall } else { Event::LeaseExpired }, world));
+                    let in_a_call = holder
+                        .and_then(|relay| relay.task)
+                        .is_some_and(|task| task.result.is_none());
+                    next.push((
+                        if in_a_call { Event::LeaseExpiredDuringCall } else { Event::LeaseExpired },
+                        world,
+                    ));
                 }
             }
             RowState::Dead => {
                 let pending = RowState::Pending;
-                world.rows[message] = Row { state: pending, attempts: 0, lapses: 0, may_repeat: true, ..row };
+                world.rows[message] =
+                    Row { state: pending, attempts: 0, lapses: 0, may_repeat: true, ..row };
                 next.push((Event::Redriven, world));
             }
             _ => {}
         }
         if matches!(row.state, RowState::Pending | RowState::Processing) {
             world = *self;
-            world.rows[message] = Row { state: RowState::Dead, is_lease_expired: false, may_repeat: true, ..row };
+            world.rows[message] =
+                Row { state: RowState::Dead, is_lease_expired: false, may_repeat: true, ..row };
             for relay in &mut world.relays {
-                let task = relay.task.as_mut().filter(|task| task.message as usize == message && task.has_the_lease);
+                let task = relay
+                    .task
+                    .as_mut()
+                    .filter(|task| task.message as usize == message && task.has_the_lease);
                 task.into_iter().for_each(|task| task.was_discarded = true);
             }
             world.forget_leases_of(message);
@@ -351,7 +390,8 @@ impl<const N: usize> World<N> {
 
     fn forget_leases_of(&mut self, message: usize) {
         for relay in &mut self.relays {
-            if let Some(task) = relay.task.as_mut().filter(|task| task.message as usize == message) {
+            if let Some(task) = relay.task.as_mut().filter(|task| task.message as usize == message)
+            {
                 task.has_the_lease = false;
             }
         }
@@ -369,10 +409,14 @@ fn outcomes(is_stopping: bool) -> Vec<(Event, Outcome)> {
         (Event::Succeeded, Outcome::Success),
         (Event::Failed, Outcome::Retry { error: error(), after: None }),
         (Event::Failed, Outcome::Cancel { error: error() }),
-        (Event::Failed, Outcome::Fault { reason: Reason::Trap, error: error(), blame: Blame::Plugin }),
+        (
+            Event::Failed,
+            Outcome::Fault { reason: Reason::Trap, error: error(), blame: Blame::Plugin },
+        ),
     ];
     if is_stopping {
-        let interrupted = Outcome::Fault { reason: Reason::Interrupted, error: error(), blame: Blame::Host };
+        let interrupted =
+            Outcome::Fault { reason: Reason::Interrupted, error: error(), blame: Blame::Host };
         outcomes.push((Event::Interrupted, interrupted));
     }
     outcomes
@@ -395,8 +439,14 @@ fn claim(attempts: u8, lapses: u8) -> Claim {
     let payload = Payload::Bytes(Vec::new());
     let topic = String::new();
     let headers = Vec::new();
-    let message =
-        Message { id: MessageId(Uuid::nil()), topic: topic.into(), key: None, payload, headers, created_at_ms: 0 };
+    let message = Message {
+        id: MessageId(Uuid::nil()),
+        topic: topic.into(),
+        key: None,
+        payload,
+        headers,
+        created_at_ms: 0,
+    };
     let attempt = Attempt(attempts.into());
     let lapses = lapses.into();
     Claim {

@@ -2,25 +2,34 @@
 //! effect are forgotten, and states that differ only in numbering are merged. `main.rs` checks this
 //! reduction against the full state space of one message.
 
-use crate::protocol::{MAX_ATTEMPTS, MAX_LAPSES, MAX_MESSAGES, RELAYS, Relay, Row, RowState, Task, World, Write};
+use crate::protocol::{
+    MAX_ATTEMPTS, MAX_LAPSES, MAX_MESSAGES, RELAYS, Relay, Row, RowState, Task, World, Write,
+};
 
 impl<const N: usize> World<N> {
-    /// The state that stands for this one and all others that behave alike, under the rules as built.
+    /// The state that stands for this one and all others that behave alike, under the rules as
+    /// built.
     pub fn reduced(mut self) -> Self {
         for (message, row) in self.rows.iter_mut().enumerate() {
             row.forget_counts();
-            let at_work =
-                self.relays.iter().filter_map(|relay| relay.task).any(|task| task.message as usize == message);
+            let at_work = self
+                .relays
+                .iter()
+                .filter_map(|relay| relay.task)
+                .any(|task| task.message as usize == message);
             if !at_work {
                 row.forget_successes();
             }
         }
         for relay in &mut self.relays {
             let is_paused = relay.is_paused;
-            relay.task = relay.task.map(|task| task.reduced(self.rows[task.message as usize], is_paused));
+            relay.task =
+                relay.task.map(|task| task.reduced(self.rows[task.message as usize], is_paused));
         }
         let named = (0..N).rev().fold(vec![self.sorted()], |worlds, last| {
-            let swapped = worlds.iter().flat_map(|world| (0..=last).map(|message| world.swapped(message, last)));
+            let swapped = worlds
+                .iter()
+                .flat_map(|world| (0..=last).map(|message| world.swapped(message, last)));
             swapped.collect()
         });
         named.into_iter().min_by_key(World::packed).expect("itself at least")
@@ -45,7 +54,10 @@ impl<const N: usize> World<N> {
         let rows = self.rows.iter().fold(0, |packed, row| {
             let flags = [row.is_lease_expired, row.has_succeeded, row.may_repeat];
             bits(
-                packed << 7 | u64::from(row.state as u8) << 5 | u64::from(row.attempts) << 2 | u64::from(row.lapses),
+                packed << 7
+                    | u64::from(row.state as u8) << 5
+                    | u64::from(row.attempts) << 2
+                    | u64::from(row.lapses),
                 flags,
             )
         });
@@ -53,7 +65,8 @@ impl<const N: usize> World<N> {
             let packed = bits(packed, [relay.is_paused, relay.is_stopping]);
             let Some(task) = relay.task else { return packed << 11 };
             let result = task.result.map_or(0, |write| 1 + write as u8);
-            let numbers = u64::from(task.message + 1) << 6 | u64::from(task.attempt) << 3 | u64::from(result);
+            let numbers =
+                u64::from(task.message + 1) << 6 | u64::from(task.attempt) << 3 | u64::from(result);
             bits(packed << 8 | numbers, [task.has_the_lease, task.was_discarded, task.is_trusted])
         })
     }
@@ -65,7 +78,8 @@ fn bits<const N: usize>(packed: u64, flags: [bool; N]) -> u64 {
 
 impl Row {
     fn forget_counts(&mut self) {
-        let is_exhausted = u32::from(self.attempts) > MAX_ATTEMPTS || u32::from(self.lapses) >= MAX_LAPSES;
+        let is_exhausted =
+            u32::from(self.attempts) > MAX_ATTEMPTS || u32::from(self.lapses) >= MAX_LAPSES;
         match self.state {
             // Nobody claims a finished message, and a redrive resets the counts.
             RowState::Delivered | RowState::Dead => {
@@ -139,6 +153,7 @@ impl<const N: usize> World<N> {
             });
             task + u32::from(relay.is_paused) + u32::from(relay.is_stopping)
         };
-        self.rows.iter().enumerate().map(row).sum::<u32>() + self.relays.iter().map(relay).sum::<u32>()
+        self.rows.iter().enumerate().map(row).sum::<u32>()
+            + self.relays.iter().map(relay).sum::<u32>()
     }
 }

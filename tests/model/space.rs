@@ -27,7 +27,10 @@ pub fn explore<M: Model>(start: M, faults: &[&str]) -> Result<BTreeSet<&'static 
             if !comes_from.contains_key(&next) {
                 waiting.push(next.clone());
             }
-            comes_from.entry(next).or_default().extend((!faults.contains(&event)).then(|| state.clone()));
+            comes_from
+                .entry(next)
+                .or_default()
+                .extend((!faults.contains(&event)).then(|| state.clone()));
         }
     }
     println!("{} states", comes_from.len());
@@ -35,5 +38,8 @@ pub fn explore<M: Model>(start: M, faults: &[&str]) -> Result<BTreeSet<&'static 
     while let Some(state) = waiting.pop() {
         waiting.extend(comes_from.remove(&state).unwrap_or_default());
     }
-    comes_from.keys().next().map_or(Ok(events), |stuck| Err(format!("nothing leads to an end from {stuck:?}")))
+    comes_from
+        .keys()
+        .next()
+        .map_or(Ok(events), |stuck| Err(format!("nothing leads to an end from {stuck:?}")))
 }

@@ -1,4 +1,5 @@
-//! `retry.at_most_once`: a write that may have arrived is not repeated, and everything else is retried as usual.
+//! `retry.at_most_once`: a write that may have arrived is not repeated, and everything else is
+//! retried as usual.
 
 mod chaos;
 mod edge_cases;
@@ -32,14 +33,16 @@ fn count(stage: &Stage, condition: &str) -> usize {
 
 #[track_caller]
 fn wait_until_finished(stage: &Stage) {
-    let is_finished = wait_for(PATIENCE, || count(stage, "state not in ('delivered', 'dead')") == 0);
+    let is_finished =
+        wait_for(PATIENCE, || count(stage, "state not in ('delivered', 'dead')") == 0);
     assert!(is_finished, "{}", stage.outboxd(&["messages", "list"]).ok());
 }
 
 /// Returns `delivered`, `dead REASON`, or the error of a message in doubt.
 fn end_of(stage: &Stage, id: &str) -> String {
     let message = stage.show(id);
-    let [state, reason, error] = ["state", "reason", "last_error"].map(|field| message[field].as_str());
+    let [state, reason, error] =
+        ["state", "reason", "last_error"].map(|field| message[field].as_str());
     match state.unwrap() {
         "dead" if is_in_doubt(reason, error) => error.unwrap().into(),
         "dead" => format!("dead {}", reason.unwrap()),
@@ -60,8 +63,8 @@ fn assert_end(stage: &Stage, id: &str, expected: &str) {
     assert!(matches(&end, expected), "expected {expected:?}, got {end:?}");
 }
 
-/// Responds to the first request for `/CASE/RESPONSE` as it says, and to later ones with 200. `/CASE/hung` tells whether `/CASE/hang`
-/// has arrived.
+/// Responds to the first request for `/CASE/RESPONSE` as it says, and to later ones with 200.
+/// `/CASE/hung` tells whether `/CASE/hang` has arrived.
 fn scripted_receiver() -> Receiver {
     let receiver = Receiver::start();
     let seen = Mutex::new(BTreeSet::new());
@@ -74,7 +77,9 @@ fn scripted_receiver() -> Receiver {
             _ if !is_first => Answer::status(200),
             "hang" => Answer::status(200).after(NEVER),
             "throttled" => Answer::status(503).header("retry-after", "1"),
-            status => Answer::status(status.parse().unwrap()).header("location", &format!("{case}/200")),
+            status => {
+                Answer::status(status.parse().unwrap()).header("location", &format!("{case}/200"))
+            }
         }
     });
     receiver
@@ -82,7 +87,11 @@ fn scripted_receiver() -> Receiver {
 
 fn writes_of(receiver: &Receiver, case: usize) -> usize {
     let prefix = format!("/{case}/");
-    receiver.received().iter().filter(|request| request.method != "GET" && request.path.starts_with(&prefix)).count()
+    receiver
+        .received()
+        .iter()
+        .filter(|request| request.method != "GET" && request.path.starts_with(&prefix))
+        .count()
 }
 
 const HANDLER: &str = "import * as o from 'outboxd';
@@ -127,7 +136,8 @@ const HTTP_CASES: &[(&str, &str, usize)] = &[
     ("await web(503)", "in doubt: *it got status 503", 1),
     ("sdk(302)", "in doubt: *it got status 302", 1),
     ("await web(307)", "in doubt: *it got status 307", 1),
-    // An SDK's own retries: after an error, after an abort, and after a timeout that leaves the request running.
+    // An SDK's own retries: after an error, after an abort, and after a timeout that leaves the
+    // request running.
     ("await ignored(() => web(502)); await web(200)", "in doubt: *it got status 502*no further write", 1),
     (
         "const abort = new AbortController(); const sent = ignored(() => web('hang', { signal: abort.signal }));
@@ -154,21 +164,27 @@ const HTTP_CASES: &[(&str, &str, usize)] = &[
 fn a_handler_is_retried_only_if_none_of_its_writes_can_have_arrived() {
     let stage = Stage::any();
     let receiver = scripted_receiver();
-    let cases = Vec::from_iter(HTTP_CASES.iter().map(|(code, ..)| format!("async () => {{ {code} }}")));
+    let cases =
+        Vec::from_iter(HTTP_CASES.iter().map(|(code, ..)| format!("async () => {{ {code} }}")));
     write(&stage, "sms.js", &HANDLER.replace("CASES", &cases.join(",\n")));
     let hosts = "grants.hosts = ['http://127.0.0.1:*', 'https://127.0.0.1:*']";
     write(&stage, "sms.toml", &format!("topics = ['sms']\n{AT_MOST_ONCE}{hosts}"));
     let closed = format!("http://127.0.0.1:{}/", reserve_port());
     let payload = |number| json!({ "number": number, "base": receiver.url(&format!("/{number}")), "closed": closed });
-    let ids = stage.publish_lines("sms", &Vec::from_iter((0..cases.len()).map(|number| payload(number).to_string())));
+    let ids = stage.publish_lines(
+        "sms",
+        &Vec::from_iter((0..cases.len()).map(|number| payload(number).to_string())),
+    );
 
     let _relay = stage.relay();
     wait_until_finished(&stage);
 
-    let wrong = HTTP_CASES.iter().zip(&ids).enumerate().filter_map(|(number, ((code, expected, writes), id))| {
-        let got = (end_of(&stage, id), writes_of(&receiver, number));
-        (!matches(&got.0, expected) || got.1 != *writes).then(|| format!("{code}: {got:?}"))
-    });
+    let wrong = HTTP_CASES.iter().zip(&ids).enumerate().filter_map(
+        |(number, ((code, expected, writes), id))| {
+            let got = (end_of(&stage, id), writes_of(&receiver, number));
+            (!matches(&got.0, expected) || got.1 != *writes).then(|| format!("{code}: {got:?}"))
+        },
+    );
     let wrong = Vec::from_iter(wrong);
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
@@ -177,12 +193,21 @@ fn a_handler_is_retried_only_if_none_of_its_writes_can_have_arrived() {
 fn a_webhook_is_retried_only_after_a_refusal() {
     let stage = Stage::any();
     let mut receiver = scripted_receiver();
-    write(&stage, "sms.toml", &format!("{}{AT_MOST_ONCE}retry.max_attempts = 999", webhook(&receiver.url("/0/{key}"))));
+    write(
+        &stage,
+        "sms.toml",
+        &format!("{}{AT_MOST_ONCE}retry.max_attempts = 999", webhook(&receiver.url("/0/{key}"))),
+    );
     let cases = [("200", "delivered", 1), ("408", "delivered", 2), ("throttled", "delivered", 2)];
-    let cases =
-        [cases, [("307", "in doubt: *307", 1), ("500", "in doubt: *500", 1), ("504", "in doubt: *504", 1)]].concat();
+    let cases = [
+        cases,
+        [("307", "in doubt: *307", 1), ("500", "in doubt: *500", 1), ("504", "in doubt: *504", 1)],
+    ]
+    .concat();
     let publish = |key: &str| stage.publish_lines_of_key("sms", key, &["{}".into()]).remove(0);
-    let arrivals = |receiver: &Receiver, id: &str| receiver.received().iter().filter(|one| one.id() == id).count();
+    let arrivals = |receiver: &Receiver, id: &str| {
+        receiver.received().iter().filter(|one| one.id() == id).count()
+    };
     let ids = Vec::from_iter(cases.iter().map(|(response, ..)| publish(response)));
     receiver.stop();
     let relay = stage.relay();
@@ -208,14 +233,26 @@ fn an_endpoints_error_is_in_doubt_but_its_410_is_not() {
     let receiver = scripted_receiver();
     let manifest = "component = 'builtin:webhook'\ntopics = ['sms']\nendpoints.tenant = '{key}'\n";
     write(&stage, "sms.toml", &format!("{manifest}{LOOPBACK}{AT_MOST_ONCE}"));
-    let [broken, gone] = ["/0/500", "/0/410"].map(|path| add_endpoint(&stage, &receiver.url(path), &["*"]));
+    let [broken, gone] =
+        ["/0/500", "/0/410"].map(|path| add_endpoint(&stage, &receiver.url(path), &["*"]));
     stage.publish_lines_of_key("sms", "acme", &["{}".into()]);
 
     stage.outboxd(&["run", "--once"]).ok();
 
-    for (endpoint, expected) in [(broken, "in doubt: *status 500"), (gone, "dead endpoint-disabled")] {
-        let listed =
-            stage.outboxd(&["messages", "list", "--topic", "sms/@endpoints", "--key", &endpoint, "--json"]).ok();
+    for (endpoint, expected) in
+        [(broken, "in doubt: *status 500"), (gone, "dead endpoint-disabled")]
+    {
+        let listed = stage
+            .outboxd(&[
+                "messages",
+                "list",
+                "--topic",
+                "sms/@endpoints",
+                "--key",
+                &endpoint,
+                "--json",
+            ])
+            .ok();
         let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
         assert_end(&stage, listed[0]["id"].as_str().unwrap(), expected);
     }
@@ -227,11 +264,18 @@ fn rejected_follow_ups_put_an_accepted_write_in_doubt() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     let trigger = "create trigger no_receipts before insert on outbox when new.topic = 'receipts'";
-    sql::execute(&stage.database, &format!("{trigger} begin select raise(abort, 'no receipts'); end"));
+    sql::execute(
+        &stage.database,
+        &format!("{trigger} begin select raise(abort, 'no receipts'); end"),
+    );
     let source = "import * as o from 'outboxd';
         export function handle(message) { o.post(o.jsonOf(message), {}); o.publish('receipts', {}); }";
     write(&stage, "sms.js", source);
-    write(&stage, "sms.toml", &format!("topics = ['sms']\ngrants.publish = ['receipts']\n{LOOPBACK}{AT_MOST_ONCE}"));
+    write(
+        &stage,
+        "sms.toml",
+        &format!("topics = ['sms']\ngrants.publish = ['receipts']\n{LOOPBACK}{AT_MOST_ONCE}"),
+    );
     let id = stage.publish("sms", &json!(receiver.url("/")).to_string());
 
     let _relay = stage.relay();
@@ -246,7 +290,11 @@ fn a_shutdown_puts_only_the_calls_that_outlast_its_grace_period_in_doubt() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200).after(Duration::from_millis(500)));
-    write(&stage, "sms.toml", &format!("{}{AT_MOST_ONCE}limits.concurrency = 4", webhook(&receiver.url("/"))));
+    write(
+        &stage,
+        "sms.toml",
+        &format!("{}{AT_MOST_ONCE}limits.concurrency = 4", webhook(&receiver.url("/"))),
+    );
     stage.publish_lines("sms", &vec!["{}".into(); 8]);
     let relay = stage.relay();
     assert!(wait_for(PATIENCE, || receiver.count() > 0));
@@ -272,7 +320,8 @@ fn a_shutdown_puts_only_the_calls_that_outlast_its_grace_period_in_doubt() {
 #[test]
 fn plugin_check_rejects_features_that_conflict_with_at_most_once() {
     let stage = Stage::any();
-    let brokers = "[brokers]\nevents = { url = 'nats://127.0.0.1:1' }\nmail = { url = 'smtp://127.0.0.1:1' }";
+    let brokers =
+        "[brokers]\nevents = { url = 'nats://127.0.0.1:1' }\nmail = { url = 'smtp://127.0.0.1:1' }";
     stage.configure(&format!("tcp = ['127.0.0.1:1']\n{brokers}"));
     let check = |more: &str| {
         write(&stage, "sms.toml", &format!("topics = ['sms']\n{AT_MOST_ONCE}{more}"));

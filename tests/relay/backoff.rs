@@ -20,7 +20,11 @@ fn first_wait_s(answer: fn() -> Answer) -> f64 {
     stage.install("webhook", &guests::plugin("webhook"), &manifest);
     let id = stage.publish("orders", "{}");
     let _relay = stage.relay();
-    assert!(wait_for(PATIENCE, || !stage.show(&id)["last_error"].is_null()), "{:#}", stage.show(&id));
+    assert!(
+        wait_for(PATIENCE, || !stage.show(&id)["last_error"].is_null()),
+        "{:#}",
+        stage.show(&id)
+    );
     let message = stage.show(&id);
     let ms = |value: &serde_json::Value| value.as_f64().unwrap_or_else(|| panic!("{message:#}"));
     (ms(&message["available_at_ms"]) - ms(&message["history"][0]["at_ms"])) / 1000.0

@@ -19,8 +19,13 @@ fn a_message_without_a_plugin_waits_as_unrouted_and_uses_no_attempt() {
     stage.outboxd(&["run", "--once"]).ok();
 
     let message = stage.show(&id);
-    assert_eq!((&message["state"], &message["attempts"]), (&"pending".into(), &0.into()), "{message:#}");
-    let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+    assert_eq!(
+        (&message["state"], &message["attempts"]),
+        (&"pending".into(), &0.into()),
+        "{message:#}"
+    );
+    let stats: Value =
+        serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
     assert_eq!(stats[0]["unrouted"], true, "{stats:#}");
     assert!(stage.outboxd(&["stats"]).ok().contains("unrouted"));
 }
@@ -37,7 +42,8 @@ fn publish_rejects_a_payload_that_is_not_json() {
 fn a_nul_is_refused_at_publish_naming_the_field(stage: Stage) {
     use outboxd_client::NewMessage;
     let url = stage.database.clone();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let plain = || NewMessage::from_json("orders", "{}");
     for (field, message) in [
         ("topic", NewMessage::from_json("or\0ders", "{}")),
@@ -45,7 +51,12 @@ fn a_nul_is_refused_at_publish_naming_the_field(stage: Stage) {
         ("header", plain().header("x\0", "y")),
         ("header", plain().header("x", "y\0")),
     ] {
-        let refused = runtime.block_on(outboxd_client::standalone::publish(&url, "outbox", 1 << 20, vec![message]));
+        let refused = runtime.block_on(outboxd_client::standalone::publish(
+            &url,
+            "outbox",
+            1 << 20,
+            vec![message],
+        ));
 
         let complaint = refused.expect_err("a NUL").to_string();
         assert!(complaint.contains(field) && complaint.contains("NUL"), "{complaint}");
@@ -58,7 +69,8 @@ fn an_oversize_payload_is_refused_at_publish() {
     let file = stage.path().join("large.json");
     std::fs::write(&file, format!("\"{}\"", "x".repeat(1 << 20))).expect("written");
 
-    let complaint = stage.outboxd(&["publish", "orders", "--file", &file.display().to_string()]).fails(1);
+    let complaint =
+        stage.outboxd(&["publish", "orders", "--file", &file.display().to_string()]).fails(1);
 
     assert!(complaint.contains("1048578 bytes") && complaint.contains("1048576"), "{complaint}");
 }
@@ -69,7 +81,8 @@ fn publish_strips_a_byte_order_mark_from_the_payload() {
     std::fs::write(stage.path().join("marked.json"), "\u{feff}[1]").expect("written");
 
     let from_file = stage.outboxd(&["publish", "orders", "--file", "marked.json"]).ok();
-    let from_lines = stage.publish_each(&["publish", "orders", "--lines"], &["\u{feff}[1]\r\n".into()]);
+    let from_lines =
+        stage.publish_each(&["publish", "orders", "--lines"], &["\u{feff}[1]\r\n".into()]);
 
     let clean = stage.show(&stage.publish("orders", "[1]"));
     for id in [from_file.trim(), &from_lines[0]] {
@@ -77,7 +90,8 @@ fn publish_strips_a_byte_order_mark_from_the_payload() {
     }
 }
 
-/// Finds the log line about a bad file in the plugins folder, while the relay delivers with a good plugin.
+/// Finds the log line about a bad file in the plugins folder, while the relay delivers with a good
+/// plugin.
 fn log_line_about(name: &str, content: &[u8]) -> String {
     let stage = Stage::sqlite();
     stage.install_verbs("");
@@ -89,7 +103,11 @@ fn log_line_about(name: &str, content: &[u8]) -> String {
     let mut line = String::new();
     let found = wait_for(PATIENCE, || {
         let log = relay.log();
-        line = log.lines().find(|line| line.contains(&format!("{name}.wasm"))).unwrap_or_default().to_owned();
+        line = log
+            .lines()
+            .find(|line| line.contains(&format!("{name}.wasm")))
+            .unwrap_or_default()
+            .to_owned();
         !line.is_empty()
     });
     assert!(found, "nothing was said of {name}.wasm:\n{}", relay.log());
@@ -119,7 +137,8 @@ fn the_error_for_a_component_of_another_world_names_the_missing_export() {
 
 #[test]
 fn the_error_for_an_unsupported_interface_version_names_both_versions() {
-    let line = log_line_about("newer", &std::fs::read(guests::guest("wrong-version")).expect("built"));
+    let line =
+        log_line_about("newer", &std::fs::read(guests::guest("wrong-version")).expect("built"));
 
     assert!(line.contains("2.0.0") && line.contains("1.3"), "{line}");
 }
@@ -131,7 +150,10 @@ fn the_error_for_an_unknown_key_has_its_line_and_suggests_a_similar_key() {
 
     let complaint = stage.outboxd(&["run", "--once"]).fails(2);
 
-    assert!(complaint.contains("outboxd.toml:2:") && complaint.contains("\"concurrency\""), "{complaint}");
+    assert!(
+        complaint.contains("outboxd.toml:2:") && complaint.contains("\"concurrency\""),
+        "{complaint}"
+    );
 }
 
 #[test]
@@ -173,9 +195,16 @@ fn sigterm_stops_a_relay_that_waits_for_a_silent_database() {
 fn no_output_shows_the_databases_password() {
     let stage = Stage::sqlite();
 
-    for args in [&["run", "--once"][..], &["stats"], &["migrate"], &["publish", "a", "--payload", "{}"]] {
-        let args = [args, &["--database", "postgres://shop:s3cret-canary@127.0.0.1:1/none"]].concat();
+    for args in
+        [&["run", "--once"][..], &["stats"], &["migrate"], &["publish", "a", "--payload", "{}"]]
+    {
+        let args =
+            [args, &["--database", "postgres://shop:s3cret-canary@127.0.0.1:1/none"]].concat();
         let finished = stage.outboxd(&args);
-        assert!(!finished.stderr.contains("s3cret-canary") && !finished.stdout.contains("s3cret-canary"), "{args:?}");
+        assert!(
+            !finished.stderr.contains("s3cret-canary")
+                && !finished.stdout.contains("s3cret-canary"),
+            "{args:?}"
+        );
     }
 }

@@ -17,17 +17,23 @@ fn messages_to_a_denied_host_delay_no_others() {
     stage.install("webhook", &guests::plugin("webhook"), &manifest);
     let publish = |endpoint: &str| {
         let endpoint = format!("endpoint={endpoint}");
-        let published = stage.outboxd(&["publish", "hooks", "--payload", "{}", "--header", &endpoint]);
+        let published =
+            stage.outboxd(&["publish", "hooks", "--payload", "{}", "--header", &endpoint]);
         published.ok().trim().to_owned()
     };
-    let refused: Vec<String> = (0..20).map(|_| publish("https://hooks.example.com/refused")).collect();
+    let refused: Vec<String> =
+        (0..20).map(|_| publish("https://hooks.example.com/refused")).collect();
     let fine = publish(&receiver.url("/fine"));
 
     let _relay = stage.relay();
 
     stage.wait_until(&fine, "delivered");
     let refused = stage.wait_until(&refused[0], "dead");
-    assert_eq!((&refused["reason"], &refused["attempts"]), (&"retry".into(), &3.into()), "{refused:#}");
+    assert_eq!(
+        (&refused["reason"], &refused["attempts"]),
+        (&"retry".into(), &3.into()),
+        "{refused:#}"
+    );
 }
 
 #[test]

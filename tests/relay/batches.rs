@@ -29,7 +29,10 @@ fn install(stage: &Stage, receiver: &Receiver, keys: &str) {
 
 /// Publishes `count` rows, of which those in `special` do something else than succeed.
 fn publish(stage: &Stage, count: usize, special: &[(usize, &str)]) -> Vec<String> {
-    let row = |n| json!({ "n": n, "do": special.iter().find(|(at, _)| *at == n).map(|(_, what)| what) }).to_string();
+    let row = |n| {
+        json!({ "n": n, "do": special.iter().find(|(at, _)| *at == n).map(|(_, what)| what) })
+            .to_string()
+    };
     stage.publish_lines("rows", &(0..count).map(row).collect::<Vec<_>>())
 }
 
@@ -42,13 +45,16 @@ fn sizes(receiver: &Receiver) -> Vec<usize> {
 }
 
 fn listed(stage: &Stage, state: &str) -> Vec<Value> {
-    serde_json::from_str(&stage.outboxd(&["messages", "list", "--json", "--state", state, "--limit", "9999"]).ok())
-        .unwrap()
+    serde_json::from_str(
+        &stage.outboxd(&["messages", "list", "--json", "--state", state, "--limit", "9999"]).ok(),
+    )
+    .unwrap()
 }
 
 fn assert_delivered_at_first_attempt(stage: &Stage, count: usize) {
     stage.wait_until_delivered(count);
-    let retried: Vec<_> = listed(stage, "delivered").into_iter().filter(|message| message["attempts"] != 1).collect();
+    let retried: Vec<_> =
+        listed(stage, "delivered").into_iter().filter(|message| message["attempts"] != 1).collect();
     assert!(retried.is_empty(), "{retried:?}");
 }
 
@@ -73,7 +79,8 @@ fn a_batch_has_one_message_of_each_ordered_key() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     install(&stage, &receiver, "ordered = true\nbatch = { count = 100, wait = \"200ms\" }");
-    let payloads = [json!({ "n": 0 }), json!({ "n": 1, "do": "retry" }), json!({ "n": 2 })].map(|row| row.to_string());
+    let payloads = [json!({ "n": 0 }), json!({ "n": 1, "do": "retry" }), json!({ "n": 2 })]
+        .map(|row| row.to_string());
     for key in ["a", "b", "c", "d", "e", "f"] {
         stage.publish_lines_of_key("rows", key, &payloads);
     }
@@ -83,9 +90,13 @@ fn a_batch_has_one_message_of_each_ordered_key() {
 
     let batches: Vec<Vec<Value>> = receiver.received().iter().map(rows).collect();
     for batch in &batches {
-        assert_eq!(batch.iter().map(|row| row["key"].as_str()).collect::<BTreeSet<_>>().len(), batch.len());
+        assert_eq!(
+            batch.iter().map(|row| row["key"].as_str()).collect::<BTreeSet<_>>().len(),
+            batch.len()
+        );
     }
-    let of_one_key: Vec<_> = batches.iter().flatten().filter(|row| row["key"] == "c").map(|row| &row["n"]).collect();
+    let of_one_key: Vec<_> =
+        batches.iter().flatten().filter(|row| row["key"] == "c").map(|row| &row["n"]).collect();
     assert_eq!(of_one_key, [0, 1, 1, 2]);
     assert!(batches.len() < 24, "no batch had several keys");
 }
@@ -105,7 +116,10 @@ fn backlogs_of_ordered_keys_arrive_in_order_and_in_large_batches() {
 
     let rows: Vec<Value> = receiver.received().iter().flat_map(rows).collect();
     for key in 0..20 {
-        let of_key = rows.iter().filter(|row| row["key"] == format!("k{key}")).map(|row| row["n"].as_u64().unwrap());
+        let of_key = rows
+            .iter()
+            .filter(|row| row["key"] == format!("k{key}"))
+            .map(|row| row["n"].as_u64().unwrap());
         assert_eq!(Vec::from_iter(of_key), Vec::from_iter(0..20));
     }
     assert!(receiver.count() <= 100, "{:?}", sizes(&receiver));
@@ -122,7 +136,11 @@ fn a_message_that_breaks_its_batch_dies_alone_and_does_not_park_the_plugin() {
     let relay = stage.relay();
     assert_delivered_at_first_attempt(&stage, 4);
 
-    for (id, words) in [(&first[0], "a bad row"), (&first[2], "2 outcomes for a batch of 1"), (&first[7], "(limits.")] {
+    for (id, words) in [
+        (&first[0], "a bad row"),
+        (&first[2], "2 outcomes for a batch of 1"),
+        (&first[7], "(limits."),
+    ] {
         let dead = stage.wait_until(id, "dead");
         assert!(dead["last_error"].to_string().contains(words), "{dead:#}");
     }
@@ -155,7 +173,9 @@ fn a_handler_that_saves_a_checkpoint_is_parked_and_uses_no_attempt() {
     stage.publish_lines("rows", &vec![json!({ "do": "save" }).to_string(); 50]);
     let relay = stage.relay();
 
-    relay.wait_for_log("failures that sent nothing use no attempts: a batch call cannot save a checkpoint");
+    relay.wait_for_log(
+        "failures that sent nothing use no attempts: a batch call cannot save a checkpoint",
+    );
 
     assert!(relay.terminate().0.success());
     assert_eq!((listed(&stage, "pending").len(), receiver.count()), (50, 0));
@@ -223,7 +243,8 @@ fn batches_of_retries_that_hang_leave_a_call_for_a_new_message() {
     // The plugin has four calls, and the fourth retry gets none.
     for requests in [2, 4, 6, 7] {
         let failing = publish(&stage, 1, &[(0, "retry")]);
-        assert!(wait_for(PATIENCE, || stage.show(&failing[0])["attempts"] == 2 && receiver.count() == requests));
+        assert!(wait_for(PATIENCE, || stage.show(&failing[0])["attempts"] == 2
+            && receiver.count() == requests));
     }
 
     stage.wait_until(&publish(&stage, 1, &[])[0], "delivered");
@@ -258,10 +279,18 @@ fn hung_batches_block_no_other_plugin_and_a_lost_lease_releases_their_other_mess
 fn a_broken_canary_is_rolled_back_although_its_batch_exceeds_its_calls() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
-    install(&stage, &receiver, "batch = { count = 200, wait = \"300ms\" }\nrollout = { canary = 0.5, calls = 20 }");
+    install(
+        &stage,
+        &receiver,
+        "batch = { count = 200, wait = \"300ms\" }\nrollout = { canary = 0.5, calls = 20 }",
+    );
     let relay = stage.relay();
     relay.wait_for_log("delivering from");
-    fs::write(stage.plugins().join("rows.js"), "export function handleBatch() { throw new Error('broken'); }").unwrap();
+    fs::write(
+        stage.plugins().join("rows.js"),
+        "export function handleBatch() { throw new Error('broken'); }",
+    )
+    .unwrap();
     relay.wait_for_log("50 % of the messages");
 
     publish(&stage, 200, &[]);
@@ -278,7 +307,11 @@ fn a_request_to_slow_down_pauses_only_the_keys_of_failed_messages() {
         Some("busy") => Answer::status(429).header("retry-after", "600"),
         _ => Answer::status(200),
     });
-    install(&stage, &receiver, "ordered = true\nbatch = { count = 2, wait = \"2s\" }\nretry.max = \"1h\"");
+    install(
+        &stage,
+        &receiver,
+        "ordered = true\nbatch = { count = 2, wait = \"2s\" }\nretry.max = \"1h\"",
+    );
     for key in ["calm", "busy"] {
         stage.publish_lines_of_key("rows", key, &vec![json!({ "do": "alone" }).to_string(); 2]);
     }
@@ -326,7 +359,9 @@ fn a_batch_never_mixes_outboxes() {
     stages[0].outboxd(&["run", "--once"]).ok();
 
     for batch in receiver.received().iter().map(rows) {
-        assert!(ids.iter().any(|ids| batch.iter().all(|row| ids.iter().any(|id| row["id"] == *id))));
+        assert!(
+            ids.iter().any(|ids| batch.iter().all(|row| ids.iter().any(|id| row["id"] == *id)))
+        );
     }
     let sizes = sizes(&receiver);
     assert!(sizes.iter().sum::<usize>() == 300 && sizes.len() <= 10, "{sizes:?}");
@@ -346,12 +381,17 @@ fn test_cases_and_invoke_take_batches() {
     };
     let invoke = |payloads: &[&str]| {
         let payloads = payloads.iter().flat_map(|payload| ["--payload", payload]);
-        stage
-            .outboxd(&["plugin", "invoke", "plugins/rows.js", "--json"].into_iter().chain(payloads).collect::<Vec<_>>())
+        stage.outboxd(
+            &["plugin", "invoke", "plugins/rows.js", "--json"]
+                .into_iter()
+                .chain(payloads)
+                .collect::<Vec<_>>(),
+        )
     };
 
-    let (passed, said) =
-        test(json!({ "outcomes": [{ "outcome": "success" }, { "outcome": "cancel", "error": "rejected" }] }));
+    let (passed, said) = test(
+        json!({ "outcomes": [{ "outcome": "success" }, { "outcome": "cancel", "error": "rejected" }] }),
+    );
     assert!(passed, "{said}");
     for (expect, words) in [
         (json!({ "outcome": "success" }), "message 2: expected success, got cancel"),
@@ -362,7 +402,10 @@ fn test_cases_and_invoke_take_batches() {
     }
     let invoked = invoke(&["{}", r#"{"do": "cancel"}"#]);
     let printed: Value = serde_json::from_str(&invoked.stdout).unwrap();
-    assert_eq!([&printed["outcomes"][0]["outcome"], &printed["outcomes"][1]["outcome"]], ["success", "cancel"]);
+    assert_eq!(
+        [&printed["outcomes"][0]["outcome"], &printed["outcomes"][1]["outcome"]],
+        ["success", "cancel"]
+    );
     assert!(invoked.fails(1).contains("1 of 2 messages were not delivered"));
     assert!(invoke(&["1", "2", "3"]).fails(2).contains("count of at least 3"));
     assert_eq!(sizes(&receiver), [2]);
@@ -378,7 +421,11 @@ fn a_plugin_without_a_batch_handler_is_rejected_at_load() {
     for file in ["plugins/verbs.wasm", "plugins/one.js"] {
         let checked = stage.outboxd(&["plugin", "check", file]);
 
-        assert!(!checked.status.success() && checked.stderr.contains("has no batch handler"), "{}", checked.stderr);
+        assert!(
+            !checked.status.success() && checked.stderr.contains("has no batch handler"),
+            "{}",
+            checked.stderr
+        );
     }
 }
 
@@ -388,11 +435,18 @@ fn the_guides_handler_cancels_the_rejected_rows() {
     let receiver = Receiver::start();
     let block = |language: &str| {
         let guide = include_str!("../../docs/guides/batches.md");
-        guide.split(&format!("```{language}\n")).nth(1).and_then(|rest| rest.split("```").next()).unwrap()
+        guide
+            .split(&format!("```{language}\n"))
+            .nth(1)
+            .and_then(|rest| rest.split("```").next())
+            .unwrap()
     };
     receiver.answer(|request| {
-        let rejected: Vec<_> =
-            rows(request).into_iter().filter(|row| row["data"]["n"] == 1).map(|row| row["id"].clone()).collect();
+        let rejected: Vec<_> = rows(request)
+            .into_iter()
+            .filter(|row| row["data"]["n"] == 1)
+            .map(|row| row["id"].clone())
+            .collect();
         Answer::status(200).body(json!({ "rejected": rejected }).to_string())
     });
     install(&stage, &receiver, "");

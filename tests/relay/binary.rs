@@ -1,4 +1,5 @@
-//! Binary payloads, from `outboxd publish` and from handlers to webhooks, and in what operators see.
+//! Binary payloads, from `outboxd publish` and from handlers to webhooks, and in what operators
+//! see.
 
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::{guests, wait_for};
@@ -56,7 +57,8 @@ fn bytes_reach_webhooks_signed_through_fan_out_and_follow_ups(stage: Stage) {
     }
     stage.publish(
         "verbs",
-        &json!({ "do": "publish", "topic": "orders", "bytes": 1 << 20, "content_type": PROTOBUF }).to_string(),
+        &json!({ "do": "publish", "topic": "orders", "bytes": 1 << 20, "content_type": PROTOBUF })
+            .to_string(),
     );
     payloads.push(bytes(1 << 20));
 
@@ -64,11 +66,15 @@ fn bytes_reach_webhooks_signed_through_fan_out_and_follow_ups(stage: Stage) {
 
     assert!(wait_for(PATIENCE, || receiver.count() == 8), "{} requests", receiver.count());
     for path in ["/billing", "/audit"] {
-        let mut received: Vec<_> = receiver.received().into_iter().filter(|request| request.path == path).collect();
+        let mut received: Vec<_> =
+            receiver.received().into_iter().filter(|request| request.path == path).collect();
         received.sort_by_key(|request| request.body.len());
         for (request, payload) in received.iter().zip(&payloads) {
             assert!(request.body == *payload, "{path}: {} bytes differ", payload.len());
-            assert_eq!((request.header("content-type"), request.verify(SECRET)), (Some(PROTOBUF), Ok(())));
+            assert_eq!(
+                (request.header("content-type"), request.verify(SECRET)),
+                (Some(PROTOBUF), Ok(()))
+            );
         }
     }
 }
@@ -83,24 +89,43 @@ fn a_binary_dead_letter_can_be_shown_safely_recorded_dry_run_and_redriven() {
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let dead = stage.wait_until(&id, "dead");
 
-    let fields = json!([dead["payload"], dead["payload_base64"], dead["content_type"], dead["payload_bytes"]]);
+    let fields = json!([
+        dead["payload"],
+        dead["payload_base64"],
+        dead["content_type"],
+        dead["payload_bytes"]
+    ]);
     assert_eq!(fields, json!([null, ORDER_BASE64, PROTOBUF, 16]));
     let shown = stage.outboxd(&["messages", "show", &id]).ok();
-    assert!(shown.contains("application/x-protobuf, 16 bytes") && shown.contains("|.....<b>.[2J....|"), "{shown}");
+    assert!(
+        shown.contains("application/x-protobuf, 16 bytes") && shown.contains("|.....<b>.[2J....|"),
+        "{shown}"
+    );
     let page = get(&relay.admin(), &format!("/messages/{id}"));
     assert!(page.contains("08 96 01 12") && page.contains("|.....&lt;b&gt;.[2J....|"), "{page}");
     assert!(get(&relay.admin(), "/messages?text=protobuf").contains(&id));
 
-    let mut case: Value = serde_json::from_str(&stage.outboxd(&["messages", "record", &id]).ok()).unwrap();
-    assert_eq!([&case["message"]["payload_base64"], &case["message"]["content_type"]], [ORDER_BASE64, PROTOBUF]);
-    assert!(stage.outboxd(&["messages", "record", &id, "--redact"]).fails(1).contains("binary and cannot be redacted"));
+    let mut case: Value =
+        serde_json::from_str(&stage.outboxd(&["messages", "record", &id]).ok()).unwrap();
+    assert_eq!(
+        [&case["message"]["payload_base64"], &case["message"]["content_type"]],
+        [ORDER_BASE64, PROTOBUF]
+    );
+    assert!(
+        stage
+            .outboxd(&["messages", "record", &id, "--redact"])
+            .fails(1)
+            .contains("binary and cannot be redacted")
+    );
     std::fs::create_dir(stage.plugins().join("orders.tests")).unwrap();
     for (body, passes) in [("AA==", false), (ORDER_BASE64, true)] {
         let headers = json!({ "content-type": PROTOBUF });
-        case["expect"]["requests"] =
-            json!([{ "method": "POST", "url": receiver.url("/orders"), "headers": headers, "body_base64": body }]);
+        case["expect"]["requests"] = json!([{ "method": "POST", "url": receiver.url("/orders"), "headers": headers, "body_base64": body }]);
         std::fs::write(stage.plugins().join("orders.tests/order.json"), case.to_string()).unwrap();
-        assert_eq!(stage.outboxd(&["plugin", "test", "plugins/orders.toml"]).status.success(), passes);
+        assert_eq!(
+            stage.outboxd(&["plugin", "test", "plugins/orders.toml"]).status.success(),
+            passes
+        );
     }
 
     stage.outboxd(&["plugin", "try", "plugins/orders.toml", &id, "--live", "--yes"]).ok();
@@ -119,7 +144,11 @@ fn a_binary_dead_letter_can_be_shown_safely_recorded_dry_run_and_redriven() {
     stage.wait_until(&id, "delivered");
     let received = receiver.received();
     assert_eq!(received.len(), 4);
-    assert!(received.iter().all(|request| request.body == ORDER && request.header("content-type") == Some(PROTOBUF)));
+    assert!(
+        received.iter().all(
+            |request| request.body == ORDER && request.header("content-type") == Some(PROTOBUF)
+        )
+    );
 }
 
 #[test]
@@ -128,7 +157,8 @@ fn invoke_prints_a_binary_follow_up_and_names_a_wrong_one() {
     install_publisher(&stage);
     let invoke = |bytes: usize, content_type: &str| -> Value {
         let order = json!({ "do": "publish", "topic": "orders", "bytes": bytes, "content_type": content_type });
-        let args = ["plugin", "invoke", "plugins/verbs.wasm", "--json", "--payload", &order.to_string()];
+        let args =
+            ["plugin", "invoke", "plugins/verbs.wasm", "--json", "--payload", &order.to_string()];
         serde_json::from_str(&stage.outboxd(&args).stdout).unwrap()
     };
 
@@ -136,7 +166,11 @@ fn invoke_prints_a_binary_follow_up_and_names_a_wrong_one() {
 
     assert_eq!([&published["payload_base64"], &published["content_type"]], ["AAEC", PROTOBUF]);
     assert!(invoke(3, "protobuf")["error"].to_string().contains("use a media type such as"));
-    assert!(invoke((1 << 20) + 1, PROTOBUF)["error"].to_string().contains("the payload has 1048577 bytes"));
+    assert!(
+        invoke((1 << 20) + 1, PROTOBUF)["error"]
+            .to_string()
+            .contains("the payload has 1048577 bytes")
+    );
 }
 
 #[test]
@@ -148,8 +182,16 @@ fn a_javascript_handler_reads_and_publishes_bytes() {
     std::fs::write(stage.plugins().join("orders.toml"), "grants.publish = [\"next\"]").unwrap();
     std::fs::write(stage.path().join("order.bin"), ORDER).unwrap();
 
-    let args =
-        ["plugin", "invoke", "plugins/orders.js", "--payload-file", "order.bin", "--content-type", PROTOBUF, "--json"];
+    let args = [
+        "plugin",
+        "invoke",
+        "plugins/orders.js",
+        "--payload-file",
+        "order.bin",
+        "--content-type",
+        PROTOBUF,
+        "--json",
+    ];
     let said: Value = serde_json::from_str(&stage.outboxd(&args).ok()).unwrap();
 
     assert_eq!(

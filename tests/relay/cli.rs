@@ -20,7 +20,16 @@ fn json(text: &str) -> Value {
 }
 
 fn publish_prints_the_id_and_show_prints_the_message(stage: Stage) {
-    let args = ["publish", "orders.created", "--payload", r#"{"n": 1}"#, "--key", "shop-7", "--header", "trace=abc"];
+    let args = [
+        "publish",
+        "orders.created",
+        "--payload",
+        r#"{"n": 1}"#,
+        "--key",
+        "shop-7",
+        "--header",
+        "trace=abc",
+    ];
     let id = stage.outboxd(&args).ok().trim().to_owned();
 
     let message = stage.show(&id);
@@ -45,15 +54,22 @@ fn a_second_publish_with_the_same_dedup_key_returns_the_first_id() {
 }
 
 fn lines_are_published_in_one_transaction(stage: Stage) {
-    let good = stage.publish_each(&["publish", "orders", "--lines"], &["{}".into(), "1".into(), "\"a\"".into()]);
+    let good = stage.publish_each(
+        &["publish", "orders", "--lines"],
+        &["{}".into(), "1".into(), "\"a\"".into()],
+    );
 
     assert_eq!(good.len(), 3);
     let file = stage.path().join("lines");
     std::fs::write(&file, "{}\n{broken\n").expect("written");
     let mut command = stage.command(&["publish", "orders", "--lines"]);
-    let output = command.stdin(std::fs::File::open(&file).expect("open")).output().expect("outboxd runs");
+    let output =
+        command.stdin(std::fs::File::open(&file).expect("open")).output().expect("outboxd runs");
     assert_eq!(output.status.code(), Some(1));
-    assert_eq!(json(&stage.outboxd(&["messages", "list", "--json"]).ok()).as_array().map(Vec::len), Some(3));
+    assert_eq!(
+        json(&stage.outboxd(&["messages", "list", "--json"]).ok()).as_array().map(Vec::len),
+        Some(3)
+    );
 }
 
 #[test]
@@ -66,11 +82,13 @@ fn the_memory_of_publish_does_not_grow_with_the_number_of_lines() {
         std::fs::write(&file, "{}\n".repeat(lines)).expect("written");
         let mut command = stage.command(&["publish", "orders", "--lines"]);
         let input = std::fs::File::open(&file).expect("open");
-        let mut publisher = command.stdin(input).stdout(Stdio::piped()).spawn().expect("outboxd runs");
+        let mut publisher =
+            command.stdin(input).stdout(Stdio::piped()).spawn().expect("outboxd runs");
         let mut stdout = publisher.stdout.take().expect("it is piped");
         // The output is larger than a pipe, so the process is still running.
         stdout.read_exact(&mut [0]).expect("an id");
-        let status = std::fs::read_to_string(format!("/proc/{}/status", publisher.id())).expect("a status");
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", publisher.id())).expect("a status");
         let ids = std::io::read_to_string(stdout).expect("ids").lines().count();
         assert!(publisher.wait().expect("it ends").success());
         assert_eq!(ids, lines);
@@ -91,11 +109,15 @@ fn messages_list_filters_and_paginates() {
     stage.publish_lines("b", &vec!["{}".into(); 2]);
 
     let all = json(&stage.outboxd(&["messages", "list", "--topic", "a", "--json"]).ok());
-    let page = json(&stage.outboxd(&["messages", "list", "--topic", "a", "--limit", "3", "--json"]).ok());
+    let page =
+        json(&stage.outboxd(&["messages", "list", "--topic", "a", "--limit", "3", "--json"]).ok());
     let last = page[2]["id"].as_str().expect("an id");
-    let rest = json(&stage.outboxd(&["messages", "list", "--topic", "a", "--after", last, "--json"]).ok());
+    let rest =
+        json(&stage.outboxd(&["messages", "list", "--topic", "a", "--after", last, "--json"]).ok());
 
-    let ids = |rows: &Value| rows.as_array().expect("rows").iter().map(|row| row["id"].clone()).collect::<Vec<_>>();
+    let ids = |rows: &Value| {
+        rows.as_array().expect("rows").iter().map(|row| row["id"].clone()).collect::<Vec<_>>()
+    };
     assert_eq!(ids(&all).len(), 5);
     assert_eq!([ids(&page), ids(&rest)].concat(), ids(&all));
     let dead = json(&stage.outboxd(&["messages", "list", "--state", "dead", "--json"]).ok());
@@ -133,8 +155,16 @@ fn a_dead_letter_is_redriven_and_delivered() {
 
     assert!(said.starts_with("1 dead letter"), "{said}");
     let message = stage.show(&id);
-    assert_eq!((&message["state"], &message["attempts"]), (&"pending".into(), &0.into()), "{message:#}");
-    assert_eq!(message["history"].as_array().map(Vec::len), Some(1), "the story goes on: {message:#}");
+    assert_eq!(
+        (&message["state"], &message["attempts"]),
+        (&"pending".into(), &0.into()),
+        "{message:#}"
+    );
+    assert_eq!(
+        message["history"].as_array().map(Vec::len),
+        Some(1),
+        "the story goes on: {message:#}"
+    );
     stage.outboxd(&["redrive"]).fails(2);
 }
 
@@ -146,7 +176,11 @@ fn discard_dead_letters_a_pending_message() {
     stage.outboxd(&["messages", "discard", &id]).ok();
 
     let message = stage.show(&id);
-    assert_eq!((&message["state"], &message["reason"]), (&"dead".into(), &"discarded".into()), "{message:#}");
+    assert_eq!(
+        (&message["state"], &message["reason"]),
+        (&"dead".into(), &"discarded".into()),
+        "{message:#}"
+    );
     stage.outboxd(&["messages", "discard", &id]).fails(1);
 }
 
@@ -212,11 +246,18 @@ fn on_a_terminal(stage: &Stage, args: &[&str]) -> String {
     outboxd_test_support::tools::linux_only();
     let outboxd = stage.command(args);
     let words = std::iter::once(outboxd.get_program()).chain(outboxd.get_args());
-    let line = words.map(|word| format!("'{}'", word.to_str().expect("text"))).collect::<Vec<_>>().join(" ");
-    let mut script = std::process::Command::new(outboxd_test_support::tools::program("script", "bsdutils"));
+    let line = words
+        .map(|word| format!("'{}'", word.to_str().expect("text")))
+        .collect::<Vec<_>>()
+        .join(" ");
+    let mut script =
+        std::process::Command::new(outboxd_test_support::tools::program("script", "bsdutils"));
     script.args(["--quiet", "--return", "--command", &line, "/dev/null"]).current_dir(stage.path());
-    script.envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?)))).env("TERM", "xterm");
-    let output = script.stdin(std::process::Stdio::null()).output().expect("script (Debian: bsdutils) runs");
+    script
+        .envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .env("TERM", "xterm");
+    let output =
+        script.stdin(std::process::Stdio::null()).output().expect("script (Debian: bsdutils) runs");
     let shown = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{shown}");
     shown
@@ -227,21 +268,32 @@ fn on_a_terminal(stage: &Stage, args: &[&str]) -> String {
 fn long_commands_show_progress_only_on_a_terminal() {
     let stage = Stage::sqlite();
     let ids = stage.publish_lines("orders", &vec!["{}".into(); 1200]);
-    let discard: Vec<&str> = ["messages", "discard"].into_iter().chain(ids.iter().map(String::as_str)).collect();
+    let discard: Vec<&str> =
+        ["messages", "discard"].into_iter().chain(ids.iter().map(String::as_str)).collect();
     stage.outboxd(&discard).ok();
 
-    let redriving = on_a_terminal(&stage, &["redrive", "--reason", "discarded", "--rate", "1000000/s", "--yes"]);
+    let redriving = on_a_terminal(
+        &stage,
+        &["redrive", "--reason", "discarded", "--rate", "1000000/s", "--yes"],
+    );
     stage.outboxd(&discard).ok();
     let deleting = on_a_terminal(&stage, &["purge", "--state", "dead", "--older-than", "0s"]);
     let piped = stage.outboxd(&["purge", "--state", "dead", "--older-than", "0s"]);
 
     assert!(
-        redriving.contains("redriving: ") && redriving.contains("1200 dead letters will be retried"),
+        redriving.contains("redriving: ")
+            && redriving.contains("1200 dead letters will be retried"),
         "{redriving}"
     );
-    assert!(deleting.contains("deleting: ") && deleting.contains("1200 dead messages deleted"), "{deleting}");
+    assert!(
+        deleting.contains("deleting: ") && deleting.contains("1200 dead messages deleted"),
+        "{deleting}"
+    );
     assert_eq!(piped.stdout, "0 dead messages deleted\n");
-    assert!(piped.stderr.starts_with("outboxd: this changes table") && piped.stderr.lines().count() == 1);
+    assert!(
+        piped.stderr.starts_with("outboxd: this changes table")
+            && piped.stderr.lines().count() == 1
+    );
 }
 
 #[test]

@@ -43,7 +43,9 @@ fn a_repeated_id_counts_once_and_redrive_reports_an_id_that_is_not_dead() {
 fn an_empty_variable_counts_as_not_set() {
     let stage = Stage::sqlite();
     let mut command = stage.command(&["stats"]);
-    for name in ["OUTBOXD_DATABASE", "OUTBOXD_TABLE", "OUTBOXD_PLUGINS", "OUTBOXD_LOG", "DATABASE_URL"] {
+    for name in
+        ["OUTBOXD_DATABASE", "OUTBOXD_TABLE", "OUTBOXD_PLUGINS", "OUTBOXD_LOG", "DATABASE_URL"]
+    {
         command.env(name, "");
     }
 
@@ -60,7 +62,8 @@ fn stats_reads_the_plugins_folder_from_an_environment_variable() {
     std::fs::write(folder.join("orders.wasm"), "").expect("written");
     stage.publish("orders", "{}");
 
-    let output = stage.command(&["stats"]).env("OUTBOXD_PLUGINS", &folder).output().expect("outboxd runs");
+    let output =
+        stage.command(&["stats"]).env("OUTBOXD_PLUGINS", &folder).output().expect("outboxd runs");
 
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && !said.contains("unrouted"), "{said}");
@@ -83,7 +86,8 @@ fn publish_names_the_line_that_is_not_json() {
     std::fs::write(&file, "{}\n\n{broken\n").expect("written");
 
     let mut command = stage.command(&["publish", "orders", "--lines"]);
-    let output = command.stdin(std::fs::File::open(&file).expect("open")).output().expect("outboxd runs");
+    let output =
+        command.stdin(std::fs::File::open(&file).expect("open")).output().expect("outboxd runs");
 
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(said.contains("line 3"), "{said}");
@@ -96,7 +100,11 @@ fn run_once_reports_a_message_without_a_plugin() {
 
     let finished = stage.outboxd(&["run", "--once"]);
 
-    assert!(finished.stderr.contains("no plugin of this relay handles topic \"orders\""), "{}", finished.stderr);
+    assert!(
+        finished.stderr.contains("no plugin of this relay handles topic \"orders\""),
+        "{}",
+        finished.stderr
+    );
     finished.ok();
 }
 
@@ -110,7 +118,8 @@ fn a_full_disk_on_stdout_fails_the_command_but_a_closed_reader_does_not() {
     drop(ours);
 
     let full = stage.command(&["stats"]).stdout(full).status().expect("outboxd runs");
-    let gone = stage.command(&["stats"]).stdout(OwnedFd::from(gone)).status().expect("outboxd runs");
+    let gone =
+        stage.command(&["stats"]).stdout(OwnedFd::from(gone)).status().expect("outboxd runs");
 
     assert_eq!((full.code(), gone.code()), (Some(1), Some(0)));
 }
@@ -121,7 +130,8 @@ fn a_closed_stderr_does_not_change_the_exit_code() {
     let (gone, ours) = UnixStream::pair().expect("a pair");
     drop(ours);
 
-    let status = stage.command(&["messages", "list", "--state", "ded"]).stderr(OwnedFd::from(gone)).status();
+    let status =
+        stage.command(&["messages", "list", "--state", "ded"]).stderr(OwnedFd::from(gone)).status();
 
     assert_eq!(status.expect("outboxd runs").code(), Some(2));
 }
@@ -138,7 +148,8 @@ fn a_blocked_stderr_does_not_stop_delivery() {
     log.set_nonblocking(false).expect("set");
 
     let mut command = stage.command(&["run", "--once"]);
-    let mut child = command.stderr(OwnedFd::from(log)).stdout(Stdio::null()).spawn().expect("outboxd starts");
+    let mut child =
+        command.stderr(OwnedFd::from(log)).stdout(Stdio::null()).spawn().expect("outboxd starts");
 
     let mut status = None;
     let ended = wait_for(PATIENCE, || {
@@ -161,14 +172,21 @@ fn a_relay_raises_its_open_file_limit_to_the_hard_limit() {
     let stage = Stage::sqlite();
     let outboxd = stage.command(&["run", "--admin", "127.0.0.1:0"]);
     let mut limited = std::process::Command::new("sh");
-    limited.args(["-c", r#"ulimit -S -n 200 && exec "$0" "$@""#]).arg(outboxd.get_program()).args(outboxd.get_args());
-    limited.envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?)))).current_dir(stage.path());
+    limited
+        .args(["-c", r#"ulimit -S -n 200 && exec "$0" "$@""#])
+        .arg(outboxd.get_program())
+        .args(outboxd.get_args());
+    limited
+        .envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .current_dir(stage.path());
 
     let relay = stage.spawn(limited);
     relay.health();
 
-    let limits = std::fs::read_to_string(format!("/proc/{}/limits", relay.pid())).expect("its limits");
-    let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).expect("a line");
+    let limits =
+        std::fs::read_to_string(format!("/proc/{}/limits", relay.pid())).expect("its limits");
+    let files =
+        limits.lines().find_map(|line| line.strip_prefix("Max open files")).expect("a line");
     let [soft, hard] = std::array::from_fn(|n| files.split_whitespace().nth(n));
     assert!(soft == hard && soft != Some("200"), "{files}");
 }

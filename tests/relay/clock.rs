@@ -12,7 +12,8 @@ fn expire_leases(stage: &Stage) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let mut connection = SqliteConnection::connect(&stage.database).await.expect("the outbox");
-        let leap = "update outbox set available_at = available_at - 3600000 where state = 'processing'";
+        let leap =
+            "update outbox set available_at = available_at - 3600000 where state = 'processing'";
         sqlx::query(leap).execute(&mut connection).await.expect("a leap");
     });
 }

@@ -27,11 +27,13 @@ fn install_webhook(stage: &Stage, receiver: &Receiver) {
 }
 
 fn run_once(stage: &Stage) {
-    let output = stage.command(&["run", "--once"]).env("SHOP_KEY", SECRET).output().expect("outboxd runs");
+    let output =
+        stage.command(&["run", "--once"]).env("SHOP_KEY", SECRET).output().expect("outboxd runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Publishes three messages: one commits, one is rolled back, one is rolled back to a savepoint before the commit.
+/// Publishes three messages: one commits, one is rolled back, one is rolled back to a savepoint
+/// before the commit.
 macro_rules! publish_three {
     ($connection:expr) => {{
         let outbox = Outbox::default();
@@ -39,14 +41,20 @@ macro_rules! publish_three {
         let connection = $connection;
 
         let mut transaction = connection.begin().await.expect("begins");
-        outboxd_client::publish(&mut transaction, &outbox, message("committed")).await.expect("published");
+        outboxd_client::publish(&mut transaction, &outbox, message("committed"))
+            .await
+            .expect("published");
         let mut savepoint = transaction.begin().await.expect("a savepoint");
-        outboxd_client::publish(&mut savepoint, &outbox, message("undone")).await.expect("published");
+        outboxd_client::publish(&mut savepoint, &outbox, message("undone"))
+            .await
+            .expect("published");
         savepoint.rollback().await.expect("rolled back");
         transaction.commit().await.expect("committed");
 
         let mut transaction = connection.begin().await.expect("begins");
-        outboxd_client::publish(&mut transaction, &outbox, message("rolled back")).await.expect("published");
+        outboxd_client::publish(&mut transaction, &outbox, message("rolled back"))
+            .await
+            .expect("published");
         transaction.rollback().await.expect("rolled back");
     }};
 }
@@ -64,7 +72,8 @@ async fn publish_three(url: &str) {
 fn a_rolled_back_message_is_never_delivered(stage: Stage) {
     let receiver = Receiver::start();
     install_webhook(&stage, &receiver);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(publish_three(&stage.database));
 
     run_once(&stage);

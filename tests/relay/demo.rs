@@ -20,16 +20,26 @@ struct Folders {
 impl Folders {
     fn new() -> Folders {
         let plugins = TempDir::new().expect("a temporary folder");
-        std::fs::copy(guests::plugin("webhook"), plugins.path().join("webhook.wasm")).expect("copied");
+        std::fs::copy(guests::plugin("webhook"), plugins.path().join("webhook.wasm"))
+            .expect("copied");
         Folders { plugins, temporary: TempDir::new().expect("a temporary folder") }
     }
 
     fn demo(&self, args: &[&str]) -> Command {
         let mut command = Command::new(outboxd_test_support::binary());
-        command.args(["demo", "--plugins"]).arg(self.plugins.path()).args(args).current_dir(self.temporary.path());
-        command.env("TMPDIR", self.temporary.path()).env("OUTBOXD_CACHE", cache()).stdin(Stdio::null());
+        command
+            .args(["demo", "--plugins"])
+            .arg(self.plugins.path())
+            .args(args)
+            .current_dir(self.temporary.path());
+        command
+            .env("TMPDIR", self.temporary.path())
+            .env("OUTBOXD_CACHE", cache())
+            .stdin(Stdio::null());
         // Variables of the user's shell must not lead the demo's relay to another outbox.
-        command.env("DATABASE_URL", "postgres://nowhere.invalid/production").env("OUTBOXD_TABLE", "production");
+        command
+            .env("DATABASE_URL", "postgres://nowhere.invalid/production")
+            .env("OUTBOXD_TABLE", "production");
         command
     }
 
@@ -44,17 +54,27 @@ fn assert_nothing_was_lost(output: &Output) {
     let story = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{story}\n{table}");
     let number = |name: &str| {
-        let line = table.lines().find(|line| line.trim_start().starts_with(name)).unwrap_or_else(|| panic!("{table}"));
+        let line = table
+            .lines()
+            .find(|line| line.trim_start().starts_with(name))
+            .unwrap_or_else(|| panic!("{table}"));
         line.trim_start()[name.len()..].split_whitespace().next().unwrap_or_default().to_owned()
     };
-    assert_eq!([number("committed"), number("rolled back"), number("delivered")], ["270", "30", "270"], "{table}");
+    assert_eq!(
+        [number("committed"), number("rolled back"), number("delivered")],
+        ["270", "30", "270"],
+        "{table}"
+    );
     assert_eq!(
         [number("lost"), number("phantom"), number("bad signatures"), number("unfinished")],
         ["0"; 4],
         "{table}"
     );
     assert_ne!(number("retried"), "0", "every twentieth first try is refused\n{table}");
-    assert!(story.contains("the receiver is killed") && story.contains("the relay is killed"), "{story}");
+    assert!(
+        story.contains("the receiver is killed") && story.contains("the relay is killed"),
+        "{story}"
+    );
     assert!(story.contains("private_networks"), "the ceiling is shown\n{story}");
 }
 
@@ -74,7 +94,8 @@ fn on_postgres_the_demo_loses_nothing_and_cleans_up() {
     let folders = Folders::new();
     let url = TestPostgres::shared().database();
 
-    let output = folders.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
+    let output =
+        folders.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
 
     assert_nothing_was_lost(&output);
     assert_eq!(folders.left_behind(), Vec::<PathBuf>::new());
@@ -89,7 +110,8 @@ async fn on_mysql_the_demo_loses_nothing_and_cleans_up() {
     let folders = Folders::new();
     let url = TestMySql::shared().database();
 
-    let output = folders.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
+    let output =
+        folders.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
 
     assert_nothing_was_lost(&output);
     let database = sqlx::MySqlPool::connect(&url).await.expect("connects");
@@ -99,7 +121,8 @@ async fn on_mysql_the_demo_loses_nothing_and_cleans_up() {
 /// Lists the demo's schemas in a database.
 fn schemas(url: &str) -> Vec<String> {
     use sqlx::Connection as _;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let mut connection = sqlx::PgConnection::connect(url).await.expect("connects");
         sqlx::query_scalar("select nspname::text from pg_namespace where nspname like 'outboxd%'")
@@ -114,8 +137,12 @@ fn an_interrupted_demo_stops_its_relay_and_cleans_up() {
     let folders = Folders::new();
     let log = folders.plugins.path().join("story");
     let story = std::fs::File::create(&log).expect("a file");
-    let mut demo =
-        folders.demo(&["--orders", "100000"]).stdout(Stdio::null()).stderr(story).spawn().expect("outboxd starts");
+    let mut demo = folders
+        .demo(&["--orders", "100000"])
+        .stdout(Stdio::null())
+        .stderr(story)
+        .spawn()
+        .expect("outboxd starts");
     let said = |text: &str| std::fs::read_to_string(&log).unwrap_or_default().contains(text);
     assert!(wait_for(PATIENCE, || said("the shop opens")), "{:?}", std::fs::read_to_string(&log));
     let relays = relays_of(folders.temporary.path());
@@ -137,7 +164,10 @@ fn relays_of(folder: &Path) -> Vec<u32> {
         let arguments = std::fs::read(entry.path().join("cmdline")).ok()?;
         let mut arguments = arguments.split(|byte| *byte == 0).map(String::from_utf8_lossy);
         arguments
-            .any(|argument| argument.starts_with(&*folder.to_string_lossy()) && argument.ends_with("outboxd.toml"))
+            .any(|argument| {
+                argument.starts_with(&*folder.to_string_lossy())
+                    && argument.ends_with("outboxd.toml")
+            })
             .then_some(pid)
     });
     processes.collect()

@@ -54,8 +54,13 @@ fn numbers(receiver: &Receiver, path: &str) -> Vec<u64> {
 }
 
 fn wait_for_rows(stage: &Stage, condition: &str, expected: i64) {
-    let count = || number(&stage.database, &format!("select count(*) from outbox where {condition}"));
-    assert!(wait_for(PATIENCE, || count() == expected), "{} rows instead of {expected} have {condition}", count());
+    let count =
+        || number(&stage.database, &format!("select count(*) from outbox where {condition}"));
+    assert!(
+        wait_for(PATIENCE, || count() == expected),
+        "{} rows instead of {expected} have {condition}",
+        count()
+    );
 }
 
 /// Installs a plugin that loads until its test case is changed.
@@ -65,7 +70,8 @@ fn install_slow(stage: &Stage) {
 }
 
 fn write_test_case(stage: &Stage, payload: &str) {
-    let text = format!(r#"{{"message": {{"payload": {payload}}}, "expect": {{"outcome": "success"}}}}"#);
+    let text =
+        format!(r#"{{"message": {{"payload": {payload}}}, "expect": {{"outcome": "success"}}}}"#);
     write(&stage.plugins().join("slow.tests/one.json"), text);
 }
 
@@ -95,11 +101,18 @@ fn a_rollout_sees_each_state_and_is_ready_only_with_a_live_version_of_every_plug
     let relay = stage.relay_with(&["--require-plugins"]);
     let admin = relay.health();
     let shows = |state: &str| {
-        wait_until(&admin, "/metrics", &format!("outboxd_plugin_state{{plugin=\"slow\",state=\"{state}\"}} 1"));
+        wait_until(
+            &admin,
+            "/metrics",
+            &format!("outboxd_plugin_state{{plugin=\"slow\",state=\"{state}\"}} 1"),
+        );
         // Only a plugin that isn't live has a tag.
         assert_eq!(get(&admin, "/").contains(&format!(">{state}</span>")), state != "live");
         let list = stage.outboxd(&["plugin", "list", "--admin", &admin]).ok();
-        assert!(list.lines().any(|line| line.starts_with("slow") && line.contains(state)), "{list}");
+        assert!(
+            list.lines().any(|line| line.starts_with("slow") && line.contains(state)),
+            "{list}"
+        );
     };
 
     stage.wait_until(&stage.publish("verbs", SUCCEED), "delivered");
@@ -107,7 +120,10 @@ fn a_rollout_sees_each_state_and_is_ready_only_with_a_live_version_of_every_plug
     assert!(get(&admin, "/readyz").contains("no live version: slow;"));
     write_test_case(&stage, TRAP);
     shows("rejected");
-    assert!(get(&admin, "/readyz").starts_with("HTTP/1.1 503") && get(&admin, "/healthz").starts_with("HTTP/1.1 200"));
+    assert!(
+        get(&admin, "/readyz").starts_with("HTTP/1.1 503")
+            && get(&admin, "/healthz").starts_with("HTTP/1.1 200")
+    );
     write_test_case(&stage, SUCCEED);
     shows("live");
     wait_until(&admin, "/readyz", "HTTP/1.1 200");
@@ -123,7 +139,10 @@ fn run_once_delivers_despite_a_broken_plugin_and_fails_only_with_require_plugins
     stage.install_verbs("");
     write(&stage.plugins().join("broken.wasm"), "half a file");
     write(&stage.plugins().join("forgotten.toml"), "topics = ['forgotten']");
-    let several = format!("sandbox.private_networks = ['127.0.0.0/8']\noutboxes.shop.database = {:?}", stage.database);
+    let several = format!(
+        "sandbox.private_networks = ['127.0.0.0/8']\noutboxes.shop.database = {:?}",
+        stage.database
+    );
     stage.publish("verbs", SUCCEED);
 
     for config in [fs::read_to_string(stage.config()).unwrap(), several] {
@@ -152,13 +171,13 @@ fn run_once_delivers_while_another_plugin_loads_and_can_be_stopped() {
 #[test]
 #[ignore = "needs Linux namespaces"]
 fn a_cache_that_is_noexec_full_or_read_only_stops_no_plugin() {
-    // In its user namespace, the relay may not open the socket of a server that runs as another user.
+    // In its user namespace, the relay may not open the socket of a server that runs as another
+    // user.
     let stage = Stage::sqlite();
     write(&stage.plugins().join("orders.toml"), "component = 'builtin:print'");
     let cache = stage.path().join("cache");
     fs::create_dir(&cache).unwrap();
-    let into_an_image =
-        "mount -t tmpfs -o noexec none cache && \"$0\" plugin check plugins && mount -o remount,ro,noexec,bind cache";
+    let into_an_image = "mount -t tmpfs -o noexec none cache && \"$0\" plugin check plugins && mount -o remount,ro,noexec,bind cache";
 
     for (setup, warning) in [
         (into_an_image, None),
@@ -170,10 +189,18 @@ fn a_cache_that_is_noexec_full_or_read_only_stops_no_plugin() {
         shell
             .args(["sh", "-c", &format!("{setup} && \"$0\" run --once --require-plugins")])
             .arg(outboxd_test_support::binary());
-        let run = shell.env("OUTBOXD_CACHE", &cache).env("TMPDIR", &cache).current_dir(stage.path()).output().unwrap();
+        let run = shell
+            .env("OUTBOXD_CACHE", &cache)
+            .env("TMPDIR", &cache)
+            .current_dir(stage.path())
+            .output()
+            .unwrap();
 
         let log = String::from_utf8_lossy(&run.stderr);
         assert!(run.status.success() && stage.show(&id)["state"] == "delivered", "{setup}: {log}");
-        assert!(warning.map_or(!log.contains("compiled plugin"), |warning| log.contains(warning)), "{setup}: {log}");
+        assert!(
+            warning.map_or(!log.contains("compiled plugin"), |warning| log.contains(warning)),
+            "{setup}: {log}"
+        );
     }
 }

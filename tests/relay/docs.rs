@@ -15,7 +15,11 @@ use outboxd_test_support::stage::{Stage, cache};
 
 fn check_docs(root: &Path) -> Output {
     let mut python = Command::new(program("python3", "python3"));
-    python.arg(repository().join("tests/scripts/check-docs")).arg(root).output().expect("Python runs")
+    python
+        .arg(repository().join("tests/scripts/check-docs"))
+        .arg(root)
+        .output()
+        .expect("Python runs")
 }
 
 #[test]
@@ -42,7 +46,10 @@ fn the_link_checker_reports_each_kind_of_problem() {
             "DOCS/README.md",
             "[a](guides/troubleshooting.md#some-errors) [b](gone.md)\n[c](#comment)\n```\n# comment\n```",
         ),
-        ("DOCS/guides/troubleshooting.md", "## Some errors\n| `table … is gone` | |\n| `reworded` | |"),
+        (
+            "DOCS/guides/troubleshooting.md",
+            "## Some errors\n| `table … is gone` | |\n| `reworded` | |",
+        ),
         ("DOCS/unlisted.md", "`[code](not-a-link.md)` https://example.com/DOCS/other.md"),
         ("host/main.rs", "\"table {name} is \\\n    gone; see DOCS/moved.md\""),
     ] {
@@ -70,11 +77,17 @@ fn follow(tutorial: &str, receiver: &Receiver, database: Option<String>) -> Temp
     let outboxd = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap().to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
     let postgres = database.as_ref().map(|_| TestPostgres::programs());
-    let path = std::env::join_paths([outboxd].into_iter().chain(postgres).chain(std::env::split_paths(&path)));
+    let path = std::env::join_paths(
+        [outboxd].into_iter().chain(postgres).chain(std::env::split_paths(&path)),
+    );
     let dir = TempDir::new().unwrap();
 
     let mut shell = Command::new("sh");
-    shell.args(["-euc", &script]).current_dir(&dir).env("PATH", path.unwrap()).env("OUTBOXD_CACHE", cache());
+    shell
+        .args(["-euc", &script])
+        .current_dir(&dir)
+        .env("PATH", path.unwrap())
+        .env("OUTBOXD_CACHE", cache());
     let output = shell.env("DATABASE_URL", database.unwrap_or_default()).output().unwrap();
 
     assert!(output.status.success(), "{output:?}");
@@ -93,7 +106,11 @@ fn the_first_tutorial_delivers_through_the_relay_and_by_invoke() {
 
 #[test]
 fn the_commands_of_the_guide_to_source_files_work() {
-    let dir = follow(include_str!("../../docs/guides/handlers/source-files.md"), &Receiver::start(), None);
+    let dir = follow(
+        include_str!("../../docs/guides/handlers/source-files.md"),
+        &Receiver::start(),
+        None,
+    );
 
     assert!(dir.path().join("plugins/orders.toml").exists());
 }
@@ -111,7 +128,8 @@ fn with_databases(shop: &str, script: &str) -> String {
 #[ignore = "needs PostgreSQL and MariaDB"]
 fn the_scaling_guide_delivers_from_a_file_and_from_shards() {
     let shop = TestPostgres::shared().database();
-    let guide = [with_databases(&shop, ""), include_str!("../../docs/guides/scaling.md").into()].concat();
+    let guide =
+        [with_databases(&shop, ""), include_str!("../../docs/guides/scaling.md").into()].concat();
     let listed = "```sh\noutboxd ls --json > listed\noutboxd ls --json --database sqlite:outbox.db > first\n```";
 
     let dir = follow(&(guide + listed), &Receiver::start(), Some(shop));
@@ -119,7 +137,9 @@ fn the_scaling_guide_delivers_from_a_file_and_from_shards() {
     let states = |file: &str| {
         let text = std::fs::read_to_string(dir.path().join("shop").join(file)).unwrap();
         let messages: Vec<serde_json::Value> = serde_json::from_str(&text).unwrap();
-        json!(Vec::from_iter(messages.iter().map(|message| [&message["outbox"], &message["state"]])))
+        json!(Vec::from_iter(
+            messages.iter().map(|message| [&message["outbox"], &message["state"]])
+        ))
     };
     assert_eq!(states("first"), json!([[null, "delivered"]]));
     assert_eq!(states("listed"), json!(["us", "eu", "main"].map(|outbox| [outbox, "delivered"])));
@@ -130,7 +150,10 @@ fn the_scaling_guide_delivers_from_a_file_and_from_shards() {
 fn the_commands_of_the_guide_to_several_outboxes_work() {
     let guide = include_str!("../../docs/guides/multiple-outboxes.md");
     let shop = TestPostgres::shared().database();
-    outboxd_test_support::sql::execute(&shop, "create schema acme; create table tenants as select 'acme' as name");
+    outboxd_test_support::sql::execute(
+        &shop,
+        "create schema acme; create table tenants as select 'acme' as name",
+    );
     let settings = outboxd_test_support::docs::block(guide, "Serve several outboxes");
     let setup = format!(
         "mkdir plugins\necho 'component = \"builtin:print\"' > plugins/print.toml\ncat > outboxd.toml <<'END'\n{settings}END\n"
@@ -143,12 +166,16 @@ fn the_commands_of_the_guide_to_several_outboxes_work() {
     );
 
     let stats = std::fs::read_to_string(dir.path().join("stats")).unwrap();
-    assert!(stats.lines().any(|line| line.starts_with("tenants/acme") && line.contains("paused")), "{stats}");
+    assert!(
+        stats.lines().any(|line| line.starts_with("tenants/acme") && line.contains("paused")),
+        "{stats}"
+    );
 }
 
 #[test]
 fn a_relay_exports_its_metrics_with_help_and_the_documented_labels() {
-    let reference = std::fs::read_to_string(repository().join("docs/reference/metrics.md")).unwrap();
+    let reference =
+        std::fs::read_to_string(repository().join("docs/reference/metrics.md")).unwrap();
     let stage = Stage::sqlite();
     stage.install_verbs("");
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
@@ -163,8 +190,12 @@ fn a_relay_exports_its_metrics_with_help_and_the_documented_labels() {
         assert!(exported.contains(&format!("# HELP {name} ")), "{name} has no help text");
         let sample = exported.lines().find(|line| line.starts_with(name)).unwrap();
         let labels = sample.split(['{', ',']).filter_map(|pair| Some(pair.split_once('=')?.0));
-        let labels = labels.filter(|label| !["le", "quantile"].contains(label)).collect::<Vec<_>>().join(",");
-        let documented = if labels.is_empty() { format!("`{name}`") } else { format!("`{name}{{{labels}}}`") };
+        let labels = labels
+            .filter(|label| !["le", "quantile"].contains(label))
+            .collect::<Vec<_>>()
+            .join(",");
+        let documented =
+            if labels.is_empty() { format!("`{name}`") } else { format!("`{name}{{{labels}}}`") };
         assert!(reference.contains(&documented), "the reference lacks {documented}");
     }
 }
@@ -173,11 +204,18 @@ fn a_relay_exports_its_metrics_with_help_and_the_documented_labels() {
 #[ignore = "needs PostgreSQL"]
 fn the_guide_to_environments_ends_with_each_order_at_its_own_target() {
     let receiver = Receiver::start();
-    let guides = [include_str!("../../docs/guides/environments.md"), include_str!("../../docs/guides/retention.md")];
+    let guides = [
+        include_str!("../../docs/guides/environments.md"),
+        include_str!("../../docs/guides/retention.md"),
+    ];
 
     follow(&guides.concat(), &receiver, None);
 
-    let sent =
-        Vec::from_iter(receiver.received().iter().map(|request| format!("{} {}", request.json()["id"], request.path)));
+    let sent = Vec::from_iter(
+        receiver
+            .received()
+            .iter()
+            .map(|request| format!("{} {}", request.json()["id"], request.path)),
+    );
     assert_eq!(sent, ["1 /staging", "2 /production", "3 /production"]);
 }

@@ -1,5 +1,6 @@
-//! `outboxd doctor` on databases and machines with a fault. Faults that a test cannot cause on a server (an old
-//! version, a standby, a full notify queue) are tested in `host/store/src/postgres/doctor/evaluate.rs`.
+//! `outboxd doctor` on databases and machines with a fault. Faults that a test cannot cause on a
+//! server (an old version, a standby, a full notify queue) are tested in
+//! `host/store/src/postgres/doctor/evaluate.rs`.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -22,7 +23,8 @@ on_every_database! {
 /// Runs doctor and returns its findings.
 fn findings(stage: &Stage, args: &[&str]) -> Vec<Value> {
     let output = stage.outboxd(&[&["doctor", "--json"], args].concat());
-    let findings = serde_json::from_str(&output.stdout).unwrap_or_else(|error| panic!("{error}: {}", output.stderr));
+    let findings = serde_json::from_str(&output.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {}", output.stderr));
     let Value::Array(findings) = findings else { panic!("no array: {findings}") };
     let fails = findings.iter().any(|finding| finding["verdict"] == "fail");
     assert_eq!(output.status.code(), Some(i32::from(fails)), "{findings:#?}");
@@ -96,17 +98,26 @@ fn doctor_estimates_the_size_of_retained_messages(stage: Stage) {
 fn doctor_finds_no_problem_in_a_healthy_outbox(stage: Stage) {
     // The shared test servers run without fsync on purpose.
     let on_purpose = |finding: &Value| {
-        finding["found"] == "fsync is off" || finding["advice"] == "set innodb_flush_log_at_trx_commit = 1"
+        finding["found"] == "fsync is off"
+            || finding["advice"] == "set innodb_flush_log_at_trx_commit = 1"
     };
 
     let findings = findings(&stage, &[]);
 
-    let wrong: Vec<_> = findings.iter().filter(|finding| finding["verdict"] != "ok" && !on_purpose(finding)).collect();
+    let wrong: Vec<_> = findings
+        .iter()
+        .filter(|finding| finding["verdict"] != "ok" && !on_purpose(finding))
+        .collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
     assert!(findings.len() >= 10, "{findings:#?}");
-    assert!(findings.iter().all(|finding| finding["check"].is_string() && finding["found"].is_string()));
+    assert!(
+        findings.iter().all(|finding| finding["check"].is_string() && finding["found"].is_string())
+    );
     let text = stage.outboxd(&["doctor"]).stdout;
-    assert!(text.starts_with("ok    configuration   complete\n") && !text.contains('\x1b'), "{text}");
+    assert!(
+        text.starts_with("ok    configuration   complete\n") && !text.contains('\x1b'),
+        "{text}"
+    );
 }
 
 fn doctor_fails_for_a_missing_outbox_and_suggests_migrate(stage: Stage) {
@@ -115,7 +126,12 @@ fn doctor_fails_for_a_missing_outbox_and_suggests_migrate(stage: Stage) {
         assert_says(&finding(&stage, "database"), "fail", "cannot be opened", "outboxd migrate");
         assert!(!stage.path().join("outbox.db").exists(), "doctor creates no file");
     } else {
-        assert_says(&finding_with(&stage, "schema", &["--table", "missing"]), "fail", "version 0", "outboxd migrate");
+        assert_says(
+            &finding_with(&stage, "schema", &["--table", "missing"]),
+            "fail",
+            "version 0",
+            "outboxd migrate",
+        );
     }
 }
 
@@ -130,13 +146,21 @@ fn doctor_warns_about_paused_topics_and_dead_letters(stage: Stage) {
     stage.outboxd(&["messages", "discard", &id]).ok();
     stage.outboxd(&["pause", "invoices"]).ok();
 
-    assert_says(&finding(&stage, "messages"), "warn", "invoices is paused. verbs has 1 dead letter.", "outboxd stats");
+    assert_says(
+        &finding(&stage, "messages"),
+        "warn",
+        "invoices is paused. verbs has 1 dead letter.",
+        "outboxd stats",
+    );
 }
 
 #[test]
 fn doctor_fails_for_a_world_writable_plugins_folder() {
     let stage = Stage::any();
-    let chmod = |mode| std::fs::set_permissions(stage.plugins(), std::fs::Permissions::from_mode(mode)).expect("set");
+    let chmod = |mode| {
+        std::fs::set_permissions(stage.plugins(), std::fs::Permissions::from_mode(mode))
+            .expect("set")
+    };
 
     chmod(0o777);
     assert_says(&finding(&stage, "plugins folder"), "fail", "written by everybody", "chmod o-w");
@@ -149,7 +173,9 @@ fn doctor_fails_for_a_world_writable_plugins_folder() {
 #[test]
 fn doctor_fails_for_an_unset_secret_and_an_unreadable_ca_file() {
     let stage = Stage::any();
-    stage.configure("extra_ca = [\"/nowhere/ca.pem\"]\n[secrets]\nSHOP_KEY = { env = \"OUTBOXD_TEST_ABSENT\" }");
+    stage.configure(
+        "extra_ca = [\"/nowhere/ca.pem\"]\n[secrets]\nSHOP_KEY = { env = \"OUTBOXD_TEST_ABSENT\" }",
+    );
 
     assert_says(&finding(&stage, "configuration"), "fail", "OUTBOXD_TEST_ABSENT", "refuses");
     assert_says(&finding(&stage, "authorities"), "fail", "/nowhere/ca.pem", "extra_ca");
@@ -160,8 +186,10 @@ fn doctor_fails_for_a_database_file_without_a_wal_and_does_not_change_it() {
     let stage = Stage::sqlite();
     let journal = |pragma: &'static str| {
         block_on(async {
-            let mut connection = SqliteConnection::connect(&stage.database).await.expect("connects");
-            let (mode,): (String,) = sqlx::query_as(pragma).fetch_one(&mut connection).await.expect("a mode");
+            let mut connection =
+                SqliteConnection::connect(&stage.database).await.expect("connects");
+            let (mode,): (String,) =
+                sqlx::query_as(pragma).fetch_one(&mut connection).await.expect("a mode");
             connection.close().await.expect("closed");
             mode
         })
@@ -169,7 +197,12 @@ fn doctor_fails_for_a_database_file_without_a_wal_and_does_not_change_it() {
     assert_eq!(journal("pragma journal_mode = delete"), "delete");
 
     for _ in 0..2 {
-        assert_says(&finding(&stage, "durability"), "fail", "the journal is \"delete\"", "local disk");
+        assert_says(
+            &finding(&stage, "durability"),
+            "fail",
+            "the journal is \"delete\"",
+            "local disk",
+        );
         assert_eq!(journal("pragma journal_mode"), "delete");
     }
 }
@@ -180,7 +213,8 @@ fn doctor_explains_the_cost_of_commits_that_do_not_wait_for_the_disk() {
     assert_says(&finding(&stage, "durability"), "ok", "each commit is on disk", "");
 
     let config = std::fs::read_to_string(stage.config()).expect("the configuration");
-    std::fs::write(stage.config(), format!("sqlite_synchronous = \"normal\"\n{config}")).expect("written");
+    std::fs::write(stage.config(), format!("sqlite_synchronous = \"normal\"\n{config}"))
+        .expect("written");
 
     assert_says(&finding(&stage, "durability"), "ok", "delivered again", "");
 }
@@ -189,7 +223,8 @@ fn doctor_explains_the_cost_of_commits_that_do_not_wait_for_the_disk() {
 fn doctor_fails_for_a_database_file_that_stays_locked() {
     let stage = Stage::sqlite();
     let runtime = runtime();
-    let mut connection = runtime.block_on(SqliteConnection::connect(&stage.database)).expect("connects");
+    let mut connection =
+        runtime.block_on(SqliteConnection::connect(&stage.database)).expect("connects");
     runtime.block_on(sqlx::raw_sql("begin immediate").execute(&mut connection)).expect("locked");
 
     assert_says(
@@ -215,7 +250,11 @@ fn doctor_fails_without_root_certificates() {
     stage.configure("tls_roots = \"native\"");
     let mut command = stage.command(&["doctor", "--json"]);
 
-    let output = command.env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", stage.plugins()).output().expect("runs");
+    let output = command
+        .env("SSL_CERT_FILE", "/dev/null")
+        .env("SSL_CERT_DIR", stage.plugins())
+        .output()
+        .expect("runs");
 
     let findings: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
     let found = findings.iter().find(|finding| finding["check"] == "authorities").expect("said");
@@ -249,7 +288,9 @@ fn doctor_accepts_a_world_writable_plugins_folder_that_is_mounted_read_only() {
     // A ConfigMap is mounted like this, with a mode that lets everybody write.
     let mut shell = unshare(&["--user", "--map-root-user", "--mount"]);
     shell.args(["sh", "-c"]);
-    shell.arg("mount --bind \"$0\" \"$0\" && mount -o remount,bind,ro \"$0\" && exec \"$@\"").arg(stage.plugins());
+    shell
+        .arg("mount --bind \"$0\" \"$0\" && mount -o remount,bind,ro \"$0\" && exec \"$@\"")
+        .arg(stage.plugins());
     shell.arg(outboxd.get_program()).args(outboxd.get_args()).current_dir(stage.path());
 
     let output = shell.output().expect("unshare runs");
@@ -278,19 +319,33 @@ fn doctor_reports_unsafe_server_settings() {
     let server = TestPostgres::start_with(&["autovacuum=off", "synchronous_commit=off"]);
     let stage = Stage::on(server.database());
 
-    assert_says(&finding(&stage, "durability"), "warn", "synchronous_commit is off", "set it to on");
+    assert_says(
+        &finding(&stage, "durability"),
+        "warn",
+        "synchronous_commit is off",
+        "set it to on",
+    );
     assert_says(&finding(&stage, "vacuum"), "fail", "autovacuum is off", "autovacuum");
     execute(
         &stage.database,
         "alter role postgres set synchronous_commit = on; create role shop; alter role shop set synchronous_commit = off",
     );
-    assert_says(&finding(&stage, "durability"), "warn", "weakened for shop", "reset synchronous_commit");
+    assert_says(
+        &finding(&stage, "durability"),
+        "warn",
+        "weakened for shop",
+        "reset synchronous_commit",
+    );
     let shared = Stage::postgres();
     assert_says(&finding(&shared, "durability"), "fail", "fsync is off", "set fsync = on");
     // Neon sets this variable. It keeps its log elsewhere, so fsync does not matter there.
     let neon = "do $$ begin execute format('alter database %I set neon.timeline_id = 1', current_database()); end $$";
     execute(&shared.database, neon);
-    assert!(!finding(&shared, "durability")["found"].as_str().is_some_and(|found| found.contains("fsync is off")));
+    assert!(
+        !finding(&shared, "durability")["found"]
+            .as_str()
+            .is_some_and(|found| found.contains("fsync is off"))
+    );
 }
 
 #[test]
@@ -340,7 +395,10 @@ fn doctor_notes_that_a_role_cannot_vacuum_the_table() {
     let owner = finding(&stage, "vacuum");
     let guest = finding_with(&stage, "vacuum", &["--database", &as_role(&stage, "relay_guest")]);
 
-    assert!(!owner["found"].as_str().is_some_and(|found| found.contains("autovacuum")), "{owner:#}");
+    assert!(
+        !owner["found"].as_str().is_some_and(|found| found.contains("autovacuum")),
+        "{owner:#}"
+    );
     assert_says(&guest, "ok", "its relays leave that to autovacuum", "");
 }
 
@@ -354,11 +412,23 @@ fn doctor_names_the_pid_age_and_query_of_a_session_that_holds_a_snapshot() {
     let warned = finding_with(&stage, "snapshot", &["--snapshot-max", "0s"]);
     let young = finding(&stage, "snapshot");
 
-    assert_says(&warned, "warn", &format!("by pid {pid} (report), idle in transaction"), "pg_terminate_backend");
+    assert_says(
+        &warned,
+        "warn",
+        &format!("by pid {pid} (report), idle in transaction"),
+        "pg_terminate_backend",
+    );
     assert_says(&warned, "warn", "the long report", "");
     assert_says(&young, "ok", " s by pid", "");
-    runtime.block_on(async { sqlx::raw_sql("rollback").execute(&mut connection).await.expect("rolled back") });
-    assert_says(&finding_with(&stage, "snapshot", &["--snapshot-max", "0s"]), "ok", "none is open", "");
+    runtime.block_on(async {
+        sqlx::raw_sql("rollback").execute(&mut connection).await.expect("rolled back")
+    });
+    assert_says(
+        &finding_with(&stage, "snapshot", &["--snapshot-max", "0s"]),
+        "ok",
+        "none is open",
+        "",
+    );
 }
 
 #[test]
@@ -379,8 +449,16 @@ fn doctor_suggests_a_grant_if_it_cannot_see_the_session_that_holds_a_snapshot() 
     execute(&stage.database, "grant pg_read_all_stats to relay_blind");
     let sure = finding_with(&stage, "snapshot", &["--database", &blind]);
 
-    assert_says(&unsure, "warn", &format!("for an unknown time by pid {pid} (report)"), "grant pg_read_all_stats");
-    assert!(!unsure["found"].as_str().is_some_and(|found| found.contains("insufficient")), "{unsure:#}");
+    assert_says(
+        &unsure,
+        "warn",
+        &format!("for an unknown time by pid {pid} (report)"),
+        "grant pg_read_all_stats",
+    );
+    assert!(
+        !unsure["found"].as_str().is_some_and(|found| found.contains("insufficient")),
+        "{unsure:#}"
+    );
     assert_says(&sure, "ok", &format!(" s by pid {pid} (report), idle in transaction: "), "");
 }
 
@@ -415,8 +493,18 @@ fn doctor_detects_a_pooler_that_is_not_configured() {
     let config = std::fs::read_to_string(stage.config()).expect("written");
     std::fs::write(stage.config(), format!("pooler = \"transaction\"\n{config}")).expect("written");
     assert_says(&finding_with(&stage, "pooler", &pooled), "warn", "cannot wake", "listen_database");
-    assert_says(&finding_with(&stage, "wake-up", &pooled), "warn", "no notification", "listen_database");
-    assert_says(&finding_with(&stage, "vacuum", &pooled), "ok", "the server is only reachable through a pooler", "");
+    assert_says(
+        &finding_with(&stage, "wake-up", &pooled),
+        "warn",
+        "no notification",
+        "listen_database",
+    );
+    assert_says(
+        &finding_with(&stage, "vacuum", &pooled),
+        "ok",
+        "the server is only reachable through a pooler",
+        "",
+    );
     std::fs::write(
         stage.config(),
         format!("pooler = \"transaction\"\nlisten_database = {:?}\n{config}", stage.database),
@@ -425,7 +513,10 @@ fn doctor_detects_a_pooler_that_is_not_configured() {
     assert_says(&finding_with(&stage, "pooler", &pooled), "ok", "as configured", "");
     assert_says(&finding_with(&stage, "wake-up", &pooled), "ok", "a notification arrives", "");
     let vacuum = finding_with(&stage, "vacuum", &pooled);
-    assert!(!vacuum["found"].as_str().is_some_and(|found| found.contains("autovacuum")), "{vacuum:#}");
+    assert!(
+        !vacuum["found"].as_str().is_some_and(|found| found.contains("autovacuum")),
+        "{vacuum:#}"
+    );
 }
 
 #[test]
@@ -436,7 +527,9 @@ fn doctor_sees_a_listening_relay_and_names_the_privileges_that_a_role_lacks() {
     relay.wait_for_log("delivering from");
 
     let seen = outboxd_test_support::wait_for(outboxd_test_support::stage::PATIENCE, || {
-        finding(&stage, "wake-up")["found"].as_str().is_some_and(|found| found.contains("1 relay listens"))
+        finding(&stage, "wake-up")["found"]
+            .as_str()
+            .is_some_and(|found| found.contains("1 relay listens"))
     });
 
     assert!(seen, "{}", finding(&stage, "wake-up"));
@@ -446,11 +539,21 @@ fn doctor_sees_a_listening_relay_and_names_the_privileges_that_a_role_lacks() {
     );
     let lacking = as_role(&stage, "relay_lacking");
     let lacking = |check| finding_with(&stage, check, &["--database", &lacking]);
-    assert_says(&lacking("schema"), "fail", "permission denied for table outbox_versions", "outboxd privileges");
+    assert_says(
+        &lacking("schema"),
+        "fail",
+        "permission denied for table outbox_versions",
+        "outboxd privileges",
+    );
     assert_says(&lacking("messages"), "warn", "could not be checked: permission denied", "");
     assert_says(&lacking("retention"), "ok", "delivered messages are kept", "");
     let missing = lacking("privileges");
-    assert_says(&missing, "fail", "for delivery", "grant select on outbox_versions to relay_lacking");
+    assert_says(
+        &missing,
+        "fail",
+        "for delivery",
+        "grant select on outbox_versions to relay_lacking",
+    );
     execute(&stage.database, missing["advice"].as_str().unwrap().strip_prefix("run: ").unwrap());
     assert_says(&lacking("privileges"), "warn", "purging replace keys", "outbox_replacements");
 }
@@ -459,11 +562,25 @@ fn doctor_sees_a_listening_relay_and_names_the_privileges_that_a_role_lacks() {
 #[ignore = "needs PostgreSQL"]
 fn doctor_reports_a_missing_schema_privilege_and_continues_with_other_checks() {
     let stage = Stage::postgres();
-    execute(&stage.database, "create role relay_outside login; revoke usage on schema public from public");
+    execute(
+        &stage.database,
+        "create role relay_outside login; revoke usage on schema public from public",
+    );
     let outside = as_role(&stage, "relay_outside");
-    let outside = |check| finding_with(&stage, check, &["--database", &outside, "--table", "public.outbox"]);
+    let outside =
+        |check| finding_with(&stage, check, &["--database", &outside, "--table", "public.outbox"]);
 
-    assert_says(&outside("schema"), "fail", "permission denied for schema public", "outboxd privileges");
-    assert_says(&outside("privileges"), "fail", "permission denied for schema public", "outboxd privileges");
+    assert_says(
+        &outside("schema"),
+        "fail",
+        "permission denied for schema public",
+        "outboxd privileges",
+    );
+    assert_says(
+        &outside("privileges"),
+        "fail",
+        "permission denied for schema public",
+        "outboxd privileges",
+    );
     assert_says(&outside("snapshot"), "ok", "", "");
 }

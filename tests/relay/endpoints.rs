@@ -1,4 +1,5 @@
-//! Delivery to customer endpoints: who gets a copy, how it is signed, and what a change of the endpoint does to it.
+//! Delivery to customer endpoints: who gets a copy, how it is signed, and what a change of the
+//! endpoint does to it.
 
 mod chaos;
 mod erase;
@@ -9,7 +10,9 @@ mod repair;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outboxd_store::{EndpointChange, NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret};
+use outboxd_store::{
+    EndpointChange, NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret,
+};
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
@@ -44,8 +47,16 @@ struct Customer {
 impl Shop {
     /// `more` is added to the manifest.
     fn open(stage: Stage, more: &str) -> Shop {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let options = StoreOptions { url: stage.database.clone(), notify: Notify::PollOnly, ..StoreOptions::default() };
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
+        let options = StoreOptions {
+            url: stage.database.clone(),
+            notify: Notify::PollOnly,
+            ..StoreOptions::default()
+        };
         let store = runtime.block_on(Store::connect(&options)).unwrap();
         let shop = Shop { store, runtime, receiver: Receiver::start(), stage };
         shop.write("hooks.toml", &format!("{WEBHOOK}{BY_HEADER}{LOOPBACK}{more}"));
@@ -60,25 +71,43 @@ impl Shop {
         self.add_with(tenant, &self.receiver.url(path), topics, &[])
     }
 
-    fn add_with(&self, tenant: &str, url: &str, topics: &str, headers: &[(&str, &str)]) -> Customer {
+    fn add_with(
+        &self,
+        tenant: &str,
+        url: &str,
+        topics: &str,
+        headers: &[(&str, &str)],
+    ) -> Customer {
         let new = NewEndpoint {
             tenant: tenant.into(),
             url: url.into(),
             topics: topics.split(' ').map(str::to_owned).collect(),
-            headers: headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            headers: headers
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
             secret: new_endpoint_secret(),
         };
-        Customer { id: self.runtime.block_on(self.store.admin.add_endpoint(&new)).unwrap(), secret: new.secret }
+        Customer {
+            id: self.runtime.block_on(self.store.admin.add_endpoint(&new)).unwrap(),
+            secret: new.secret,
+        }
     }
 
     fn change(&self, customer: &Customer, change: EndpointChange) {
-        assert!(self.runtime.block_on(self.store.admin.change_endpoint(&customer.id, &change)).unwrap());
+        assert!(
+            self.runtime.block_on(self.store.admin.change_endpoint(&customer.id, &change)).unwrap()
+        );
     }
 
     fn move_to(&self, customer: &Customer, path: &str) {
         self.change(
             customer,
-            EndpointChange::Update { url: Some(self.receiver.url(path)), topics: None, headers: None },
+            EndpointChange::Update {
+                url: Some(self.receiver.url(path)),
+                topics: None,
+                headers: None,
+            },
         );
     }
 
@@ -102,10 +131,12 @@ impl Shop {
 
     /// Publishes `count` orders in one transaction, and returns their IDs.
     fn publish_many(&self, tenant: &str, count: usize) -> Vec<String> {
-        let payloads: Vec<_> =
-            (0..count).map(|order| json!({ "tenant": tenant, "order": order }).to_string()).collect();
+        let payloads: Vec<_> = (0..count)
+            .map(|order| json!({ "tenant": tenant, "order": order }).to_string())
+            .collect();
         let header = format!("tenant={tenant}");
-        self.stage.publish_each(&["publish", "orders.paid", "--header", &header, "--lines"], &payloads)
+        self.stage
+            .publish_each(&["publish", "orders.paid", "--header", &header, "--lines"], &payloads)
     }
 
     /// Delivers what is due, and returns the relay's log.
@@ -156,12 +187,14 @@ fn a_message_reaches_its_tenants_matching_endpoints_and_no_others(stage: Stage) 
     ]);
     let [order, user, other] = [("orders.paid", "acme"), ("users", "acme"), ("users", "globex")]
         .map(|(topic, tenant)| shop.publish(topic, tenant, &[]));
-    let test = shop.runtime.block_on(shop.store.admin.send_test_event(&customers["/acme/orders"].id));
+    let test =
+        shop.runtime.block_on(shop.store.admin.send_test_event(&customers["/acme/orders"].id));
 
     let log = shop.run_once();
 
     let received = shop.receiver.received();
-    let mut sent: Vec<_> = received.iter().map(|request| (request.path.as_str(), request.id().to_owned())).collect();
+    let mut sent: Vec<_> =
+        received.iter().map(|request| (request.path.as_str(), request.id().to_owned())).collect();
     let mut expected = [
         ("/acme/all", order.clone()),
         ("/acme/all", user),
@@ -174,7 +207,11 @@ fn a_message_reaches_its_tenants_matching_endpoints_and_no_others(stage: Stage) 
     assert_eq!(sent, expected);
     let shown = format!("{log}{}", json!(shop.messages(COPIES)));
     for (path, customer) in &customers {
-        assert!(received.iter().all(|request| request.verify(&customer.secret).is_ok() == (request.path == *path)));
+        assert!(
+            received
+                .iter()
+                .all(|request| request.verify(&customer.secret).is_ok() == (request.path == *path))
+        );
         assert!(!shown.contains(&customer.secret["whsec_".len()..]));
     }
 }
@@ -200,8 +237,13 @@ fn a_waiting_copy_follows_a_new_url_and_secret_and_ends_with_its_endpoint() {
     shop.run_once();
 
     let [waited, later] = &shop.at("/new")[..] else { panic!("{:?}", shop.receiver.received()) };
-    let signs = |request: &Received| [&moved.secret, &second, &third].map(|secret| request.verify(secret).is_ok());
-    assert_eq!((waited.id(), signs(waited), signs(later)), (&*id, [true, true, false], [false, false, true]));
+    let signs = |request: &Received| {
+        [&moved.secret, &second, &third].map(|secret| request.verify(secret).is_ok())
+    };
+    assert_eq!(
+        (waited.id(), signs(waited), signs(later)),
+        (&*id, [true, true, false], [false, false, true])
+    );
     assert_eq!((shop.at("/old").len(), shop.at("/deleted").len()), (1, 1));
     assert_eq!(shop.copy_states(), ["dead no-endpoint", "delivered", "delivered"]);
 }
@@ -215,7 +257,10 @@ fn a_dedup_key_applies_per_endpoint_and_topic() {
     shop.publish("orders.paid", "acme", &["--dedup-key", "7"]);
     shop.publish("users", "acme", &["--dedup-key", "7"]);
     shop.run_once();
-    outboxd_test_support::sql::execute(&shop.stage.database, "delete from outbox where state = 'delivered'");
+    outboxd_test_support::sql::execute(
+        &shop.stage.database,
+        "delete from outbox where state = 'delivered'",
+    );
 
     shop.publish("users", "acme", &["--dedup-key", "7"]);
     shop.run_once();
@@ -227,7 +272,10 @@ fn a_dedup_key_applies_per_endpoint_and_topic() {
 fn a_plugin_that_owns_its_topic_takes_the_tenant_from_the_key_and_keeps_the_order() {
     let shop = Shop::open(Stage::sqlite(), "");
     let head = "component = \"builtin:webhook\"\ntopics = [\"orders\"]\nordered = true\nendpoints.tenant = \"{key}\"\n";
-    shop.write("hooks.toml", &format!("{head}{LOOPBACK}settings.\"header.x-event\" = \"{{topic}} {{key}}\""));
+    shop.write(
+        "hooks.toml",
+        &format!("{head}{LOOPBACK}settings.\"header.x-event\" = \"{{topic}} {{key}}\""),
+    );
     shop.receiver.script([Answer::status(500)]);
     shop.add("acme", "/acme", "*");
     let mut ids = shop.stage.publish_lines_of_key("orders", "acme", &vec!["{}".to_owned(); 10]);
@@ -261,7 +309,11 @@ fn a_custom_plugin_gets_its_own_body_signed_for_the_current_endpoint_only() {
     );
     let customers = ["acme", "globex"].map(|tenant| {
         let url = shop.receiver.url(&format!("/{tenant}"));
-        (tenant, shop.add_with(tenant, &url, "*", &[("x-customer", tenant)]), shop.publish("orders.paid", tenant, &[]))
+        (
+            tenant,
+            shop.add_with(tenant, &url, "*", &[("x-customer", tenant)]),
+            shop.publish("orders.paid", tenant, &[]),
+        )
     });
 
     let _relay = shop.stage.relay();
@@ -270,9 +322,17 @@ fn a_custom_plugin_gets_its_own_body_signed_for_the_current_endpoint_only() {
     for (tenant, customer, id) in customers {
         let [request] = &shop.at(&format!("/{tenant}"))[..] else { panic!("one request") };
         assert_eq!((request.id(), request.json()), (&*id, json!({ "type": "orders.paid" })));
-        assert_eq!((request.verify(&customer.secret), request.header("x-customer")), (Ok(()), Some(tenant)));
+        assert_eq!(
+            (request.verify(&customer.secret), request.header("x-customer")),
+            (Ok(()), Some(tenant))
+        );
     }
     let others = shop.at("/elsewhere");
     assert_eq!(others.len(), 2);
-    assert!(others.iter().all(|other| other.header("webhook-signature").or(other.header("x-customer")).is_none()));
+    assert!(
+        others.iter().all(|other| other
+            .header("webhook-signature")
+            .or(other.header("x-customer"))
+            .is_none())
+    );
 }

@@ -22,7 +22,11 @@ fn write(stage: &Stage, file: &str, text: &str) {
 }
 
 fn run_with(stage: &Stage, variables: &[(&str, &str)], line: &str) -> Finished {
-    let output = stage.command(&Vec::from_iter(line.split(' '))).envs(variables.iter().copied()).output().unwrap();
+    let output = stage
+        .command(&Vec::from_iter(line.split(' ')))
+        .envs(variables.iter().copied())
+        .output()
+        .unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     Finished { status: output.status, stdout: text(output.stdout), stderr: text(output.stderr) }
 }
@@ -36,11 +40,23 @@ fn the_check_of_a_folder_fails_on_each_thing_that_a_relay_rejects() {
     let granted = "grants.hosts = ['https://a.example']\nsettings.url = 'https://a.example/'";
     for (file, text, words) in [
         ("b.ts", "export function handle() { const = 1; }".into(), "b.ts"),
-        ("a.tests/fails.json", r#"{"expect": {"outcome": "cancel"}}"#.into(), "test case fails.json"),
+        (
+            "a.tests/fails.json",
+            r#"{"expect": {"outcome": "cancel"}}"#.into(),
+            "test case fails.json",
+        ),
         ("b.toml", "topics = ['b']".into(), "has no component"),
         ("b.toml", built_in("print", "topics = ['a']"), "topic"),
-        ("b.toml", built_in("webhook", &format!("{granted}\nsettings.timeout = '5s'")), "unknown setting \"timeout\""),
-        ("b.toml", built_in("webhook", "settings.url = 'https://a.example/{key}'"), "is not granted"),
+        (
+            "b.toml",
+            built_in("webhook", &format!("{granted}\nsettings.timeout = '5s'")),
+            "unknown setting \"timeout\"",
+        ),
+        (
+            "b.toml",
+            built_in("webhook", "settings.url = 'https://a.example/{key}'"),
+            "is not granted",
+        ),
         ("b.toml", built_in("webhook", &format!("{granted}\nsettings.secret = 'KEY'")), "\"KEY\""),
         ("b.toml", built_in("broker", "settings.broker = 'events'"), "is not granted"),
         ("b.toml", built_in("smtp", "settings.broker = 'mail'"), "from"),
@@ -53,7 +69,8 @@ fn the_check_of_a_folder_fails_on_each_thing_that_a_relay_rejects() {
 
         let checked = stage.outboxd(&["plugin", "check", "plugins"]);
 
-        let failure = checked.stdout.lines().find(|line| line.starts_with("FAILED")).unwrap_or_default();
+        let failure =
+            checked.stdout.lines().find(|line| line.starts_with("FAILED")).unwrap_or_default();
         assert!(failure.contains(words), "{text}: {}", checked.stdout);
         checked.fails(1);
     }
@@ -116,24 +133,33 @@ fn a_relay_uses_its_environments_settings_and_test_cases_use_their_own() {
         "shop.toml",
         "subscribe = ['orders']\ngrants.hosts = ['http://10.0.0.7']\nsettings.url = 'http://10.0.0.7/'",
     );
-    for (name, settings, url) in
-        [("old", "{}", "http://10.0.0.7/"), ("own", r#"{"url": "https://own.example/"}"#, "https://own.example/")]
-    {
-        let expect = format!(r#"{{"outcome": "success", "requests": [{{"method": "POST", "url": "{url}"}}]}}"#);
+    for (name, settings, url) in [
+        ("old", "{}", "http://10.0.0.7/"),
+        ("own", r#"{"url": "https://own.example/"}"#, "https://own.example/"),
+    ] {
+        let expect = format!(
+            r#"{{"outcome": "success", "requests": [{{"method": "POST", "url": "{url}"}}]}}"#
+        );
         write(
             &stage,
             &format!("shop.tests/{name}.json"),
             &format!(r#"{{"settings": {settings}, "replies": [{{}}], "expect": {expect}}}"#),
         );
     }
-    stage.configure("[plugin.shop]\nsettings.url = { env = 'URL' }\ngrants.hosts = { env = 'HOSTS' }");
+    stage.configure(
+        "[plugin.shop]\nsettings.url = { env = 'URL' }\ngrants.hosts = { env = 'HOSTS' }",
+    );
     let url = receiver.url("/staging");
     let hosts = format!("https://a.example, {}", receiver.url(""));
     let variables = [("URL", &*url), ("HOSTS", &*hosts)];
     stage.publish("orders", "1");
 
     assert!(run_with(&stage, &[], "run --once").fails(2).contains("\"URL\" is not set"));
-    assert!(run_with(&stage, &[], "plugin check plugins").ok().contains("checked without its overrides"));
+    assert!(
+        run_with(&stage, &[], "plugin check plugins")
+            .ok()
+            .contains("checked without its overrides")
+    );
     assert!(!run_with(&stage, &variables, "run --check").ok().contains(&url));
     for line in ["plugin check plugins", "plugin test plugins", "run --once"] {
         run_with(&stage, &variables, line).ok();
@@ -159,16 +185,22 @@ fn a_test_case_runs_at_its_now_ms_or_else_at_the_real_time_or_its_creation_time(
         (r#""now_ms": 1000000,"#, "cancel", false),
         (r#""now_ms": 2000000,"#, "cancel", true),
     ] {
-        let case =
-            format!(r#"{{{clock} "message": {{"created_at_ms": 1000000}}, "expect": {{"outcome": "{outcome}"}}}}"#);
+        let case = format!(
+            r#"{{{clock} "message": {{"created_at_ms": 1000000}}, "expect": {{"outcome": "{outcome}"}}}}"#
+        );
         write(&stage, "code.tests/a.json", &case);
 
-        assert_eq!(stage.outboxd(&["plugin", "check", "plugins"]).status.success(), passes, "{case}");
+        assert_eq!(
+            stage.outboxd(&["plugin", "check", "plugins"]).status.success(),
+            passes,
+            "{case}"
+        );
     }
 }
 
 fn only_the_owning_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
-    let run_in = |environment, line| run_with(&stage, &[("OUTBOXD_ENVIRONMENT", environment)], line);
+    let run_in =
+        |environment, line| run_with(&stage, &[("OUTBOXD_ENVIRONMENT", environment)], line);
     write(&stage, "orders.toml", &built_in("print", ""));
     stage.outboxd(&["endpoints", "add", "acme", "https://acme.example"]).ok();
     run_in("production", "environment stamp").ok();
@@ -179,7 +211,9 @@ fn only_the_owning_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
     for environment in ["staging", ""] {
         assert!(run_in(environment, "run --once").fails(1).contains("outboxd environment adopt"));
     }
-    assert!(run_in("staging", "doctor").stdout.contains("belongs to the environment \"production\""));
+    assert!(
+        run_in("staging", "doctor").stdout.contains("belongs to the environment \"production\"")
+    );
     run_in("staging", "environment stamp").fails(1);
     run_in("staging", "environment adopt --discard-waiting").fails(2);
     for environment in ["production", ""] {
@@ -190,8 +224,14 @@ fn only_the_owning_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
 
     run_in("staging", "run --once").ok();
     run_in("production", "run --once").fails(1);
-    assert_eq!([&stage.show(&delivered)["state"], &stage.show(&waiting)["reason"]], ["delivered", "discarded"]);
-    assert_eq!(number(&stage.database, "select count(*) from outbox_endpoints where state = 'disabled'"), 1);
+    assert_eq!(
+        [&stage.show(&delivered)["state"], &stage.show(&waiting)["reason"]],
+        ["delivered", "discarded"]
+    );
+    assert_eq!(
+        number(&stage.database, "select count(*) from outbox_endpoints where state = 'disabled'"),
+        1
+    );
     assert!(run_in("", "environment adopt --yes").ok().contains("has no stamp"));
 }
 

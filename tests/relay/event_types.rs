@@ -25,12 +25,17 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 }
 
 pub fn with_store<T>(stage: &Stage, work: impl AsyncFnOnce(&Store) -> T) -> T {
-    let options = StoreOptions { url: stage.database.clone(), notify: Notify::PollOnly, ..StoreOptions::default() };
+    let options = StoreOptions {
+        url: stage.database.clone(),
+        notify: Notify::PollOnly,
+        ..StoreOptions::default()
+    };
     block_on(async { work(&Store::connect(&options).await.unwrap()).await })
 }
 
 pub fn publish_all(stage: &Stage, messages: Vec<NewMessage>) -> Vec<String> {
-    let published = block_on(standalone::publish(&stage.database, "outbox", u64::MAX, messages)).unwrap();
+    let published =
+        block_on(standalone::publish(&stage.database, "outbox", u64::MAX, messages)).unwrap();
     published.iter().map(|message| message.id.to_string()).collect()
 }
 
@@ -48,14 +53,19 @@ pub fn add_endpoint(stage: &Stage, url: &str, patterns: &[&str]) -> String {
 }
 
 fn event(order: u32, event_type: &str) -> NewMessage {
-    let message = NewMessage::new("orders", &json!({ "order": order })).key(format!("order-{order}"));
+    let message =
+        NewMessage::new("orders", &json!({ "order": order })).key(format!("order-{order}"));
     message.header("type", event_type).header("tenant", "acme")
 }
 
 /// Installs an ordered subscriber of `orders`, which sends the standard body.
 fn subscribe(stage: &Stage, name: &str, more: &str) {
     let webhook = "component = 'builtin:webhook'\ngrants.hosts = ['http://127.0.0.1:*']\nsettings.format = 'standard'";
-    write(stage, &format!("{name}.toml"), &format!("{webhook}\nsubscribe = ['orders']\nordered = true\n{more}"));
+    write(
+        stage,
+        &format!("{name}.toml"),
+        &format!("{webhook}\nsubscribe = ['orders']\nordered = true\n{more}"),
+    );
 }
 
 fn sends_to(receiver: &Receiver, path: &str) -> String {
@@ -64,8 +74,15 @@ fn sends_to(receiver: &Receiver, path: &str) -> String {
 
 /// Returns the types that arrived at `path` for one order.
 fn types_at(receiver: &Receiver, path: &str, order: u32) -> Vec<String> {
-    let bodies = receiver.received().into_iter().filter(|request| request.path == path).map(|request| request.json());
-    bodies.filter(|body| body["data"]["order"] == order).map(|body| body["type"].as_str().unwrap().to_owned()).collect()
+    let bodies = receiver
+        .received()
+        .into_iter()
+        .filter(|request| request.path == path)
+        .map(|request| request.json());
+    bodies
+        .filter(|body| body["data"]["order"] == order)
+        .map(|body| body["type"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 fn rows_of(stage: &Stage, topic: &str) -> i64 {
@@ -89,7 +106,10 @@ fn subscribers_and_endpoints_get_their_types_in_order() {
     add_endpoint(&stage, &receiver.url("/all"), &["orders.*"]);
     add_endpoint(&stage, &receiver.url("/paid"), &["orders.paid"]);
     let by_topic = add_endpoint(&stage, &receiver.url("/topic"), &["orders"]);
-    publish_all(&stage, LIFE.iter().flat_map(|event_type| [event(1, event_type), event(2, event_type)]).collect());
+    publish_all(
+        &stage,
+        LIFE.iter().flat_map(|event_type| [event(1, event_type), event(2, event_type)]).collect(),
+    );
     with_store(&stage, async |store| store.admin.send_test_event(&by_topic).await.unwrap());
 
     let relay = stage.relay();
@@ -97,10 +117,17 @@ fn subscribers_and_endpoints_get_their_types_in_order() {
     assert!(wait_for(PATIENCE, || sql::number(&stage.database, unfinished) == 0));
 
     let with_retry = [&LIFE[..1], &LIFE].concat();
-    for (path, expected) in
-        [("/lake", &with_retry[..]), ("/crm", &LIFE[1..]), ("/all", &with_retry), ("/paid", &LIFE[1..2])]
-    {
-        assert_eq!([types_at(&receiver, path, 1), types_at(&receiver, path, 2)], [expected; 2], "{path}");
+    for (path, expected) in [
+        ("/lake", &with_retry[..]),
+        ("/crm", &LIFE[1..]),
+        ("/all", &with_retry),
+        ("/paid", &LIFE[1..2]),
+    ] {
+        assert_eq!(
+            [types_at(&receiver, path, 1), types_at(&receiver, path, 2)],
+            [expected; 2],
+            "{path}"
+        );
     }
     let tests = receiver.received().into_iter().filter(|request| request.path == "/topic");
     assert_eq!(
@@ -116,14 +143,20 @@ fn an_event_without_a_type_is_a_dead_letter_of_only_the_plugins_that_need_one() 
     let stage = Stage::any();
     let receiver = Receiver::start();
     subscribe(&stage, "lake", &sends_to(&receiver, "/lake"));
-    subscribe(&stage, "crm", &format!("{TYPED}subscribe_types = ['orders.paid']\n{}", sends_to(&receiver, "/crm")));
+    subscribe(
+        &stage,
+        "crm",
+        &format!("{TYPED}subscribe_types = ['orders.paid']\n{}", sends_to(&receiver, "/crm")),
+    );
     stage.publish("orders", r#"{"order": 1}"#);
 
     stage.outboxd(&["run", "--once"]).ok();
 
     assert_eq!((types_at(&receiver, "/lake", 1), receiver.count()), (vec!["orders".to_owned()], 1));
     let dead = "select count(*) from outbox where state = 'dead'";
-    let explained = format!("{dead} and topic = 'crm/orders' and last_error like '%no event type%header \"type\"%'");
+    let explained = format!(
+        "{dead} and topic = 'crm/orders' and last_error like '%no event type%header \"type\"%'"
+    );
     assert_eq!([dead, &explained].map(|count| sql::number(&stage.database, count)), [1, 1]);
 }
 
@@ -143,15 +176,19 @@ fn a_copy_that_was_made_while_the_manifest_was_invalid_is_not_sent() {
     stage.outboxd(&["run", "--once"]).ok();
 
     assert_eq!(types_at(&receiver, "/crm", 1), ["orders.paid"]);
-    assert_eq!(sql::number(&stage.database, "select count(*) from outbox where state <> 'delivered'"), 0);
+    assert_eq!(
+        sql::number(&stage.database, "select count(*) from outbox where state <> 'delivered'"),
+        0
+    );
 }
 
 #[test]
 fn a_cloud_event_has_the_type() {
     let stage = Stage::any();
     let settings = "settings = { broker = 'events', format = 'cloudevents-binary' }";
-    let manifest =
-        format!("component = 'builtin:broker'\ntopics = ['orders']\ngrants.brokers.events = ['orders']\n{settings}");
+    let manifest = format!(
+        "component = 'builtin:broker'\ntopics = ['orders']\ngrants.brokers.events = ['orders']\n{settings}"
+    );
     let message = json!({ "topic": "orders", "headers": { "type": "orders.paid" }, "payload": {} });
     let sends = json!([{ "broker": "events", "destination": "orders", "headers": { "ce_type": "orders.paid" } }]);
     std::fs::create_dir(stage.plugins().join("events.tests")).unwrap();
@@ -172,13 +209,18 @@ fn an_ordered_plugin_warns_once_about_a_key_in_two_topics() {
     write(&stage, "crm.toml", "component = 'builtin:print'\ntopics = ['orders.*']\nordered = true");
     write(&stage, "lake.toml", "component = 'builtin:print'\ntopics = ['users.*']");
     let topics = LIFE.iter().chain(&["users.created", "users.deleted"]);
-    let messages = topics.flat_map(|topic| ["k1", "k2"].map(|key| NewMessage::from_json(*topic, "{}").key(key)));
+    let messages = topics
+        .flat_map(|topic| ["k1", "k2"].map(|key| NewMessage::from_json(*topic, "{}").key(key)));
     publish_all(&stage, messages.collect());
 
     let log = stage.outboxd(&["run", "--once"]).stderr;
 
-    let warnings = Vec::from_iter(log.lines().filter(|line| line.contains("order holds only within a topic")));
-    assert!(warnings.len() == 1 && warnings[0].contains("event_type = \"{header.type}\" in crm.toml"), "{log}");
+    let warnings =
+        Vec::from_iter(log.lines().filter(|line| line.contains("order holds only within a topic")));
+    assert!(
+        warnings.len() == 1 && warnings[0].contains("event_type = \"{header.type}\" in crm.toml"),
+        "{log}"
+    );
 }
 
 #[test]
@@ -187,7 +229,10 @@ fn a_mistake_in_the_manifest_names_its_fix() {
     for (keys, expected) in [
         ("subscribe = ['orders']\nevent_type = 'type'", "event_type: must name the header"),
         ("subscribe = ['orders']\nevent_type = '{key}'", "event_type: must name the header"),
-        ("subscribe = ['orders']\nsubscribe_types = ['a']", "subscribe_types: requires a key such as event_type"),
+        (
+            "subscribe = ['orders']\nsubscribe_types = ['a']",
+            "subscribe_types: requires a key such as event_type",
+        ),
         (
             "topics = ['orders']\nevent_type = '{header.type}'\nsubscribe_types = ['a']",
             "subscribe_types: requires `subscribe`",
@@ -196,7 +241,10 @@ fn a_mistake_in_the_manifest_names_its_fix() {
             "subscribe = ['orders']\nevent_type = '{header.type}'\nsubscribe_types = []",
             "subscribe_types: must not be empty",
         ),
-        ("subscribe = ['orders']\nevent_type = '{header.type}'\nsubscribe_types = ['*.paid']", "subscribe_types: "),
+        (
+            "subscribe = ['orders']\nevent_type = '{header.type}'\nsubscribe_types = ['*.paid']",
+            "subscribe_types: ",
+        ),
     ] {
         write(&stage, "crm.toml", &format!("component = 'builtin:print'\n{keys}"));
 

@@ -17,7 +17,8 @@ on_every_database! {
     a_recovery_and_a_new_version_retry_what_has_failed,
 }
 
-const POST: &str = "await fetch(setting('url'), { method: 'POST', body: JSON.stringify(jsonOf(message)) })";
+const POST: &str =
+    "await fetch(setting('url'), { method: 'POST', body: JSON.stringify(jsonOf(message)) })";
 
 /// Writes a configuration without the short times of other tests.
 fn use_defaults(stage: &Stage, more: &str) {
@@ -26,15 +27,19 @@ fn use_defaults(stage: &Stage, more: &str) {
     let sandbox = "sandbox.private_networks = [\"127.0.0.0/8\"]";
     fs::write(
         stage.config(),
-        format!("database = {database:?}\nplugins = {plugins:?}\nadmin = \"off\"\n{sandbox}\n{more}"),
+        format!(
+            "database = {database:?}\nplugins = {plugins:?}\nadmin = \"off\"\n{sandbox}\n{more}"
+        ),
     )
     .unwrap();
 }
 
-/// Installs a JavaScript handler for the topic `name`, whose setting `url` is that path of the receiver.
+/// Installs a JavaScript handler for the topic `name`, whose setting `url` is that path of the
+/// receiver.
 fn install(stage: &Stage, receiver: &Receiver, name: &str, manifest: &str, body: &str) {
     let url = receiver.url("");
-    let manifest = format!("grants.hosts = [\"{url}\"]\nsettings.url = \"{url}/{name}\"\n{manifest}");
+    let manifest =
+        format!("grants.hosts = [\"{url}\"]\nsettings.url = \"{url}/{name}\"\n{manifest}");
     fs::write(stage.plugins().join(format!("{name}.toml")), manifest).unwrap();
     let imports = "import { cancel, jsonOf, publish, retry, setting } from 'outboxd';";
     fs::write(
@@ -42,7 +47,8 @@ fn install(stage: &Stage, receiver: &Receiver, name: &str, manifest: &str, body:
         format!("{imports}\nexport async function handle(message) {{\n{body}\n}}\n"),
     )
     .unwrap();
-    fs::rename(stage.plugins().join(".saving"), stage.plugins().join(format!("{name}.js"))).unwrap();
+    fs::rename(stage.plugins().join(".saving"), stage.plugins().join(format!("{name}.js")))
+        .unwrap();
 }
 
 fn many(count: usize, payload: &str) -> Vec<String> {
@@ -50,8 +56,12 @@ fn many(count: usize, payload: &str) -> Vec<String> {
 }
 
 fn count(stage: &Stage, topic: &str, state: &str) -> u64 {
-    let stats: Vec<Value> = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).unwrap();
-    stats.iter().find(|stats| stats["topic"] == topic).map_or(0, |stats| stats[state].as_u64().unwrap())
+    let stats: Vec<Value> =
+        serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).unwrap();
+    stats
+        .iter()
+        .find(|stats| stats["topic"] == topic)
+        .map_or(0, |stats| stats[state].as_u64().unwrap())
 }
 
 fn wait_for_count(stage: &Stage, topic: &str, state: &str, expected: u64) {
@@ -72,7 +82,8 @@ fn bad_messages_hurt_only_themselves() {
     const BAD: &str = r#"{"customer": null}"#;
     const GOOD: &str = r#"{"customer": {"email": "a@example.com"}}"#;
     let receiver = Receiver::start();
-    receiver.answer(|request| Answer::status(if request.body.ends_with(b"null}") { 500 } else { 202 }));
+    receiver
+        .answer(|request| Answer::status(if request.body.ends_with(b"null}") { 500 } else { 202 }));
     use_defaults(&stage, "");
     let early = "jsonOf(message).customer.email.trim();";
     let thrown = format!("if (!({POST}).ok) throw new Error('no');");
@@ -83,11 +94,21 @@ fn bad_messages_hurt_only_themselves() {
         ("thrown", "", &thrown),
         ("thrown-keyed", limited, &thrown),
     ];
-    plugins.iter().for_each(|(name, manifest, body)| install(&stage, &receiver, name, manifest, body));
-    install(&stage, &receiver, "late", "retry.max_attempts = 1", &format!("await ({POST}).json();"));
+    plugins
+        .iter()
+        .for_each(|(name, manifest, body)| install(&stage, &receiver, name, manifest, body));
+    install(
+        &stage,
+        &receiver,
+        "late",
+        "retry.max_attempts = 1",
+        &format!("await ({POST}).json();"),
+    );
     let late = stage.publish("late", GOOD);
-    let bad: Vec<_> =
-        plugins.iter().map(|(name, ..)| stage.publish_lines_of_key(name, "acme", &many(30, BAD))).collect();
+    let bad: Vec<_> = plugins
+        .iter()
+        .map(|(name, ..)| stage.publish_lines_of_key(name, "acme", &many(30, BAD)))
+        .collect();
     let relay = stage.relay();
     assert!(wait_for(PATIENCE, || bad.iter().all(|ids| stage.show(&ids[29])["reason"] == "trap")));
 

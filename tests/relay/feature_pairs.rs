@@ -43,7 +43,10 @@ fn a_copy_whose_topic_matches_a_subscription_is_not_copied_again_even_without_it
     stage.outboxd(&["run", "--once"]).ok();
 
     assert_eq!((receiver.count(), count(&stage, "true")), (1, 3));
-    assert_eq!(count(&stage, "topic = 'orders/orders/create' and state = 'pending' and attempts = 0"), 1);
+    assert_eq!(
+        count(&stage, "topic = 'orders/orders/create' and state = 'pending' and attempts = 0"),
+        1
+    );
 }
 
 #[test]
@@ -51,12 +54,15 @@ fn doctor_offers_to_discard_copies_but_no_ordinary_topic_with_a_slash() {
     let stage = Stage::sqlite();
     write(&stage, "orders.toml", "component = \"builtin:print\"");
     stage.publish("eu/orders", "1");
-    stage.outboxd(&["publish", "crm/orders", "--payload", "1", "--header", "outboxd-original=1"]).ok();
+    stage
+        .outboxd(&["publish", "crm/orders", "--payload", "1", "--header", "outboxd-original=1"])
+        .ok();
 
     let report = stage.outboxd(&["doctor"]).stdout;
 
     assert!(
-        report.contains("discard --topic='crm/orders'") && !report.contains("discard --topic='eu/orders'"),
+        report.contains("discard --topic='crm/orders'")
+            && !report.contains("discard --topic='eu/orders'"),
         "{report}"
     );
 }
@@ -65,7 +71,9 @@ fn doctor_offers_to_discard_copies_but_no_ordinary_topic_with_a_slash() {
 fn a_canarys_schedule_and_its_new_topics_apply_at_once() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
-    let install = |more: &str| webhook(&stage, "report", &receiver.url("/"), &format!("rollout.canary = 0.01\n{more}"));
+    let install = |more: &str| {
+        webhook(&stage, "report", &receiver.url("/"), &format!("rollout.canary = 0.01\n{more}"))
+    };
     install("");
     let relay = stage.relay();
     relay.wait_for_log("delivering from");
@@ -83,10 +91,16 @@ fn an_ordered_key_continues_when_its_head_expires_during_a_long_backoff() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     receiver.script([Answer::status(500)]);
-    webhook(&stage, "sync", &receiver.url("/"), "ordered = true\nretry = { base = \"1h\", max = \"1h\" }");
+    webhook(
+        &stage,
+        "sync",
+        &receiver.url("/"),
+        "ordered = true\nretry = { base = \"1h\", max = \"1h\" }",
+    );
     let _relay = stage.relay();
 
-    let first = stage.outboxd(&["publish", "sync", "--key", "k", "--payload", "1", "--expires", "2s"]).ok();
+    let first =
+        stage.outboxd(&["publish", "sync", "--key", "k", "--payload", "1", "--expires", "2s"]).ok();
     let second = stage.outboxd(&["publish", "sync", "--key", "k", "--payload", "2"]).ok();
 
     stage.wait_until(second.trim(), "delivered");
@@ -103,13 +117,19 @@ fn a_message_that_is_cancelled_while_its_batch_waits_is_left_out() {
     write(
         &stage,
         "rows.toml",
-        &format!("{HOSTS}\nsettings.url = {:?}\nbatch = {{ count = 2, wait = \"10s\" }}", receiver.url("/")),
+        &format!(
+            "{HOSTS}\nsettings.url = {:?}\nbatch = {{ count = 2, wait = \"10s\" }}",
+            receiver.url("/")
+        ),
     );
     let _relay = stage.relay();
     let cancelled = stage.publish("rows", "1");
     stage.wait_until(&cancelled, "processing");
 
-    sql::execute(&stage.database, &format!("insert into outbox_cancel (id) values ('{cancelled}')"));
+    sql::execute(
+        &stage.database,
+        &format!("insert into outbox_cancel (id) values ('{cancelled}')"),
+    );
     std::thread::sleep(Duration::from_millis(300));
     stage.wait_until(&stage.publish("rows", "2"), "delivered");
 
@@ -118,7 +138,8 @@ fn a_message_that_is_cancelled_while_its_batch_waits_is_left_out() {
 }
 
 #[test]
-fn a_message_that_is_cancelled_in_its_last_attempt_gets_no_dead_letter_event_and_no_call_of_a_split() {
+fn a_message_that_is_cancelled_in_its_last_attempt_gets_no_dead_letter_event_and_no_call_of_a_split()
+ {
     let source = "import { jsonOf, post, setting } from 'outboxd';
         export function handleBatch(messages) { post(setting('url'), messages.map(jsonOf)); throw new Error('bug'); }";
     for count in [1, 2] {
@@ -127,12 +148,21 @@ fn a_message_that_is_cancelled_in_its_last_attempt_gets_no_dead_letter_event_and
         write(&stage, "rows.js", source);
         let retry = "retry = { max_attempts = 1, dead_letter_topic = \"failed\" }";
         let batch = format!("batch = {{ count = {count}, wait = \"10s\" }}");
-        write(&stage, "rows.toml", &format!("{HOSTS}\nsettings.url = {:?}\n{retry}\n{batch}", receiver.url("/")));
+        write(
+            &stage,
+            "rows.toml",
+            &format!("{HOSTS}\nsettings.url = {:?}\n{retry}\n{batch}", receiver.url("/")),
+        );
         stage.publish_lines_of_key("rows", "k", &vec!["1".into(); count]);
         let database = stage.database.clone();
         receiver.answer(move |_| {
             let database = database.clone();
-            let cancel = move || sql::execute(&database, "insert into outbox_cancel (topic, key) values ('rows', 'k')");
+            let cancel = move || {
+                sql::execute(
+                    &database,
+                    "insert into outbox_cancel (topic, key) values ('rows', 'k')",
+                )
+            };
             std::thread::spawn(cancel).join().unwrap();
             Answer::status(200).after(Duration::from_millis(300))
         });
@@ -148,10 +178,14 @@ fn a_message_that_is_cancelled_in_its_last_attempt_gets_no_dead_letter_event_and
 fn an_ordered_endpoint_gets_what_it_missed_before_the_events_that_are_due() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
-    let manifest = format!("component = \"builtin:webhook\"\n{HOSTS}\nendpoints.tenant = \"{{key}}\"\nordered = true");
+    let manifest = format!(
+        "component = \"builtin:webhook\"\n{HOSTS}\nendpoints.tenant = \"{{key}}\"\nordered = true"
+    );
     write(&stage, "hooks.toml", &manifest);
-    let added: Value =
-        serde_json::from_str(&stage.outboxd(&["endpoints", "add", "acme", &receiver.url("/"), "--json"]).ok()).unwrap();
+    let added: Value = serde_json::from_str(
+        &stage.outboxd(&["endpoints", "add", "acme", &receiver.url("/"), "--json"]).ok(),
+    )
+    .unwrap();
     let id = added["id"].as_str().unwrap();
     stage.outboxd(&["endpoints", "disable", id]).ok();
     let _relay = stage.relay();
@@ -172,14 +206,20 @@ fn a_replay_says_that_follow_ups_are_published_again_and_skips_a_replaced_versio
     for version in 1..=2 {
         sql::execute(
             &stage.database,
-            &format!("insert into outbox_replace (topic, replace_key, payload) values ('pay', 'k', '{version}')"),
+            &format!(
+                "insert into outbox_replace (topic, replace_key, payload) values ('pay', 'k', '{version}')"
+            ),
         );
         stage.outboxd(&["run", "--once"]).ok();
     }
 
     let replay = stage.outboxd(&["replay", "--all", "--dry-run"]);
 
-    assert!(replay.stderr.contains("plugin pay will publish its follow-ups to paid again"), "{}", replay.stderr);
+    assert!(
+        replay.stderr.contains("plugin pay will publish its follow-ups to paid again"),
+        "{}",
+        replay.stderr
+    );
     assert!(replay.ok().starts_with("would replay 1 message"));
 }
 
@@ -187,7 +227,10 @@ fn a_replay_says_that_follow_ups_are_published_again_and_skips_a_replaced_versio
 fn a_webhook_names_its_tenant_and_a_pause_says_that_it_misses_later_tenants() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
-    sql::execute(&stage.database, "create table tenants (name); insert into tenants values ('acme')");
+    sql::execute(
+        &stage.database,
+        "create table tenants (name); insert into tenants values ('acme')",
+    );
     let control = &stage.database;
     let tenant = format!("sqlite:{}/{{name}}.db", stage.path().display());
     let entry = format!(

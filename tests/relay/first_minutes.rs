@@ -44,7 +44,11 @@ fn three_commands_deliver_a_first_message_and_edits_are_hot_reloaded() {
 
     let said = outboxd(place.path(), &["init", "shop"]).ok();
     let shop = place.path().join("shop");
-    let id = outboxd(&shop, &["publish", "hello", "--payload", r#"{"hello": "world"}"#, "--key", "customer-7"]).ok();
+    let id = outboxd(
+        &shop,
+        &["publish", "hello", "--payload", r#"{"hello": "world"}"#, "--key", "customer-7"],
+    )
+    .ok();
     outboxd(&shop, &["publish", "greet", "--payload", r#"{"name": "world"}"#]).ok();
     let relay = relay(&stage, &shop);
 
@@ -81,8 +85,11 @@ fn three_commands_deliver_a_first_message_and_edits_are_hot_reloaded() {
 fn a_built_in_component_is_used_although_a_wasm_file_is_beside_its_manifest() {
     let stage = Stage::sqlite();
     std::fs::write(stage.plugins().join("print.wasm"), "another component").expect("written");
-    std::fs::write(stage.plugins().join("print.toml"), "component = \"builtin:print\"\ntopics = [\"hello\"]\n")
-        .expect("written");
+    std::fs::write(
+        stage.plugins().join("print.toml"),
+        "component = \"builtin:print\"\ntopics = [\"hello\"]\n",
+    )
+    .expect("written");
 
     let check = stage.outboxd(&["plugin", "check", "plugins/print.toml"]).ok();
     let id = stage.publish("hello", "1");
@@ -108,7 +115,8 @@ fn init_uses_the_postgres_in_database_url() {
     typed(&["init"]).ok();
     typed(&["publish", "hello", "--payload", "1"]).ok();
 
-    let config = std::fs::read_to_string(place.path().join("outboxd.toml")).expect("the configuration");
+    let config =
+        std::fs::read_to_string(place.path().join("outboxd.toml")).expect("the configuration");
     assert!(config.contains(r#"database = { env = "DATABASE_URL" }"#), "{config}");
     assert!(!place.path().join("outbox.db").exists());
 }
@@ -130,22 +138,30 @@ fn init_overwrites_nothing_and_cleans_up_when_it_fails() {
     let taken = place.path().join("taken");
     std::fs::create_dir_all(taken.join("plugins")).expect("a folder");
     std::fs::write(taken.join("plugins/print.toml"), "mine").expect("written");
-    let away = format!("postgres://shop@127.0.0.1:{}/shop", outboxd_test_support::port::reserve_port());
+    let away =
+        format!("postgres://shop@127.0.0.1:{}/shop", outboxd_test_support::port::reserve_port());
     std::fs::write(place.path().join("file"), "").expect("written");
 
     for (args, words) in [
         (vec!["init", "taken"], "exists already and was not changed; choose another folder"),
         (vec!["init", "file"], "cannot make the folder"),
         (vec!["init", "a/b"], "cannot make the folder"),
-        (vec!["init", "away", "--database", &away], "check the address, or name another with --database"),
+        (
+            vec!["init", "away", "--database", &away],
+            "check the address, or name another with --database",
+        ),
     ] {
         let error = outboxd(place.path(), &args).fails(1);
         assert!(error.contains(words) && error.lines().count() == 1, "{args:?}: {error}");
     }
 
-    let wrong = outboxd(place.path(), &["init", "wrong", "--database", "oracle://db/shop"]).fails(2);
+    let wrong =
+        outboxd(place.path(), &["init", "wrong", "--database", "oracle://db/shop"]).fails(2);
     assert!(wrong.contains("oracle"), "{wrong}");
-    assert_eq!(std::fs::read_to_string(taken.join("plugins/print.toml")).expect("the file"), "mine");
+    assert_eq!(
+        std::fs::read_to_string(taken.join("plugins/print.toml")).expect("the file"),
+        "mine"
+    );
     assert!(!taken.join("outboxd.toml").exists());
     assert!(!place.path().join("away").exists() && !place.path().join("wrong").exists());
 }
@@ -171,7 +187,8 @@ fn receiver(stage: &Stage, printed: &Path, args: &[&str]) -> (RelayProcess, Stri
     let receiver = stage.spawn(command);
     receiver.wait_for_log("Ctrl-C stops it");
     let log = receiver.log();
-    let address = log.split_once("http://").and_then(|(_, rest)| rest.split_once(';')).expect("an address").0;
+    let address =
+        log.split_once("http://").and_then(|(_, rest)| rest.split_once(';')).expect("an address").0;
     assert!(address.starts_with("127.0.0.1:"), "{log}");
     let address = address.to_owned();
     (receiver, address)
@@ -181,7 +198,8 @@ fn receiver(stage: &Stage, printed: &Path, args: &[&str]) -> (RelayProcess, Stri
 fn receive_prints_requests_and_responds_with_the_given_status() {
     let stage = Stage::sqlite();
     let printed = stage.path().join("printed");
-    let (receiver, address) = receiver(&stage, &printed, &["--status", "503", "--retry-after", "5"]);
+    let (receiver, address) =
+        receiver(&stage, &printed, &["--status", "503", "--retry-after", "5"]);
 
     let answer = post(&address, r#"{"order": 7}"#);
     let port = address.rsplit_once(':').expect("a port").1;
@@ -189,7 +207,10 @@ fn receive_prints_requests_and_responds_with_the_given_status() {
 
     assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("retry-after: 5"), "{answer}");
     let text = std::fs::read_to_string(&printed).expect("the output");
-    assert!(text.starts_with("POST /orders -> 503\n") && text.contains("\n{\"order\": 7}\n"), "{text}");
+    assert!(
+        text.starts_with("POST /orders -> 503\n") && text.contains("\n{\"order\": 7}\n"),
+        "{text}"
+    );
     assert!(taken.contains("name another port") && taken.lines().count() == 1, "{taken}");
     assert!(receiver.terminate().0.success());
 }
@@ -213,6 +234,7 @@ fn receive_verifies_what_the_webhook_plugin_signs() {
     let unsigned = post(&address, "{}");
 
     assert!(unsigned.starts_with("HTTP/1.1 401"), "{unsigned}");
-    let signed = || std::fs::read_to_string(&printed).unwrap_or_default().contains("signature is valid");
+    let signed =
+        || std::fs::read_to_string(&printed).unwrap_or_default().contains("signature is valid");
     assert!(wait_for(PATIENCE, signed), "{:?}", std::fs::read_to_string(&printed));
 }

@@ -94,7 +94,11 @@ impl Fleet {
     }
 
     fn received(&self) -> BTreeSet<String> {
-        self.receiver.received().iter().map(|request| String::from_utf8_lossy(&request.body).into_owned()).collect()
+        self.receiver
+            .received()
+            .iter()
+            .map(|request| String::from_utf8_lossy(&request.body).into_owned())
+            .collect()
     }
 
     fn wait_for(&self, id: &str) {
@@ -108,7 +112,8 @@ impl Fleet {
     fn wait_until(&self, database: &str, id: &str, state: &str) -> Value {
         let mut last = Value::Null;
         let found = wait_for(PATIENCE, || {
-            last = serde_json::from_str(&self.on(database, &["messages", "show", id, "--json"])).unwrap();
+            last = serde_json::from_str(&self.on(database, &["messages", "show", id, "--json"]))
+                .unwrap();
             last["state"] == state
         });
         assert!(found, "message {id} never became {state}: {last:#}");
@@ -139,19 +144,36 @@ fn outboxes_on_every_database_deliver_beside_ones_that_are_down_unmigrated_or_na
     let fleet = Fleet::new("");
     let postgres = TestPostgres::shared().database();
     let unmigrated = TestPostgres::shared().database();
-    let working = [("pg", postgres.clone()), ("my", TestMySql::shared().database()), ("lite", fleet.sqlite("lite"))];
-    let down = format!("postgres://relay:s3cret-canary@localhost/gone?host={}", fleet.stage.path().display());
-    let mut outboxes: String = working.iter().map(|(name, database)| entry(name, database)).collect();
-    outboxes += &format!("{}{}migrate = \"off\"\n", entry("down", &down), entry("late", &unmigrated));
+    let working = [
+        ("pg", postgres.clone()),
+        ("my", TestMySql::shared().database()),
+        ("lite", fleet.sqlite("lite")),
+    ];
+    let down = format!(
+        "postgres://relay:s3cret-canary@localhost/gone?host={}",
+        fleet.stage.path().display()
+    );
+    let mut outboxes: String =
+        working.iter().map(|(name, database)| entry(name, database)).collect();
+    outboxes +=
+        &format!("{}{}migrate = \"off\"\n", entry("down", &down), entry("late", &unmigrated));
     fleet.configure(&outboxes);
     let (relay, address) = fleet.relay();
 
     for (name, database) in &working {
         wait_until_open(&relay, name);
         let id = fleet.publish(database, r#"{"do": "outbox"}"#);
-        assert_eq!(fleet.wait_until(database, &id, "dead")["last_error"], *name, "the handler knows its outbox");
+        assert_eq!(
+            fleet.wait_until(database, &id, "dead")["last_error"],
+            *name,
+            "the handler knows its outbox"
+        );
         relay.wait_for_log(&format!("relay{{outbox={name}}}: message {id} is dead"));
-        wait_until(&address, "/metrics", &format!(r#"outboxd_claimed_total{{outbox="{name}",topic="verbs"}} 1"#));
+        wait_until(
+            &address,
+            "/metrics",
+            &format!(r#"outboxd_claimed_total{{outbox="{name}",topic="verbs"}} 1"#),
+        );
     }
     relay.wait_for_log("relay{outbox=down}: cannot open the outbox");
     relay.wait_for_log("relay{outbox=late}: cannot open the outbox");
@@ -164,10 +186,16 @@ fn outboxes_on_every_database_deliver_beside_ones_that_are_down_unmigrated_or_na
     fleet.delivers(&fleet.migrated(unmigrated));
     fleet.delivers(&postgres);
 
-    wait_until(&address, "/metrics", r#"outboxd_messages{outbox="my",topic="verbs",state="dead"} 1"#);
+    wait_until(
+        &address,
+        "/metrics",
+        r#"outboxd_messages{outbox="my",topic="verbs",state="dead"} 1"#,
+    );
     let log = relay.log();
     assert_eq!(log.matches("relay{outbox=down}").count(), 1, "{log}");
-    assert!(![log, get(&address, "/"), get(&address, "/metrics")].concat().contains("s3cret-canary"));
+    assert!(
+        ![log, get(&address, "/"), get(&address, "/metrics")].concat().contains("s3cret-canary")
+    );
     assert!(relay.terminate().0.success());
 }
 
@@ -195,7 +223,10 @@ fn a_removed_tenant_finishes_its_call_closes_its_connections_and_can_be_added_ag
     relay.wait_for_log("the outbox was removed; messages left in it: 1 undelivered, 0 dead");
     assert_eq!(fleet.wait_until(&leaves, &in_flight, "delivered")["attempts"], 1);
     let connections = format!("select count(*) from pg_stat_activity where datname = '{name}'");
-    assert!(wait_for(PATIENCE, || number(&stays, &connections) == 0), "the database could not be dropped");
+    assert!(
+        wait_for(PATIENCE, || number(&stays, &connections) == 0),
+        "the database could not be dropped"
+    );
     wait_until(&address, "/metrics", &format!("{up} 0"));
     let waiting = fleet.publish(&leaves, &fleet.post());
     fleet.delivers(&stays);
@@ -209,9 +240,16 @@ fn a_removed_tenant_finishes_its_call_closes_its_connections_and_can_be_added_ag
 #[ignore = "needs PostgreSQL and MariaDB"]
 fn an_idle_outbox_notices_delays_redrives_cancellations_and_another_relays_crash() {
     let fleet = Fleet::new("");
-    let databases = [TestPostgres::shared().database(), TestMySql::shared().database(), fleet.sqlite("lite")];
+    let databases =
+        [TestPostgres::shared().database(), TestMySql::shared().database(), fleet.sqlite("lite")];
     let databases = databases.map(|database| fleet.migrated(database));
-    fleet.configure(&["a", "b", "c"].iter().zip(&databases).map(|(name, url)| entry(name, url)).collect::<String>());
+    fleet.configure(
+        &["a", "b", "c"]
+            .iter()
+            .zip(&databases)
+            .map(|(name, url)| entry(name, url))
+            .collect::<String>(),
+    );
     fleet.stage.lease("3s");
     fleet.receiver.script([(); 3].map(|()| Answer::status(200).after(PATIENCE)));
     let (crashing, _) = fleet.relay();
@@ -223,21 +261,29 @@ fn an_idle_outbox_notices_delays_redrives_cancellations_and_another_relays_crash
     crashing.kill();
 
     let post = fleet.post();
-    let delayed =
-        databases.each_ref().map(|url| fleet.on(url, &["publish", "verbs", "--delay", "2s", "--payload", &post]));
+    let delayed = databases
+        .each_ref()
+        .map(|url| fleet.on(url, &["publish", "verbs", "--delay", "2s", "--payload", &post]));
     for ((database, abandoned), delayed) in databases.iter().zip(&abandoned).zip(&delayed) {
         fleet.wait_until(database, abandoned, "delivered");
         fleet.wait_for(delayed);
-        let discarded = fleet.on(database, &["publish", "verbs", "--delay", "1h", "--payload", &post]);
+        let discarded =
+            fleet.on(database, &["publish", "verbs", "--delay", "1h", "--payload", &post]);
         fleet.on(database, &["messages", "discard", &discarded]);
         fleet.on(database, &["redrive", &discarded]);
         fleet.on(database, &["messages", "retry-now", &discarded]);
         fleet.wait_for(&discarded);
     }
-    let cancelled = fleet.on(&databases[0], &["publish", "verbs", "--delay", "1h", "--payload", &post]);
+    let cancelled =
+        fleet.on(&databases[0], &["publish", "verbs", "--delay", "1h", "--payload", &post]);
     execute(&databases[0], &format!("select outbox_cancel_id('{cancelled}')"));
-    let recorded = format!("select count(*) from outbox_control as record where record::text like '%{cancelled}%'");
-    assert!(wait_for(PATIENCE, || number(&databases[0], &recorded) == 0), "the cancellation was never completed");
+    let recorded = format!(
+        "select count(*) from outbox_control as record where record::text like '%{cancelled}%'"
+    );
+    assert!(
+        wait_for(PATIENCE, || number(&databases[0], &recorded) == 0),
+        "the cancellation was never completed"
+    );
 }
 
 #[test]
@@ -249,7 +295,8 @@ fn a_frozen_server_stops_only_its_outboxes_and_the_relay_is_ready_while_one_work
     fleet.stage.lease("3s");
     let (relay, address) = fleet.relay();
     ["first", "second"].into_iter().for_each(|name| wait_until_open(&relay, name));
-    let waiting = fleet.on(&first, &["publish", "verbs", "--delay", "2s", "--payload", &fleet.post()]);
+    let waiting =
+        fleet.on(&first, &["publish", "verbs", "--delay", "2s", "--payload", &fleet.post()]);
 
     servers[0].freeze();
     fleet.delivers(&second);
@@ -282,9 +329,14 @@ fn hung_tenants_do_not_block_the_relay_or_commands_for_a_healthy_tenant_at_the_s
 
     std::thread::scope(|scope| {
         let stage = &fleet.stage;
-        let [stats, doctor] = ["stats", "doctor"].map(|command| scope.spawn(move || stage.outboxd(&[command]).stdout));
+        let [stats, doctor] = ["stats", "doctor"]
+            .map(|command| scope.spawn(move || stage.outboxd(&[command]).stdout));
         wait_until_open(&relay, &format!("tenants/{}", database_name(&healthy)));
-        assert!(!relay.log().contains("cannot open the outbox"), "it waited for a timeout: {}", relay.log());
+        assert!(
+            !relay.log().contains("cannot open the outbox"),
+            "it waited for a timeout: {}",
+            relay.log()
+        );
         fleet.wait_until(&healthy, &id, "delivered");
         for shown in [stats, doctor].map(|command| command.join().unwrap()) {
             assert_eq!(shown.matches("the database is unavailable").count(), hung.len(), "{shown}");
@@ -314,7 +366,8 @@ fn sighup_adds_and_removes_outboxes_and_names_a_changed_one() {
 #[ignore = "needs PostgreSQL"]
 fn run_once_covers_all_outboxes_and_fails_if_one_is_down() {
     let fleet = Fleet::new("");
-    let [postgres, sqlite] = [TestPostgres::shared().database(), fleet.sqlite("a")].map(|url| fleet.migrated(url));
+    let [postgres, sqlite] =
+        [TestPostgres::shared().database(), fleet.sqlite("a")].map(|url| fleet.migrated(url));
     let outboxes = discovered("tenants", &postgres) + &entry("lite", &sqlite);
     fleet.add_tenant(database_name(&postgres));
     let publish = || [&postgres, &sqlite].map(|database| fleet.publish(database, &fleet.post()));
@@ -341,14 +394,19 @@ fn a_plugin_cannot_reach_the_server_of_a_new_entry_even_before_it_has_an_outbox(
     fleet.configure(&entry("lite", &sqlite));
     let (relay, _) = fleet.relay();
     fleet.delivers(&sqlite);
-    fleet.configure(&(discovered("tenants", &tcp_url(&proxy, &server.database())) + &entry("lite", &sqlite)));
+    fleet.configure(
+        &(discovered("tenants", &tcp_url(&proxy, &server.database())) + &entry("lite", &sqlite)),
+    );
     relay.signal(SIGHUP);
     relay.wait_for_log("discovery of tenants");
 
     let url = format!("http://127.0.0.1:{}/", proxy.port());
     fleet.publish(&sqlite, &json!({ "do": "http", "url": url }).to_string());
 
-    relay.wait_for_log(&format!("127.0.0.1:{} is the relay's own listener or its database", proxy.port()));
+    relay.wait_for_log(&format!(
+        "127.0.0.1:{} is the relay's own listener or its database",
+        proxy.port()
+    ));
 }
 
 #[test]
@@ -360,38 +418,59 @@ fn a_schedule_ticks_in_the_outboxes_that_it_names() {
     tenants.iter().for_each(|tenant| fleet.add_tenant(database_name(tenant)));
     fleet.configure(&(entry("a", &a) + &entry("b", &b) + &discovered("tenants", &tenants[0])));
     let (relay, address) = fleet.relay();
-    let schedule = |name: &str, outbox: &str| format!("[schedule.{name}]\ncron = \"* * * * * *\"\n{outbox}\n");
+    let schedule =
+        |name: &str, outbox: &str| format!("[schedule.{name}]\ncron = \"* * * * * *\"\n{outbox}\n");
 
     fleet.stage.install_verbs(
-        &[schedule("one", "outbox = \"a\""), schedule("each", "outbox = \"tenants\""), schedule("none", "")].concat(),
+        &[
+            schedule("one", "outbox = \"a\""),
+            schedule("each", "outbox = \"tenants\""),
+            schedule("none", ""),
+        ]
+        .concat(),
     );
 
     let keys = |database: &str| -> BTreeSet<String> {
-        let messages: Vec<Value> = serde_json::from_str(&fleet.on(database, &["messages", "list", "--json"])).unwrap();
+        let messages: Vec<Value> =
+            serde_json::from_str(&fleet.on(database, &["messages", "list", "--json"])).unwrap();
         messages.iter().map(|message| message["key"].as_str().unwrap().to_owned()).collect()
     };
-    for (database, key) in [(&a, "verbs/one"), (&tenants[0], "verbs/each"), (&tenants[1], "verbs/each")] {
+    for (database, key) in
+        [(&a, "verbs/one"), (&tenants[0], "verbs/each"), (&tenants[1], "verbs/each")]
+    {
         assert!(wait_for(PATIENCE, || !keys(database).is_empty()), "{key} never ticked");
         assert_eq!(keys(database), [key.to_owned()].into());
     }
     assert_eq!(keys(&b), BTreeSet::new());
     let listed = get(&address, "/api/schedules?outbox=a");
     assert!(listed.contains("verbs/one") && !listed.contains("verbs/each"), "{listed}");
-    relay.wait_for_log("schedule \"verbs/none\" is not published: the relay has [outboxes], so add outbox");
+    relay.wait_for_log(
+        "schedule \"verbs/none\" is not published: the relay has [outboxes], so add outbox",
+    );
 }
 
 #[test]
 fn a_schedule_without_an_outbox_counts_as_stopped() {
-    let schedule = |name: &str, outbox: &str| format!("[schedule.{name}]\ncron = \"@daily\"\n{outbox}\n");
+    let schedule =
+        |name: &str, outbox: &str| format!("[schedule.{name}]\ncron = \"@daily\"\n{outbox}\n");
     let fleet = Fleet::printing(
-        &[schedule("one", "outbox = 'a'"), schedule("typo", "outbox = 'a/b'"), schedule("none", "")].concat(),
+        &[
+            schedule("one", "outbox = 'a'"),
+            schedule("typo", "outbox = 'a/b'"),
+            schedule("none", ""),
+        ]
+        .concat(),
     );
     fleet.configure(&entry("a", &fleet.sqlite("a")));
 
     let (_relay, address) = fleet.relay();
 
     for (name, stopped) in [("none", 1), ("typo", 1), ("one", 0)] {
-        wait_until(&address, "/metrics", &format!(r#"outboxd_schedule_stopped{{schedule="verbs/{name}"}} {stopped}"#));
+        wait_until(
+            &address,
+            "/metrics",
+            &format!(r#"outboxd_schedule_stopped{{schedule="verbs/{name}"}} {stopped}"#),
+        );
     }
 }
 

@@ -20,9 +20,14 @@ on_every_database! {
     only_a_successful_attempt_publishes_its_follow_ups,
 }
 
-/// Installs the guest `verbs` with the grant to publish to `next` and to `verbs`. `head` begins its manifest.
+/// Installs the guest `verbs` with the grant to publish to `next` and to `verbs`. `head` begins its
+/// manifest.
 fn install_publisher(stage: &Stage, head: &str) {
-    stage.install("verbs", &guests::guest("verbs"), &format!("{head}\n{LOOPBACK}publish = [\"next\", \"verbs\"]\n"));
+    stage.install(
+        "verbs",
+        &guests::guest("verbs"),
+        &format!("{head}\n{LOOPBACK}publish = [\"next\", \"verbs\"]\n"),
+    );
 }
 
 /// Installs a webhook that posts to `/NAME`. `head` begins its manifest.
@@ -56,36 +61,55 @@ fn only_a_successful_attempt_publishes_its_follow_ups(stage: Stage) {
     install_publisher(&stage, "instances.reuse = 9");
     let _relay = stage.relay();
 
-    let ids = [("retry", "dead"), ("cancel", "dead"), ("succeed", "delivered")].map(|(then, end)| {
-        let id = stage.publish("verbs", &json!({ "do": "publish", "payload": "[1.10]", "then": then }).to_string());
-        stage.wait_until(&id, end);
-        id
-    });
+    let ids =
+        [("retry", "dead"), ("cancel", "dead"), ("succeed", "delivered")].map(|(then, end)| {
+            let id = stage.publish(
+                "verbs",
+                &json!({ "do": "publish", "payload": "[1.10]", "then": then }).to_string(),
+            );
+            stage.wait_until(&id, end);
+            id
+        });
 
     let [next] = &messages(&stage, "next")[..] else { panic!("one message is published") };
     assert_eq!(next["payload"], "[1.10]");
-    assert_eq!(next["headers"], json!({ "from": "verbs", "outboxd-cause": ids[2], "outboxd-hops": "1" }));
+    assert_eq!(
+        next["headers"],
+        json!({ "from": "verbs", "outboxd-cause": ids[2], "outboxd-hops": "1" })
+    );
 }
 
 #[test]
-fn messages_that_exceed_a_limit_of_follow_ups_or_checkpoints_do_not_park_the_plugin_but_a_missing_grant_does() {
+fn messages_that_exceed_a_limit_of_follow_ups_or_checkpoints_do_not_park_the_plugin_but_a_missing_grant_does()
+ {
     let stage = Stage::sqlite();
-    install_publisher(&stage, "limits.publishes = 2\nlimits.concurrency = 1\nretry.max_attempts = 1");
+    install_publisher(
+        &stage,
+        "limits.publishes = 2\nlimits.concurrency = 1\nretry.max_attempts = 1",
+    );
     let too_large = [
         json!({ "do": "publish", "times": 3 }),
         json!({ "do": "publish", "bytes": 1 << 20 }),
         json!({ "do": "save", "bytes": 65_537 }),
     ];
-    let payloads: Vec<_> = too_large.iter().flat_map(|payload| vec![payload.to_string(); 3]).collect();
+    let payloads: Vec<_> =
+        too_large.iter().flat_map(|payload| vec![payload.to_string(); 3]).collect();
     stage.publish_lines("verbs", &payloads);
-    stage.publish_lines_of_key("verbs", &"k".repeat(1001), &vec![json!({ "do": "loop" }).to_string(); 3]);
+    stage.publish_lines_of_key(
+        "verbs",
+        &"k".repeat(1001),
+        &vec![json!({ "do": "loop" }).to_string(); 3],
+    );
     let small = stage.publish("verbs", r#"{"do": "publish"}"#);
 
     stage.outboxd(&["run", "--once"]).ok();
     let ungranted = stage.publish("verbs", r#"{"do": "publish", "topic": "other"}"#);
     stage.outboxd(&["run", "--once"]).ok();
 
-    assert_eq!(messages(&stage, "verbs").iter().filter(|message| message["state"] == "dead").count(), 12);
+    assert_eq!(
+        messages(&stage, "verbs").iter().filter(|message| message["state"] == "dead").count(),
+        12
+    );
     assert_eq!(stage.show(&small)["state"], "delivered");
     assert_eq!(stage.show(&ungranted)["state"], "pending");
 }
@@ -118,7 +142,9 @@ fn a_saved_step_is_not_repeated_and_the_next_has_its_own_idempotency_key() {
     stage.wait_until(&id, "delivered");
 
     let sent = receiver.received().into_iter();
-    let sent = sent.map(|sent| format!("{} {}", sent.path, sent.header("idempotency-key").unwrap().replace(&id, "ID")));
+    let sent = sent.map(|sent| {
+        format!("{} {}", sent.path, sent.header("idempotency-key").unwrap().replace(&id, "ID"))
+    });
     assert_eq!(sent.collect::<Vec<_>>(), ["/1 ID", "/1 ID", "/2 ID-s1", "/2 ID-s1", "/2 ID-s1"]);
     assert_eq!(messages(&stage, "next").len(), 1);
 }

@@ -43,7 +43,8 @@ fn a_guessed_command_line_fails_with_the_right_form() {
 #[test]
 fn the_name_of_a_plugin_leads_to_its_file() {
     let stage = Stage::any();
-    std::fs::write(stage.plugins().join("log.toml"), "component = \"builtin:print\"").expect("written");
+    std::fs::write(stage.plugins().join("log.toml"), "component = \"builtin:print\"")
+        .expect("written");
 
     let error = stage.outboxd(&["plugin", "invoke", "log", "--payload", "{}"]).fails(1);
 

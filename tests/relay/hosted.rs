@@ -28,11 +28,15 @@ fn supabase() -> TestPostgres {
 /// Counts the objects on which the roles of browsers were granted anything.
 fn exposed(database: &str) -> i64 {
     let lists = "select relacl::text as acl from pg_class union all select proacl::text from pg_proc union all select attacl::text from pg_attribute";
-    number(database, &format!("select count(*) from ({lists}) as a where acl ~ '(anon|authenticated|member)='"))
+    number(
+        database,
+        &format!("select count(*) from ({lists}) as a where acl ~ '(anon|authenticated|member)='"),
+    )
 }
 
 fn advice(stage: &Stage, check: &str) -> Option<String> {
-    let findings: Vec<Value> = serde_json::from_str(&stage.outboxd(&["doctor", "--json"]).stdout).unwrap();
+    let findings: Vec<Value> =
+        serde_json::from_str(&stage.outboxd(&["doctor", "--json"]).stdout).unwrap();
     let advice = findings.iter().find(|finding| finding["check"] == check)?["advice"].as_str()?;
     Some(advice.trim_start_matches("run: ").into())
 }
@@ -45,7 +49,10 @@ fn a_new_outbox_gives_browsers_nothing_and_the_guides_trigger_publishes_for_a_si
     let second = stage.outboxd(&["migrate", "--table", "second"]).stderr;
     execute(&stage.database, &stage.outboxd(&["migrate", "--print", "--table", "printed"]).ok());
 
-    assert!(second.contains("withheld from roles that serve browsers: anon, authenticated, member\n"), "{second}");
+    assert!(
+        second.contains("withheld from roles that serve browsers: anon, authenticated, member\n"),
+        "{second}"
+    );
     assert_eq!((exposed(&stage.database), advice(&stage, "exposure")), (0, None));
     for statement in [
         "select from outbox",
@@ -55,22 +62,35 @@ fn a_new_outbox_gives_browsers_nothing_and_the_guides_trigger_publishes_for_a_si
         "select outbox_endpoint_add('a', 'https://a.example')",
         "select setval('outbox_seq', 1)",
     ] {
-        let error =
-            Session::open(&stage.database).unwrap().execute(&format!("set role anon; {statement}")).unwrap_err();
+        let error = Session::open(&stage.database)
+            .unwrap()
+            .execute(&format!("set role anon; {statement}"))
+            .unwrap_err();
         assert!(error.to_string().contains("permission denied"), "{statement}: {error}");
     }
-    execute(&stage.database, "create table adopted (id uuid primary key, topic text not null, payload jsonb not null)");
+    execute(
+        &stage.database,
+        "create table adopted (id uuid primary key, topic text not null, payload jsonb not null)",
+    );
     assert!(
-        stage.outboxd(&["migrate", "--table", "adopted"]).stderr.contains("revoke all on table public.adopted from")
+        stage
+            .outboxd(&["migrate", "--table", "adopted"])
+            .stderr
+            .contains("revoke all on table public.adopted from")
     );
     assert_eq!(exposed(&stage.database), 1, "an adopted table keeps its grants");
     execute(&stage.database, blocks(include_str!("../../docs/guides/supabase.md"), "sql")[0]);
     let sign_in = "set role authenticated; select set_config('request.jwt.claim.sub', gen_random_uuid()::text, true)";
     execute(
         &stage.database,
-        &format!("{sign_in}; insert into orders (item) values ('book'); set role service_role; select from outbox"),
+        &format!(
+            "{sign_in}; insert into orders (item) values ('book'); set role service_role; select from outbox"
+        ),
     );
-    assert_eq!(number(&stage.database, "select count(*) from outbox where payload ->> 'item' = 'book'"), 1);
+    assert_eq!(
+        number(&stage.database, "select count(*) from outbox where payload ->> 'item' = 'book'"),
+        1
+    );
 }
 
 #[test]
@@ -86,14 +106,26 @@ fn an_existing_outbox_keeps_its_grants_and_each_warning_has_the_fix() {
     ] {
         execute(&stage.database, grant);
         execute(&stage.database, &stage.outboxd(&["migrate", "--print"]).ok());
-        let logs = [&["migrate"][..], &["run", "--once"]].map(|command| stage.outboxd(command).stderr);
+        let logs =
+            [&["migrate"][..], &["run", "--once"]].map(|command| stage.outboxd(command).stderr);
 
-        let reads =
-            || Session::open(&stage.database).unwrap().execute("set role anon; select payload from outbox").is_ok();
+        let reads = || {
+            Session::open(&stage.database)
+                .unwrap()
+                .execute("set role anon; select payload from outbox")
+                .is_ok()
+        };
         let fix = advice(&stage, "exposure").expect(grant);
-        assert!(reads() && logs.iter().all(|log| log.contains(": anon") && log.contains(&fix)), "{grant}: {logs:?}");
+        assert!(
+            reads() && logs.iter().all(|log| log.contains(": anon") && log.contains(&fix)),
+            "{grant}: {logs:?}"
+        );
         execute(&stage.database, &fix);
-        assert_eq!((reads(), exposed(&stage.database), advice(&stage, "exposure")), (false, 0, None), "{grant}");
+        assert_eq!(
+            (reads(), exposed(&stage.database), advice(&stage, "exposure")),
+            (false, 0, None),
+            "{grant}"
+        );
     }
 }
 
@@ -103,8 +135,9 @@ fn a_restarted_sequence_is_advanced_with_the_messages_that_were_published_since(
     let stage = Stage::postgres();
     let receiver = Receiver::start();
     stage.install_ordered_webhook(&receiver.url("/"));
-    let publish =
-        |number: u32| stage.outboxd(&["publish", "orders", "--key", "k", "--payload", &number.to_string()]).ok();
+    let publish = |number: u32| {
+        stage.outboxd(&["publish", "orders", "--key", "k", "--payload", &number.to_string()]).ok()
+    };
     execute(&stage.database, "select setval('outbox_seq', 100)");
     publish(0);
 
@@ -116,7 +149,10 @@ fn a_restarted_sequence_is_advanced_with_the_messages_that_were_published_since(
     }
 
     stage.outboxd(&["run", "--once"]).ok();
-    assert_eq!(Vec::from_iter(receiver.received().iter().map(|request| request.json())), [0, 1, 2, 3, 4]);
+    assert_eq!(
+        Vec::from_iter(receiver.received().iter().map(|request| request.json())),
+        [0, 1, 2, 3, 4]
+    );
 }
 
 #[test]
@@ -127,7 +163,8 @@ fn doctor_fails_exactly_if_a_publication_stops_updates() {
         &stage.database,
         "create publication changes for all tables; alter table outbox_endpoints replica identity full",
     );
-    let update = || Session::open(&stage.database).unwrap().execute("update outbox_endpoints set url = url");
+    let update =
+        || Session::open(&stage.database).unwrap().execute("update outbox_endpoints set url = url");
 
     let fix = advice(&stage, "publication");
 
@@ -141,7 +178,8 @@ fn doctor_fails_exactly_if_a_publication_stops_updates() {
 fn doctor_fails_on_a_full_disk() {
     let disk = SmallDisk::mount(100);
     let server = TestPostgres::start_in(disk.folder(), &[]);
-    let stages = [server.url(), format!("sqlite:{}/outbox.db", disk.folder().display())].map(Stage::on);
+    let stages =
+        [server.url(), format!("sqlite:{}/outbox.db", disk.folder().display())].map(Stage::on);
     // An application has the file open.
     let mut application = Session::open(&stages[1].database).unwrap();
     application.execute("select * from outbox").unwrap();
@@ -160,7 +198,9 @@ fn doctor_does_not_advise_dropping_the_index_of_keys() {
     let rows = "insert into outbox (topic, payload) select 'a', '1' from generate_series(1, 1000)";
     execute(
         &stage.database,
-        &format!("create index never_read on outbox (attempts); {rows}; select pg_stat_force_next_flush()"),
+        &format!(
+            "create index never_read on outbox (attempts); {rows}; select pg_stat_force_next_flush()"
+        ),
     );
 
     let findings = stage.outboxd(&["doctor"]).stdout;
@@ -179,12 +219,16 @@ fn the_guides_import_keeps_topics_and_states_and_continues_after_an_invalid_row(
         insert into old_webhooks (customer_id, url, topics, enabled)
         values (1, 'no url', null, true), (2, 'https://a.example', '{orders.*}', false), (3, 'https://b.example', null, true)",
     );
-    let count =
-        |condition: &str| number(&stage.database, &format!("select count(*) from outbox_endpoints where {condition}"));
+    let count = |condition: &str| {
+        number(&stage.database, &format!("select count(*) from outbox_endpoints where {condition}"))
+    };
 
     execute(&stage.database, import);
     assert_eq!([count("true"), count("state = 'disabled' and topics = '{orders.*}'")], [2, 1]);
 
-    execute(&stage.database, &format!("update old_webhooks set url = 'https://c.example' where id = 1; {import}"));
+    execute(
+        &stage.database,
+        &format!("update old_webhooks set url = 'https://c.example' where id = 1; {import}"),
+    );
     assert_eq!(count("true"), 3);
 }

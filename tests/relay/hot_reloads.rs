@@ -17,7 +17,8 @@ use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 const BATCH: usize = 10;
 /// Time from one transaction to the next, for a thousand messages per second.
 const PACE: Duration = Duration::from_millis(10);
-/// Most messages that may wait. A relay on a busy machine falls behind, and could not catch up in the end.
+/// Most messages that may wait. A relay on a busy machine falls behind, and could not catch up in
+/// the end.
 const BACKLOG_MAX: i64 = 2_000;
 /// Time that is measured before the first replacement.
 const BASELINE: Duration = Duration::from_secs(4);
@@ -29,7 +30,8 @@ fn reloads() -> usize {
 
 async fn publish_until(database: &str, topic: &str, stop: &AtomicBool) {
     let mut connection = PgConnection::connect(database).await.expect("connects");
-    let messages: Vec<_> = (0..BATCH).map(|_| NewMessage::from_json(topic, r#"{"do":"succeed"}"#)).collect();
+    let messages: Vec<_> =
+        (0..BATCH).map(|_| NewMessage::from_json(topic, r#"{"do":"succeed"}"#)).collect();
     let mut pace = interval(PACE);
     let waiting = "select count(*) from (
             select from outbox where topic = $1 and state in ('pending', 'processing') limit $2
@@ -131,7 +133,8 @@ fn hot_reloads_under_steady_load_cost_no_message_an_attempt() {
     publishing(&stage, "calm", || std::thread::sleep(BASELINE));
     publishing(&stage, "swapped", || {
         for number in 1..=swaps {
-            std::fs::write(&aside, guests::marked(&component, &format!("version {number}"))).expect("written");
+            std::fs::write(&aside, guests::marked(&component, &format!("version {number}")))
+                .expect("written");
             std::fs::rename(&aside, &file).expect("renamed");
             assert!(
                 wait_for(PATIENCE, || served(&relay).len() == number + 1),
@@ -143,8 +146,8 @@ fn hot_reloads_under_steady_load_cost_no_message_an_attempt() {
 
     let mut last = None;
     let all = wait_for(PATIENCE, || {
-        let [calm, swapped] =
-            ["calm", "swapped"].map(|topic| runtime().block_on(delivery_stats(&stage.database, topic)));
+        let [calm, swapped] = ["calm", "swapped"]
+            .map(|topic| runtime().block_on(delivery_stats(&stage.database, topic)));
         let done = calm.count == calm.untroubled && swapped.count == swapped.untroubled;
         last = Some((calm, swapped));
         done
@@ -157,13 +160,24 @@ fn hot_reloads_under_steady_load_cost_no_message_an_attempt() {
     );
     // The last version may have come too late for any message.
     let served = served(&relay);
-    assert!(swapped.digests.is_subset(&served.iter().cloned().collect()), "{:?} answered", swapped.digests);
-    assert!(swapped.digests.len() + 1 >= served.len(), "a version served nothing: {:?}", swapped.digests);
+    assert!(
+        swapped.digests.is_subset(&served.iter().cloned().collect()),
+        "{:?} answered",
+        swapped.digests
+    );
+    assert!(
+        swapped.digests.len() + 1 >= served.len(),
+        "a version served nothing: {:?}",
+        swapped.digests
+    );
 }
 
 /// Lists the digests of the versions in the order in which the log names them.
 fn served(relay: &RelayProcess) -> Vec<String> {
     let log = relay.log();
-    let digests = log.lines().filter(|line| line.contains(" serves ")).filter_map(|line| line.split_once(" digest="));
+    let digests = log
+        .lines()
+        .filter(|line| line.contains(" serves "))
+        .filter_map(|line| line.split_once(" digest="));
     digests.map(|(_, digest)| digest.trim().to_owned()).collect()
 }

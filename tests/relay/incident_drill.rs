@@ -19,7 +19,11 @@ use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 /// Reads the value of `key` in the systemd unit.
 fn unit(key: &str) -> &'static str {
     let lines = UNIT.lines().filter_map(|line| line.split_once('='));
-    lines.filter(|(name, _)| *name == key).map(|(_, value)| value).next().expect("the unit has the key")
+    lines
+        .filter(|(name, _)| *name == key)
+        .map(|(_, value)| value)
+        .next()
+        .expect("the unit has the key")
 }
 
 /// A relay on its own host, with a service manager.
@@ -38,10 +42,12 @@ impl<'a> Service<'a> {
         let socket = stage.path().join(format!("notify-{number}"));
         let notifications = UnixDatagram::bind(&socket).expect("bound");
         notifications.set_read_timeout(Some(PATIENCE)).expect("set");
-        // Each host has its own address, here one of loopback that no other process of this machine uses.
+        // Each host has its own address, here one of loopback that no other process of this machine
+        // uses.
         let [high, middle, low] = [16, 8, 0].map(|bits| (std::process::id() >> bits) & 0xff);
         let address = format!("127.{}.{middle}.{low}:{}", high + 1, 8787 + number);
-        let mut service = Service { stage, installed, address, notifications, socket, process: None };
+        let mut service =
+            Service { stage, installed, address, notifications, socket, process: None };
         service.launch();
         service
     }
@@ -49,11 +55,15 @@ impl<'a> Service<'a> {
     /// Runs `ExecStart=` and waits until the relay is ready.
     fn launch(&mut self) {
         assert_eq!(unit("Type"), "notify");
-        let exec = unit("ExecStart").replace("/usr/bin/outboxd", self.installed.to_str().expect("text"));
-        let exec = exec.replace("/etc/outboxd/outboxd.toml", self.stage.config().to_str().expect("text"));
+        let exec =
+            unit("ExecStart").replace("/usr/bin/outboxd", self.installed.to_str().expect("text"));
+        let exec =
+            exec.replace("/etc/outboxd/outboxd.toml", self.stage.config().to_str().expect("text"));
         let mut command = Command::new("env");
         command.args(exec.split(' ')).current_dir(self.stage.path());
-        command.env("OUTBOXD_CACHE", outboxd_test_support::stage::cache()).env("OUTBOXD_ADMIN", &self.address);
+        command
+            .env("OUTBOXD_CACHE", outboxd_test_support::stage::cache())
+            .env("OUTBOXD_ADMIN", &self.address);
         command.env("NOTIFY_SOCKET", &self.socket);
         self.process = Some(self.stage.spawn(command));
         wait_for_notification(&self.notifications, "READY=1");
@@ -83,7 +93,8 @@ impl<'a> Service<'a> {
 
 /// Counts the messages of topic `orders` that are delivered, dead and unfinished.
 fn counts(stage: &Stage) -> (u64, u64, u64) {
-    let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+    let stats: Value =
+        serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
     let count = |state: &str| stats[0][state].as_u64().unwrap_or_default();
     (count("delivered"), count("dead"), count("pending") + count("processing"))
 }
@@ -106,7 +117,8 @@ fn a_target_breaks_a_relay_is_killed_the_binary_is_upgraded_and_nothing_is_lost(
     let installed = stage.path().join("outboxd");
     std::os::unix::fs::symlink(&old, &installed).expect("installed");
     let mut published = BTreeSet::new();
-    let mut publish = |count| published.extend(stage.publish_lines("orders", &vec!["{}".to_owned(); count]));
+    let mut publish =
+        |count| published.extend(stage.publish_lines("orders", &vec!["{}".to_owned(); count]));
     let mut relays = [0, 1].map(|number| Service::start(&stage, &installed, number));
     publish(20);
     wait_for_counts(&stage, (20, 0, 0));
@@ -124,7 +136,8 @@ fn a_target_breaks_a_relay_is_killed_the_binary_is_upgraded_and_nothing_is_lost(
     }
     let seen = run(&stage, "outboxd stats", &[]);
     // A message whose last attempt was lost with the killed relay has another error.
-    let occurrences = ["the shop is closed", "attempts have been used"].map(|text| seen.matches(text).count());
+    let occurrences =
+        ["the shop is closed", "attempts have been used"].map(|text| seen.matches(text).count());
     assert!(occurrences.iter().sum::<usize>() > 30, "{seen}");
 
     // The target works again, and the dead letters are redriven.
@@ -147,6 +160,7 @@ fn a_target_breaks_a_relay_is_killed_the_binary_is_upgraded_and_nothing_is_lost(
     }
     wait_for_counts(&stage, (90, 0, 0));
 
-    let received: BTreeSet<String> = receiver.received().iter().map(|received| received.id().to_owned()).collect();
+    let received: BTreeSet<String> =
+        receiver.received().iter().map(|received| received.id().to_owned()).collect();
     assert_eq!(received, published);
 }

@@ -20,8 +20,13 @@ fn a_test_leaves_the_developers_database_alone() {
     let home = TempDir::new().unwrap();
     let database = format!("sqlite:{}", home.path().join("mine.db").display());
     let mut shell = Command::new("sh");
-    shell.args(["-c", "umask 002 && exec \"$0\" isolation::a_new_stage"]).arg(std::env::current_exe().unwrap());
-    shell.env("DATABASE_URL", &database).env("OUTBOXD_DATABASE", &database).env("HTTPS_PROXY", "http://127.0.0.1:1");
+    shell
+        .args(["-c", "umask 002 && exec \"$0\" isolation::a_new_stage"])
+        .arg(std::env::current_exe().unwrap());
+    shell
+        .env("DATABASE_URL", &database)
+        .env("OUTBOXD_DATABASE", &database)
+        .env("HTTPS_PROXY", "http://127.0.0.1:1");
 
     let output = shell.output().unwrap();
 

@@ -1,5 +1,5 @@
-//! The fields of every `--json` output. New fields are added here. A field that is removed or renamed breaks somebody's
-//! script.
+//! The fields of every `--json` output. New fields are added here. A field that is removed or
+//! renamed breaks somebody's script.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +14,20 @@ fn fields(document: &str) -> String {
         match value {
             Value::Object(fields) => {
                 for (name, value) in fields {
-                    let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+                    let path =
+                        if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
                     into.insert(path.clone());
                     collect(value, &path, into);
                 }
             }
-            Value::Array(items) => items.iter().for_each(|item| collect(item, &format!("{path}[]"), into)),
+            Value::Array(items) => {
+                items.iter().for_each(|item| collect(item, &format!("{path}[]"), into))
+            }
             _ => {}
         }
     }
-    let value = serde_json::from_str(document).unwrap_or_else(|error| panic!("{error}: {document}"));
+    let value =
+        serde_json::from_str(document).unwrap_or_else(|error| panic!("{error}: {document}"));
     let mut found = BTreeSet::new();
     collect(&value, "", &mut found);
     found.into_iter().collect::<Vec<_>>().join(" ")
@@ -52,7 +56,10 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
         stage.outboxd(&[&words, args, &["--json"]].concat()).stdout
     };
     let published = answer("publish", &["verbs", "--payload", payload, "--header", "trace=abc"]);
-    let id = serde_json::from_str::<Value>(&published).expect("JSON")[0]["id"].as_str().expect("an id").to_owned();
+    let id = serde_json::from_str::<Value>(&published).expect("JSON")[0]["id"]
+        .as_str()
+        .expect("an id")
+        .to_owned();
     // A blocked key is listed with its dead letter.
     stage.install("ordered", &guests::guest("verbs"), "topics = [\"ordered\"]\nordered = true\n");
     stage.outboxd(&["publish", "ordered", "--key", "a", "--payload", payload]).ok();
@@ -120,9 +127,17 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
                             previous_secret_expires_at_ms revision state tenant topics updated_at_ms url";
     assert_eq!(json("endpoints add", &["acme", "http://127.0.0.1:9/"]), "id secret");
     assert_eq!(json("endpoints list", &[]).replace("[].", ""), ENDPOINT);
-    let listed: Value = serde_json::from_str(&stage.outboxd(&["endpoints", "list", "--json"]).ok()).expect("JSON");
+    let listed: Value =
+        serde_json::from_str(&stage.outboxd(&["endpoints", "list", "--json"]).ok()).expect("JSON");
     let endpoint = listed[0]["id"].as_str().expect("an ID");
-    assert_eq!(json("endpoints show", &[endpoint]), ENDPOINT.replace(" disabled_at_ms", " deliveries disabled_at_ms"));
+    assert_eq!(
+        json("endpoints show", &[endpoint]),
+        ENDPOINT.replace(" disabled_at_ms", " deliveries disabled_at_ms")
+    );
     assert_eq!(json("endpoints rotate", &[endpoint]), "id secret");
-    assert_eq!(pinned, commands_with_json(&stage.outboxd(&["man"]).ok()), "a command's fields are not pinned here");
+    assert_eq!(
+        pinned,
+        commands_with_json(&stage.outboxd(&["man"]).ok()),
+        "a command's fields are not pinned here"
+    );
 }

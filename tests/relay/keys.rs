@@ -20,7 +20,11 @@ fn install(stage: &Stage, manifest: &str) {
 }
 
 fn publish(stage: &Stage, key: &str, payload: &Value) -> String {
-    stage.outboxd(&["publish", "verbs", "--key", key, "--payload", &payload.to_string()]).ok().trim().to_owned()
+    stage
+        .outboxd(&["publish", "verbs", "--key", key, "--payload", &payload.to_string()])
+        .ok()
+        .trim()
+        .to_owned()
 }
 
 fn keys(stage: &Stage, state: &str) -> Vec<Value> {
@@ -32,15 +36,21 @@ fn run_once_delivers_every_message_of_a_key_in_order(stage: Stage) {
     let mut published: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for _ in 0..8 {
         for key in ["a", "b"] {
-            published.entry(key).or_default().push(publish(&stage, key, &json!({ "do": "succeed" })));
+            published.entry(key).or_default().push(publish(
+                &stage,
+                key,
+                &json!({ "do": "succeed" }),
+            ));
         }
     }
 
     stage.outboxd(&["run", "--once"]).ok();
 
     for (key, ids) in published {
-        let ended: Vec<i64> =
-            ids.iter().map(|id| stage.show(id)["delivered_at_ms"].as_i64().expect("it is delivered")).collect();
+        let ended: Vec<i64> = ids
+            .iter()
+            .map(|id| stage.show(id)["delivered_at_ms"].as_i64().expect("it is delivered"))
+            .collect();
         assert!(ended.is_sorted(), "the messages of key {key} ended at {ended:?}");
     }
     assert_eq!(stage.outboxd(&["keys"]).ok(), "no keys\n");
@@ -57,7 +67,8 @@ fn a_key_whose_target_hangs_delays_no_other_key() {
 
     stage.wait_until(&last, "delivered");
 
-    let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+    let stats: Value =
+        serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
     assert_eq!((&stats[0]["held"], &stats[0]["processing"]), (&json!(300), &json!(1)));
     relay.kill();
 }
@@ -65,8 +76,11 @@ fn a_key_whose_target_hangs_delays_no_other_key() {
 fn publish_many(stage: &Stage, key: &str, payload: &Value, count: usize) {
     use std::io::Write as _;
     let mut command = stage.command(&["publish", "verbs", "--key", key, "--lines"]);
-    let mut child =
-        command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::null()).spawn().expect("starts");
+    let mut child = command
+        .stdin(std::process::Stdio::piped())
+        .stdout(std::process::Stdio::null())
+        .spawn()
+        .expect("starts");
     let lines = vec![payload.to_string(); count].join("\n");
     child.stdin.take().expect("a pipe").write_all(lines.as_bytes()).expect("written");
     assert!(child.wait().expect("ends").success());
@@ -76,7 +90,8 @@ fn publish_many(stage: &Stage, key: &str, payload: &Value, count: usize) {
 fn a_blocked_key_is_listed_and_continues_when_its_dead_letter_is_skipped() {
     let stage = Stage::any();
     install(&stage, ORDERED);
-    let head = publish(&stage, "customer-7", &json!({ "do": "cancel", "reason": "no such customer" }));
+    let head =
+        publish(&stage, "customer-7", &json!({ "do": "cancel", "reason": "no such customer" }));
     let behind = publish(&stage, "customer-7", &json!({ "do": "succeed" }));
     let relay = stage.relay();
     stage.wait_until(&head, "dead");
@@ -84,15 +99,25 @@ fn a_blocked_key_is_listed_and_continues_when_its_dead_letter_is_skipped() {
 
     let blocked = keys(&stage, "blocked");
     assert_eq!((&blocked[0]["key"], &blocked[0]["head"]), (&json!("customer-7"), &json!(head)));
-    assert_eq!((&blocked[0]["depth"], &blocked[0]["error"]), (&json!(1), &json!("no such customer")));
+    assert_eq!(
+        (&blocked[0]["depth"], &blocked[0]["error"]),
+        (&json!(1), &json!("no such customer"))
+    );
     let table = stage.outboxd(&["keys", "--topic", "verbs"]).ok();
-    assert!(table.contains("customer-7") && table.contains("blocked") && table.contains("no such customer"), "{table}");
+    assert!(
+        table.contains("customer-7")
+            && table.contains("blocked")
+            && table.contains("no such customer"),
+        "{table}"
+    );
     assert!(stage.outboxd(&["stats"]).ok().contains("keys blocked by a dead letter: 1"));
 
     stage.outboxd(&["keys", "skip", "verbs", "customer-7"]).ok();
 
     stage.wait_until(&behind, "delivered");
-    assert!(stage.outboxd(&["keys", "skip", "verbs", "customer-7"]).fails(1).contains("is not blocked"));
+    assert!(
+        stage.outboxd(&["keys", "skip", "verbs", "customer-7"]).fails(1).contains("is not blocked")
+    );
     stage.outboxd(&["keys", "--state", "odd"]).fails(2);
     drop(relay);
 }
@@ -115,7 +140,12 @@ fn a_plugin_can_pause_a_key_until_an_operator_resumes_it() {
     stage.outboxd(&["keys", "resume", "verbs", "a"]).ok();
 
     assert_eq!(stage.wait_until(&behind, "delivered")["attempts"], 1);
-    assert!(stage.outboxd(&["keys", "resume", "verbs", "a"]).fails(1).contains("neither paused nor waiting"));
+    assert!(
+        stage
+            .outboxd(&["keys", "resume", "verbs", "a"])
+            .fails(1)
+            .contains("neither paused nor waiting")
+    );
     drop(relay);
 }
 
@@ -140,11 +170,17 @@ fn removing_ordered_from_a_manifest_releases_held_messages() {
 #[test]
 fn the_commands_of_the_ordering_guide_work() {
     let page = include_str!("../../docs/guides/ordering.md");
-    let commands: Vec<&str> =
-        page.split("```sh\n").skip(1).take(3).filter_map(|rest| rest.split("```").next()).map(str::trim).collect();
+    let commands: Vec<&str> = page
+        .split("```sh\n")
+        .skip(1)
+        .take(3)
+        .filter_map(|rest| rest.split("```").next())
+        .map(str::trim)
+        .collect();
     let [list, redrive, skip] = commands[..] else { panic!("three blocks of a command") };
     let manifest = block(page, "Keep messages in order");
-    let topic = blocks(page, "sql")[0].split('\'').nth(1).expect("the topic that the page publishes to");
+    let topic =
+        blocks(page, "sql")[0].split('\'').nth(1).expect("the topic that the page publishes to");
     for decides in [redrive, skip] {
         let stage = Stage::sqlite();
         stage.install("orders", &guests::guest("verbs"), manifest);
@@ -152,7 +188,9 @@ fn the_commands_of_the_ordering_guide_work() {
         let head = stage.outboxd(&publish).ok();
         stage.outboxd(&publish).ok();
         stage.outboxd(&["run", "--once"]).ok();
-        let run = |command: &str| stage.outboxd(&command.split_whitespace().skip(1).collect::<Vec<_>>()).ok();
+        let run = |command: &str| {
+            stage.outboxd(&command.split_whitespace().skip(1).collect::<Vec<_>>()).ok()
+        };
 
         assert!(run(list).contains(head.trim()));
         run(decides);

@@ -1,4 +1,5 @@
-//! Architecture rules that the crates' dependencies cannot enforce, checked by searching the source.
+//! Architecture rules that the crates' dependencies cannot enforce, checked by searching the
+//! source.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -22,14 +23,16 @@ fn sources(folder: &str) -> Vec<(PathBuf, String)> {
     found
 }
 
-/// Checks that no file of `folder` has a line of code with `word`, except for paths that contain one of `except`.
+/// Checks that no file of `folder` has a line of code with `word`, except for paths that contain
+/// one of `except`.
 fn assert_absent(folder: &str, word: &str, except: &[&str]) {
     for (path, text) in sources(folder) {
         let shown = path.display().to_string();
         if except.iter().any(|except| shown.contains(except)) {
             continue;
         }
-        let code = text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));
+        let code =
+            text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));
         for (number, line) in code {
             assert!(!line.contains(word), "{shown}:{}: {word:?} has no place here", number + 1);
         }
@@ -38,9 +41,15 @@ fn assert_absent(folder: &str, word: &str, except: &[&str]) {
 
 #[test]
 fn the_core_uses_no_io_async_clock_or_randomness() {
-    for word in ["async ", "tokio", "std::fs", "std::net", "SystemTime", "Instant::now", "sqlx", "rand::"] {
+    for word in
+        ["async ", "tokio", "std::fs", "std::net", "SystemTime", "Instant::now", "sqlx", "rand::"]
+    {
         // A test may read a clock to have a moment to start from.
-        assert_absent("host/core/src", word, if word == "Instant::now" { &["failure/mod.rs"] } else { &[] });
+        assert_absent(
+            "host/core/src",
+            word,
+            if word == "Instant::now" { &["failure/mod.rs"] } else { &[] },
+        );
     }
 }
 
@@ -71,8 +80,10 @@ fn only_commands_print() {
 
 #[test]
 fn the_relays_next_step_is_decided_without_io_a_clock_or_a_wait() {
-    let is_pure =
-        |name: &Module| (name[0] == "capacity" || *name == ["delivery", "planner"]) && *name != ["capacity", "tests"];
+    let is_pure = |name: &Module| {
+        (name[0] == "capacity" || *name == ["delivery", "planner"])
+            && *name != ["capacity", "tests"]
+    };
     for (name, code) in modules("host/relay/src").into_iter().filter(|(name, _)| is_pure(name)) {
         for word in ["async ", "Instant::now", "DeliveryStore", "fastrand"] {
             assert!(!code.contains(word), "{name:?}: {word:?} has no place here");
@@ -88,13 +99,24 @@ fn unsafe_code_is_confined_to_one_file() {
     }
 }
 
-/// A type check for macOS would miss most of these: they compile there, and then fail or mean something else.
+/// A type check for macOS would miss most of these: they compile there, and then fail or mean
+/// something else.
 #[test]
 fn linux_only_code_is_confined_to_the_platform_module() {
-    for folder in LIBRARIES.map(|library| format!("host/{library}/src")).into_iter().chain(["host/src".into()]) {
-        for word in ["\"/proc/", "\"/sys/", "os::linux", "target_os", "Resource::As", "Resource::Nofile"] {
+    for folder in LIBRARIES
+        .map(|library| format!("host/{library}/src"))
+        .into_iter()
+        .chain(["host/src".into()])
+    {
+        for word in
+            ["\"/proc/", "\"/sys/", "os::linux", "target_os", "Resource::As", "Resource::Nofile"]
+        {
             // The store does not depend on `base`.
-            assert_absent(&folder, word, &["base/src/platform/", "src/allocator.rs", "store/src/sqlite/file.rs"]);
+            assert_absent(
+                &folder,
+                word,
+                &["base/src/platform/", "src/allocator.rs", "store/src/sqlite/file.rs"],
+            );
         }
     }
 }
@@ -130,7 +152,8 @@ fn modules(folder: &str) -> BTreeMap<Module, String> {
     let mut modules = BTreeMap::new();
     for (path, text) in sources(folder) {
         let path = path.strip_prefix(&root).expect("a path below the folder").with_extension("");
-        let mut module: Module = path.iter().map(|part| part.to_string_lossy().into_owned()).collect();
+        let mut module: Module =
+            path.iter().map(|part| part.to_string_lossy().into_owned()).collect();
         module.pop_if(|name| name == "mod");
         if ["lib", "main"].contains(&&*module[0]) {
             continue;
@@ -167,7 +190,10 @@ fn imports(modules: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Modu
     let resolve = |path: String| {
         let mut parts = path.split("::").peekable();
         let mut full = if parts.next_if_eq(&"crate").is_some() { vec![] } else { module.clone() };
-        while parts.next_if(|part| ["super", "self"].contains(part)).is_some_and(|part| part == "super") {
+        while parts
+            .next_if(|part| ["super", "self"].contains(part))
+            .is_some_and(|part| part == "super")
+        {
             full.pop();
         }
         full.extend(parts.map(str::to_string));
@@ -177,11 +203,19 @@ fn imports(modules: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Modu
         }
         full
     };
-    trees.flat_map(paths).map(resolve).filter(|found| !found.is_empty() && found != module).collect()
+    trees
+        .flat_map(paths)
+        .map(resolve)
+        .filter(|found| !found.is_empty() && found != module)
+        .collect()
 }
 
 /// Returns the chain of imports from `start` back to `end` through other files, if there is one.
-fn route_back(imports: &BTreeMap<&Module, BTreeSet<Module>>, start: &Module, end: &Module) -> Option<Vec<Module>> {
+fn route_back(
+    imports: &BTreeMap<&Module, BTreeSet<Module>>,
+    start: &Module,
+    end: &Module,
+) -> Option<Vec<Module>> {
     let mut routes = VecDeque::from([vec![start.clone()]]);
     let mut seen = BTreeSet::from([start]);
     while let Some(route) = routes.pop_front() {
@@ -218,7 +252,8 @@ fn no_import_cycle_is_larger_than_two_files() {
 }
 
 fn assert_no_cycle(modules: &BTreeMap<Module, String>) {
-    let imports: BTreeMap<_, _> = modules.keys().map(|module| (module, imports(modules, module))).collect();
+    let imports: BTreeMap<_, _> =
+        modules.keys().map(|module| (module, imports(modules, module))).collect();
     assert!(imports.values().map(BTreeSet::len).sum::<usize>() > 5, "the imports were not found");
 
     for (from, found) in &imports {

@@ -20,16 +20,26 @@ on_every_database! {
 const NO_RESPONSE: u16 = 101;
 
 fn install(stage: &Stage, more: &str) {
-    let grants = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n";
-    stage.install("verbs", &guests::guest("verbs"), &format!("topics = [\"verbs\"]\n{grants}{more}"));
+    let grants =
+        "[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n";
+    stage.install(
+        "verbs",
+        &guests::guest("verbs"),
+        &format!("topics = [\"verbs\"]\n{grants}{more}"),
+    );
 }
 
 fn publish(stage: &Stage, key: &str, payload: &Value) -> String {
-    stage.outboxd(&["publish", "verbs", "--key", key, "--payload", &payload.to_string()]).ok().trim().to_owned()
+    stage
+        .outboxd(&["publish", "verbs", "--key", key, "--payload", &payload.to_string()])
+        .ok()
+        .trim()
+        .to_owned()
 }
 
 fn paused(stage: &Stage) -> Vec<Value> {
-    serde_json::from_str(&stage.outboxd(&["keys", "--state", "paused", "--json"]).ok()).expect("JSON")
+    serde_json::from_str(&stage.outboxd(&["keys", "--state", "paused", "--json"]).ok())
+        .expect("JSON")
 }
 
 fn wait_until_paused(stage: &Stage) -> Value {
@@ -69,11 +79,17 @@ fn retry_after_pauses_a_key_although_its_plugin_does_not_ask_for_it() {
 
     assert_eq!((&key["key"], &key["reason"]), (&json!("a"), &json!("retry-after")));
     let due_in_ms = key["due_in_ms"].as_u64().unwrap_or_default();
-    assert!((1_000_000..=3_600_000).contains(&due_in_ms), "no longer than the longest wait between two tries: {key:?}");
+    assert!(
+        (1_000_000..=3_600_000).contains(&due_in_ms),
+        "no longer than the longest wait between two tries: {key:?}"
+    );
     let table = stage.outboxd(&["keys", "--state", "paused"]).ok();
     assert!(table.contains("retry-after"), "{table}");
     assert_eq!(receiver.count(), 2, "its target is left alone");
-    assert!(metrics(&relay.admin()).contains("outboxd_key_rests_total{topic=\"verbs\",cause=\"retry-after\"} 1"));
+    assert!(
+        metrics(&relay.admin())
+            .contains("outboxd_key_rests_total{topic=\"verbs\",cause=\"retry-after\"} 1")
+    );
     let counted = || metrics(&relay.admin()).contains("outboxd_resting_keys{topic=\"verbs\"} 1");
     assert!(wait_for(PATIENCE, counted), "{}", metrics(&relay.admin()));
     assert!(stage.outboxd(&["stats"]).ok().contains("paused keys: 1"));
@@ -118,7 +134,8 @@ fn a_key_has_no_more_calls_in_flight_than_its_limit(stage: Stage) {
 
     stage.wait_until(&last, "delivered");
 
-    let stats = || serde_json::from_str::<Value>(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+    let stats =
+        || serde_json::from_str::<Value>(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
     let settled = || {
         let stats = stats();
         (stats[0]["held"] == 4) && (stats[0]["processing"] == 2)
@@ -134,12 +151,16 @@ fn the_calls_of_a_key_obey_its_rate_limit() {
         let receiver = Receiver::start();
         // The spacing is 400 ms, which is longer than two polls.
         install(&stage, &format!("{order}[limits]\nper_key_rate = \"1/s\"\n"));
-        let published: Vec<String> =
-            (0..3).map(|_| publish(&stage, "a", &json!({ "do": "http", "url": receiver.url("/") }))).collect();
+        let published: Vec<String> = (0..3)
+            .map(|_| publish(&stage, "a", &json!({ "do": "http", "url": receiver.url("/") })))
+            .collect();
 
         stage.outboxd(&["run", "--once"]).ok();
 
-        assert!(published.iter().all(|id| stage.show(id)["state"] == "delivered"), "a run to the end waits for them");
+        assert!(
+            published.iter().all(|id| stage.show(id)["state"] == "delivered"),
+            "a run to the end waits for them"
+        );
         let received = receiver.received();
         let took = received[2].at - received[0].at;
         // Two requests per second are expected, less the time that the first one needed to arrive.
@@ -158,7 +179,10 @@ fn run_once_does_not_exit_early_under_a_high_per_key_rate() {
 
     stage.outboxd(&["run", "--once"]).ok();
 
-    assert!(published.iter().all(|id| stage.show(id)["state"] == "delivered"), "a run to the end waits for them");
+    assert!(
+        published.iter().all(|id| stage.show(id)["state"] == "delivered"),
+        "a run to the end waits for them"
+    );
 }
 
 #[test]
@@ -171,7 +195,8 @@ fn a_rate_limit_pauses_a_key_and_an_operator_can_resume_it() {
     let key = wait_until_paused(&stage);
 
     assert_eq!((&key["reason"], &key["depth"]), (&json!("rate"), &json!(1)));
-    let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+    let stats: Value =
+        serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
     assert_eq!(stats[0]["resting_keys"], 0, "what is spaced is not sick");
     stage.outboxd(&["keys", "resume", "verbs", "a"]).ok();
     for id in published {
@@ -190,11 +215,14 @@ fn a_plugin_is_called_no_more_often_than_its_rate() {
 
     stage.outboxd(&["run", "--once"]).ok();
 
-    assert!(published.iter().all(|id| stage.show(id)["state"] == "delivered"), "a run to the end waits for them");
+    assert!(
+        published.iter().all(|id| stage.show(id)["state"] == "delivered"),
+        "a run to the end waits for them"
+    );
     let received = receiver.received();
     let took = received[13].at - received[0].at;
-    // Two calls begin at once and twelve more follow, one each 50 ms, less the time that the first request needed to
-    // arrive.
+    // Two calls begin at once and twelve more follow, one each 50 ms, less the time that the first
+    // request needed to arrive.
     assert!(took > Duration::from_millis(400), "{took:?}");
 }
 
@@ -245,7 +273,10 @@ fn run_once_does_not_wait_for_a_key_that_a_plugin_has_paused() {
 
     stage.outboxd(&["run", "--once"]).ok();
 
-    assert_eq!([asks, behind].map(|id| stage.show(&id)["state"].clone()), [json!("delivered"), json!("held")]);
+    assert_eq!(
+        [asks, behind].map(|id| stage.show(&id)["state"].clone()),
+        [json!("delivered"), json!("held")]
+    );
 }
 
 /// Starts a target that responds with its headers and then trickles the body. Returns its URL.
@@ -262,7 +293,9 @@ fn target_without_bodies() -> String {
                 stream.read_exact(&mut byte).expect("a request");
                 head.extend(byte);
             }
-            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 900\r\n\r\n").expect("the head is sent");
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 900\r\n\r\n")
+                .expect("the head is sent");
             std::thread::spawn(move || {
                 while stream.write_all(b"x").is_ok() {
                     std::thread::sleep(Duration::from_millis(100));
@@ -291,7 +324,10 @@ fn a_key_is_paused_if_its_target_never_finishes_a_response() {
 #[test]
 fn a_key_is_paused_if_its_calls_keep_reaching_their_deadline() {
     let stage = Stage::any();
-    install(&stage, "[limits]\nper_key = 1\ndeadline = \"1s\"\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
+    install(
+        &stage,
+        "[limits]\nper_key = 1\ndeadline = \"1s\"\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n",
+    );
     let order = json!({ "do": "echo-http", "url": target_without_bodies(), "ms": 60_000 });
     let published: Vec<String> = (0..6).map(|_| publish(&stage, "a", &order)).collect();
     let relay = stage.relay();
@@ -299,7 +335,10 @@ fn a_key_is_paused_if_its_calls_keep_reaching_their_deadline() {
     let key = wait_until_paused(&stage);
 
     assert_eq!(key["reason"], "failures");
-    assert_eq!(published.iter().map(|id| stage.show(id)["attempts"].clone()).collect::<Vec<_>>(), [1, 1, 1, 1, 1, 0]);
+    assert_eq!(
+        published.iter().map(|id| stage.show(id)["attempts"].clone()).collect::<Vec<_>>(),
+        [1, 1, 1, 1, 1, 0]
+    );
     assert_eq!(stage.show(&published[0])["reason"], "deadline");
     drop(relay);
 }
@@ -308,7 +347,8 @@ fn a_key_is_paused_if_its_calls_keep_reaching_their_deadline() {
 fn the_webhook_plugin_pauses_a_key_after_a_429_and_leaves_failures_to_the_circuit_breaker() {
     let stage = Stage::any();
     let receiver = Receiver::start();
-    receiver.answer(|request| Answer::status(if request.path == "/busy" { 429 } else { NO_RESPONSE }));
+    receiver
+        .answer(|request| Answer::status(if request.path == "/busy" { 429 } else { NO_RESPONSE }));
     let manifest = format!(
         "topics = [\"orders\"]\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n\
          [limits]\nper_key = 1\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n[settings]\nurl = \"{}\"\n",
@@ -323,12 +363,16 @@ fn the_webhook_plugin_pauses_a_key_after_a_429_and_leaves_failures_to_the_circui
     let mut reasons = BTreeMap::new();
     let both_rest = || {
         for key in paused(&stage) {
-            reasons.insert(key["key"].as_str().unwrap_or_default().to_owned(), key["reason"].clone());
+            reasons
+                .insert(key["key"].as_str().unwrap_or_default().to_owned(), key["reason"].clone());
         }
         reasons.len() == 2
     };
     assert!(wait_for(PATIENCE, both_rest), "{reasons:?}");
 
-    assert_eq!(reasons, [("busy".into(), json!("plugin")), ("sick".into(), json!("failures"))].into());
+    assert_eq!(
+        reasons,
+        [("busy".into(), json!("plugin")), ("sick".into(), json!("failures"))].into()
+    );
     drop(relay);
 }

@@ -1,7 +1,9 @@
-//! Delivery and commands end to end, with the real binary. Nothing here needs a broker client or another language.
+//! Delivery and commands end to end, with the real binary. Nothing here needs a broker client or
+//! another language.
 //!
-//! The store's suite compares the databases, so most tests here use [`Stage::any`](outboxd_test_support::stage::Stage::any),
-//! and one or two for each feature run on all three.
+//! The store's suite compares the databases, so most tests here use
+//! [`Stage::any`](outboxd_test_support::stage::Stage::any), and one or two for each feature run on
+//! all three.
 
 mod at_most_once;
 mod backoff;

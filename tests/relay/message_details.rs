@@ -16,7 +16,8 @@ fn linked(stage: &Stage, message: &Value) -> Value {
 }
 
 fn states(messages: &Value) -> Vec<String> {
-    let state = |message: &Value| format!("{} {}", message["topic"], message["state"]).replace('"', "");
+    let state =
+        |message: &Value| format!("{} {}", message["topic"], message["state"]).replace('"', "");
     let mut states: Vec<String> = messages.as_array().expect("a list").iter().map(state).collect();
     states.sort();
     states
@@ -39,9 +40,17 @@ fn a_message_shows_its_checkpoint_redrive_and_follow_up() {
 
     let first = stage.show(&id);
     // The copies of the follow-up carry its cause too, but they are not follow-ups.
-    assert_eq!((states(&first["follow_ups"]), &first["redrives"]), (vec!["next delivered".into()], &json!(1)));
+    assert_eq!(
+        (states(&first["follow_ups"]), &first["redrives"]),
+        (vec!["next delivered".into()], &json!(1))
+    );
     let shown = text(&stage, &first["id"]);
-    for part in ["delivered after 1 redrive", "\nredriven\n", "  \"total\": 25000000000000000001\n", "follow-up "] {
+    for part in [
+        "delivered after 1 redrive",
+        "\nredriven\n",
+        "  \"total\": 25000000000000000001\n",
+        "follow-up ",
+    ] {
         assert!(shown.contains(part), "{part}: {shown}");
     }
     let follow_up = linked(&stage, &first["follow_ups"][0]);
@@ -60,9 +69,13 @@ fn a_delayed_message_is_scheduled_and_shows_its_due_time() {
     let id = stage.outboxd(&["publish", "orders", "--payload", "{}", "--delay", "30d"]).ok();
 
     let message = stage.show(id.trim());
-    let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+    let stats: Value =
+        serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
 
-    let days = message["due_at_ms"].as_f64().zip(message["created_at_ms"].as_f64()).map(|(due, at)| (due - at) / 864e5);
+    let days = message["due_at_ms"]
+        .as_f64()
+        .zip(message["created_at_ms"].as_f64())
+        .map(|(due, at)| (due - at) / 864e5);
     assert_eq!(days.map(f64::round), Some(30.0));
     assert!(text(&stage, &message["id"]).contains("\ndue "));
     assert_eq!(json!([stats[0]["pending"], stats[0]["scheduled"]]), json!([2, 1]));

@@ -8,10 +8,14 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use outboxd_test_support::stage::Stage;
 
 fn execute(database: &str, sql: &str) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
         let mut connection = PgConnection::connect(database).await.expect("connects");
-        sqlx::raw_sql(AssertSqlSafe(sql.to_owned())).execute(&mut connection).await.expect("executed");
+        sqlx::raw_sql(AssertSqlSafe(sql.to_owned()))
+            .execute(&mut connection)
+            .await
+            .expect("executed");
     });
 }
 
@@ -45,11 +49,19 @@ fn a_missing_grant_is_logged_once_while_polling_delivers_messages() {
     ids.iter().for_each(|id| drop(stage.wait_until(id, "delivered")));
     // Each message is found by a poll, while the listener keeps trying.
     for _ in 0..3 {
-        let publish = ["publish", "verbs", "--payload", r#"{"do": "succeed"}"#, "--database", &stage.database];
+        let publish = [
+            "publish",
+            "verbs",
+            "--payload",
+            r#"{"do": "succeed"}"#,
+            "--database",
+            &stage.database,
+        ];
         stage.wait_until(stage.outboxd(&publish).ok().trim(), "delivered");
     }
 
-    let told = relay.log().lines().filter(|line| line.contains("permission denied for sequence")).count();
+    let told =
+        relay.log().lines().filter(|line| line.contains("permission denied for sequence")).count();
     assert_eq!(told, 1, "{}", relay.log());
 }
 
@@ -80,7 +92,9 @@ fn an_unusable_database_url_is_rejected_with_an_explanation() {
         ("jdbc:mysql://127.0.0.1:1,127.0.0.1:2/shop", "several hosts"),
         ("sqlite+aiosqlite:///app.db", "the file's path"),
     ] {
-        for command in [&["migrate"][..], &["run", "--once"], &["stats"], &["publish", "a", "--payload", "{}"]] {
+        for command in
+            [&["migrate"][..], &["run", "--once"], &["stats"], &["publish", "a", "--payload", "{}"]]
+        {
             let finished = stage.outboxd(&[command, &["--database", url]].concat());
 
             assert!(finished.stderr.contains(said), "{command:?} {url}: {}", finished.stderr);
@@ -97,7 +111,8 @@ fn an_unusable_database_url_is_rejected_with_an_explanation() {
 fn a_relay_exits_with_an_error_for_a_missing_or_foreign_database() {
     let stage = Stage::sqlite();
     let text = stage.path().join("notes.txt");
-    fs::write(&text, "no database at all, but long enough to be read as the head of one").expect("written");
+    fs::write(&text, "no database at all, but long enough to be read as the head of one")
+        .expect("written");
     let foreign = TestPostgres::shared().database();
     execute(&foreign, "create table outbox (id serial primary key, name text)");
     let nowhere = foreign.replace("/test", "/nowhere");

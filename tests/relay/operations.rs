@@ -22,18 +22,31 @@ pub const UNIT: &str = include_str!("../../docs/deploy/outboxd.service");
 
 /// Runs the block of shell commands that contains `text` and returns its output.
 pub fn run(stage: &Stage, text: &str, variables: &[(&str, &str)]) -> String {
-    let found =
-        blocks(OPERATIONS, "sh").into_iter().find(|block| block.contains(text)).expect("the block is in the docs");
+    let found = blocks(OPERATIONS, "sh")
+        .into_iter()
+        .find(|block| block.contains(text))
+        .expect("the block is in the docs");
     let outboxd = stage.command(&[]);
     let mut shell = Command::new("sh");
-    shell.args(["-euc", &format!("outboxd() {{ \"$BINARY\" \"$@\" --config outboxd.toml; }}\n{found}")]);
-    shell.env("BINARY", outboxd.get_program()).current_dir(stage.path()).envs(variables.iter().copied());
+    shell.args([
+        "-euc",
+        &format!("outboxd() {{ \"$BINARY\" \"$@\" --config outboxd.toml; }}\n{found}"),
+    ]);
+    shell
+        .env("BINARY", outboxd.get_program())
+        .current_dir(stage.path())
+        .envs(variables.iter().copied());
     shell.envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?))));
     let programs = TestPostgres::programs();
     let path = std::env::var("PATH").unwrap_or_default();
-    let output = shell.env("PATH", format!("{}:{path}", programs.display())).output().expect("sh runs");
+    let output =
+        shell.env("PATH", format!("{}:{path}", programs.display())).output().expect("sh runs");
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{found}\n{said}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{found}\n{said}\n{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     said
 }
 
@@ -55,8 +68,10 @@ fn a_restored_backup_waits_while_paused_and_then_redelivers_its_unfinished_messa
     let restored = TestPostgres::shared().database();
     let variables = [("DATABASE", stage.database.as_str()), ("RESTORED", restored.as_str())];
     let deliver = || stage.outboxd(&["run", "--once", "--database", &restored]).ok();
-    let ids = || receiver.received().iter().map(|received| received.id().to_owned()).collect::<Vec<_>>();
-    // A relay holds this message while the backup is taken. The lease has expired when the backup is used.
+    let ids =
+        || receiver.received().iter().map(|received| received.id().to_owned()).collect::<Vec<_>>();
+    // A relay holds this message while the backup is taken. The lease has expired when the backup
+    // is used.
     let processing = stage.publish("orders", "{}");
     execute(
         &stage.database,
@@ -74,7 +89,10 @@ fn a_restored_backup_waits_while_paused_and_then_redelivers_its_unfinished_messa
     stage.outboxd(&["run", "--once"]).ok();
     let listed = run(&stage, "pg_restore", &variables);
     deliver();
-    assert!(listed.contains(&pending) && listed.contains(&processing) && !listed.contains(&before), "{listed}");
+    assert!(
+        listed.contains(&pending) && listed.contains(&processing) && !listed.contains(&before),
+        "{listed}"
+    );
     let once = sorted(vec![before, pending.clone(), processing.clone()]);
     assert_eq!(sorted(ids()), once, "a paused topic is held");
     run(&stage, "outboxd resume", &variables);
@@ -88,9 +106,12 @@ fn a_restored_backup_waits_while_paused_and_then_redelivers_its_unfinished_messa
 #[ignore = "needs PostgreSQL"]
 fn the_grants_of_the_docs_are_all_that_a_relay_needs() {
     let stage = Stage::postgres();
-    let (_, privileges) = include_str!("../../docs/reference/sql.md").split_once("## Privileges").expect("the section");
-    let grants =
-        privileges.split("```").find_map(|block| block.strip_prefix("sql\n").filter(|sql| sql.contains("to relay")));
+    let (_, privileges) = include_str!("../../docs/reference/sql.md")
+        .split_once("## Privileges")
+        .expect("the section");
+    let grants = privileges
+        .split("```")
+        .find_map(|block| block.strip_prefix("sql\n").filter(|sql| sql.contains("to relay")));
     let grants = grants.expect("the relay's grants");
     // Tests share the server, and its roles with it.
     let grants = grants.replace("to relay", "to operations_relay");
@@ -104,7 +125,12 @@ fn the_grants_of_the_docs_are_all_that_a_relay_needs() {
     let relay = stage.relay();
 
     stage.wait_until(&id, "delivered");
-    assert!(stage.outboxd(&["doctor"]).stdout.contains("this role has all the privileges that a relay needs"));
+    assert!(
+        stage
+            .outboxd(&["doctor"])
+            .stdout
+            .contains("this role has all the privileges that a relay needs")
+    );
     assert!(!relay.log().contains("permission denied"), "{}", relay.log());
     relay.terminate();
 }
@@ -119,10 +145,11 @@ fn the_documented_curl_command_redrives() {
     stage.outboxd(&["run", "--once"]).ok();
     assert_eq!(stage.show(&id)["state"], "dead");
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
-    let shown =
-        block(include_str!("../../docs/reference/admin-api.md"), "Admin API").replace("127.0.0.1:8787", &relay.admin());
+    let shown = block(include_str!("../../docs/reference/admin-api.md"), "Admin API")
+        .replace("127.0.0.1:8787", &relay.admin());
 
-    let output = Command::new("sh").args(["-euc", &shown]).env("no_proxy", "*").output().expect("sh runs");
+    let output =
+        Command::new("sh").args(["-euc", &shown]).env("no_proxy", "*").output().expect("sh runs");
 
     assert_eq!(String::from_utf8_lossy(&output.stdout), r#"{"changed":1,"more":false}"#);
 }
@@ -138,7 +165,9 @@ fn a_relay_that_runs_as_pid_1_drains_on_sigterm() {
     let outboxd = stage.command(&["run"]);
     let mut unshare = unshare(&["--pid", "--fork", "--kill-child"]);
     unshare.arg(outboxd.get_program()).args(outboxd.get_args());
-    unshare.envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?)))).current_dir(stage.path());
+    unshare
+        .envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .current_dir(stage.path());
     let mut parent = unshare.spawn().expect("unshare runs");
     let children = format!("/proc/{0}/task/{0}/children", parent.id());
     assert!(wait_for(PATIENCE, || receiver.count() == 1), "the message never came");

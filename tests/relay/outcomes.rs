@@ -1,4 +1,5 @@
-//! Every outcome of an attempt, through the real binary, from the published row to the saved result.
+//! Every outcome of an attempt, through the real binary, from the published row to the saved
+//! result.
 
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::Value;
@@ -92,13 +93,21 @@ fn a_trap_ends_dead_with_reason_trap() {
 #[test]
 fn an_endless_loop_ends_with_reason_cpu() {
     let stage = Stage::any();
-    assert_eq!(final_message_with_limits("cpu = \"300ms\"", &stage, r#"{"do":"spin"}"#, "dead")["reason"], "cpu");
+    assert_eq!(
+        final_message_with_limits("cpu = \"300ms\"", &stage, r#"{"do":"spin"}"#, "dead")["reason"],
+        "cpu"
+    );
 }
 
 #[test]
 fn a_call_that_never_ends_ends_with_reason_deadline() {
     let stage = Stage::any();
-    let message = final_message_with_limits("deadline = \"1s\"", &stage, r#"{"do":"sleep","ms":600000}"#, "dead");
+    let message = final_message_with_limits(
+        "deadline = \"1s\"",
+        &stage,
+        r#"{"do":"sleep","ms":600000}"#,
+        "dead",
+    );
 
     assert_eq!(message["reason"], "deadline");
 }
@@ -112,7 +121,8 @@ fn too_much_memory_ends_with_reason_memory() {
 #[test]
 fn a_request_to_a_host_that_is_not_granted_is_refused() {
     let stage = Stage::any();
-    let message = final_message(&stage, r#"{"do":"echo-http","url":"https://example.com/"}"#, "dead");
+    let message =
+        final_message(&stage, r#"{"do":"echo-http","url":"https://example.com/"}"#, "dead");
 
     let error = message["last_error"].as_str().expect("an error");
     assert!(error.contains("example.com") && error.to_lowercase().contains("denied"), "{error}");
@@ -122,7 +132,16 @@ fn a_request_to_a_host_that_is_not_granted_is_refused() {
 fn a_message_past_its_expiry_is_dead_and_never_delivered() {
     let stage = Stage::any();
     stage.install_verbs(LIMITS);
-    let args = ["publish", "verbs", "--payload", r#"{"do":"succeed"}"#, "--delay", "300ms", "--expires", "1ms"];
+    let args = [
+        "publish",
+        "verbs",
+        "--payload",
+        r#"{"do":"succeed"}"#,
+        "--delay",
+        "300ms",
+        "--expires",
+        "1ms",
+    ];
     let id = stage.outboxd(&args).ok().trim().to_owned();
     let _relay = stage.relay();
 

@@ -12,7 +12,9 @@ const MEMORY_KIB_MAX: u64 = 256 << 10;
 
 #[tokio::main(flavor = "current_thread")]
 async fn publish(stage: &Stage, message: NewMessage) -> Result<String, PublishError> {
-    let published = outboxd_client::standalone::publish(&stage.database, "outbox", 1 << 20, vec![message]).await?;
+    let published =
+        outboxd_client::standalone::publish(&stage.database, "outbox", 1 << 20, vec![message])
+            .await?;
     Ok(published[0].id.to_string())
 }
 
@@ -22,7 +24,9 @@ fn a_message_with_huge_headers_dies_alone_and_passes_with_a_higher_payload_max()
     stage.install("plain", &guests::guest("verbs"), "");
     stage.install("ordered", &guests::guest("verbs"), "ordered = true");
     let with_headers = |bytes: usize| {
-        let message = |topic| NewMessage::from_json(topic, "{}").key(bytes.to_string()).header("a", "x".repeat(bytes));
+        let message = |topic| {
+            NewMessage::from_json(topic, "{}").key(bytes.to_string()).header("a", "x".repeat(bytes))
+        };
         ["plain", "ordered"].map(|topic| publish(&stage, message(topic)).unwrap())
     };
     let huge = with_headers(4 << 20);
@@ -44,10 +48,15 @@ fn a_huge_topic_or_key_is_refused_at_publish() {
     let stage = Stage::any();
     let huge = "x".repeat(2 << 20);
 
-    for message in [NewMessage::from_json(&huge, "{}"), NewMessage::from_json("orders", "{}").key(&huge)] {
+    for message in
+        [NewMessage::from_json(&huge, "{}"), NewMessage::from_json("orders", "{}").key(&huge)]
+    {
         let refusal = publish(&stage, message).unwrap_err().to_string();
 
-        assert!(refusal.len() < 300 && (refusal.contains("bytes") || refusal.contains("MiB")), "{refusal:.300}");
+        assert!(
+            refusal.len() < 300 && (refusal.contains("bytes") || refusal.contains("MiB")),
+            "{refusal:.300}"
+        );
     }
     assert_eq!(stage.outboxd(&["messages", "list"]).ok(), "no messages\n");
 }
@@ -94,7 +103,11 @@ fn a_relay_refuses_huge_files_of_plugins_and_stays_small() {
     for name in ["a", "b", "c"] {
         stage.install(name, &guests::guest("verbs"), "");
     }
-    let files = [("a.wasm", "at most 64 MiB"), ("b.toml", "at most 1 MiB"), ("c.tests/one.json", "at most 2 MiB")];
+    let files = [
+        ("a.wasm", "at most 64 MiB"),
+        ("b.toml", "at most 1 MiB"),
+        ("c.tests/one.json", "at most 2 MiB"),
+    ];
     files.iter().for_each(|(name, _)| huge_file(&stage, &format!("plugins/{name}")));
 
     let relay = stage.relay();

@@ -63,8 +63,11 @@ fn a_host_that_hangs_takes_no_slots_from_another() {
         export async function handle(message) {
           if (!(await fetch(jsonOf(message), { method: 'POST' })).ok) throw new Error('refused');
         }";
-    fs::write(stage.plugins().join("orders.toml"), format!("grants.hosts = {hosts:?}\nlimits.deadline = '5m'"))
-        .unwrap();
+    fs::write(
+        stage.plugins().join("orders.toml"),
+        format!("grants.hosts = {hosts:?}\nlimits.deadline = '5m'"),
+    )
+    .unwrap();
     fs::write(stage.plugins().join("orders.js"), handler).unwrap();
     stage.publish_lines("orders", &vec![format!("{:?}", hosts[0]); 60]);
     let _relay = stage.relay();
@@ -81,7 +84,9 @@ fn a_403_without_quota_is_retried_at_the_reset_even_if_4xx_cancels() {
     let first = Mutex::new(None);
     receiver.answer(move |request| match request.at - *first.lock().get_or_insert(request.at) {
         waited if waited >= Duration::from_secs(2) => Answer::status(200),
-        _ => Answer::status(403).header("x-ratelimit-remaining", "0").header("x-ratelimit-reset", "2"),
+        _ => Answer::status(403)
+            .header("x-ratelimit-remaining", "0")
+            .header("x-ratelimit-reset", "2"),
     });
     let url = receiver.url("");
     let manifest = format!(
@@ -98,7 +103,11 @@ fn a_403_without_quota_is_retried_at_the_reset_even_if_4xx_cancels() {
 #[test]
 fn a_deadline_beyond_the_grace_period_gets_a_warning() {
     let stage = Stage::sqlite();
-    fs::write(stage.plugins().join("slow.toml"), "component = 'builtin:print'\nlimits.deadline = '50s'").unwrap();
+    fs::write(
+        stage.plugins().join("slow.toml"),
+        "component = 'builtin:print'\nlimits.deadline = '50s'",
+    )
+    .unwrap();
 
     stage.relay().wait_for_log("plugin slow: limits.deadline (50s) exceeds relay.grace");
 }

@@ -39,7 +39,8 @@ fn a_pause_covers_new_topics_and_a_resume_keeps_earlier_pauses(stage: Stage) {
     run("pause warehouse/orders.paid");
 
     run("pause --plugin warehouse");
-    for (topic, payload) in [("orders.created", "2"), ("orders.paid", "3"), ("orders.shipped", "4")] {
+    for (topic, payload) in [("orders.created", "2"), ("orders.paid", "3"), ("orders.shipped", "4")]
+    {
         stage.publish(topic, payload);
     }
     run("run --once");
@@ -60,8 +61,9 @@ fn a_running_relay_follows_a_pause_through_its_api() {
     let stage = Stage::any();
     let target = subscribers(&stage);
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
-    let act =
-        |action: &str| post(&relay.admin(), &format!("/api/plugins/actions/{action}"), &json!({ "plugin": "crm" }));
+    let act = |action: &str| {
+        post(&relay.admin(), &format!("/api/plugins/actions/{action}"), &json!({ "plugin": "crm" }))
+    };
 
     assert!(act("pause").contains(r#""changed":1"#));
     stage.publish("orders.created", "1");
@@ -79,10 +81,14 @@ fn a_pause_covers_the_topics_that_a_deploy_adds() {
     let stage = Stage::any();
     let target = Receiver::start();
     let deploy = |topics: &str| {
-        let manifest =
-            format!("component = 'builtin:webhook'\ngrants.hosts = ['http://127.0.0.1:*']\ntopics = [{topics}]");
-        std::fs::write(stage.plugins().join("mail.toml"), format!("{manifest}\nsettings.url = '{}'", target.url("/")))
-            .unwrap();
+        let manifest = format!(
+            "component = 'builtin:webhook'\ngrants.hosts = ['http://127.0.0.1:*']\ntopics = [{topics}]"
+        );
+        std::fs::write(
+            stage.plugins().join("mail.toml"),
+            format!("{manifest}\nsettings.url = '{}'", target.url("/")),
+        )
+        .unwrap();
     };
     deploy("'mail.*'");
     stage.outboxd(&["pause", "--plugin", "mail"]).ok();
@@ -101,9 +107,13 @@ fn a_pause_covers_the_topics_that_a_deploy_adds() {
 fn the_webhooks_of_a_paused_plugin_are_found_by_their_tenant() {
     let stage = Stage::any();
     let target = Receiver::start();
-    let manifest = "component = 'builtin:webhook'\nsubscribe = ['orders']\nendpoints.tenant = '{key}'";
-    std::fs::write(stage.plugins().join("hooks.toml"), format!("{manifest}\ngrants.hosts = ['http://127.0.0.1:*']"))
-        .unwrap();
+    let manifest =
+        "component = 'builtin:webhook'\nsubscribe = ['orders']\nendpoints.tenant = '{key}'";
+    std::fs::write(
+        stage.plugins().join("hooks.toml"),
+        format!("{manifest}\ngrants.hosts = ['http://127.0.0.1:*']"),
+    )
+    .unwrap();
     stage.outboxd(&["endpoints", "add", "acme", &target.url("/")]).ok();
     stage.outboxd(&["pause", "--plugin", "hooks"]).ok();
     stage.publish_lines_of_key("orders", "acme", &["1".into()]);
@@ -118,7 +128,11 @@ fn the_webhooks_of_a_paused_plugin_are_found_by_their_tenant() {
 fn pause_treats_a_name_as_a_topic_unless_it_names_only_a_plugin() {
     let stage = Stage::any();
     subscribers(&stage);
-    std::fs::write(stage.plugins().join("lake.toml"), "component = 'builtin:print'\nsubscribe = ['*']").unwrap();
+    std::fs::write(
+        stage.plugins().join("lake.toml"),
+        "component = 'builtin:print'\nsubscribe = ['*']",
+    )
+    .unwrap();
     std::fs::write(stage.plugins().join("broken.toml"), "component = ").unwrap();
 
     let refusal = stage.outboxd(&["pause", "warehouse"]).fails(2);

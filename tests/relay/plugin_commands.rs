@@ -20,11 +20,17 @@ fn build_with(stage: &Stage, programs: &[(&str, &str)]) -> String {
     }
     for name in ["bash", "dirname", "env", "rm"] {
         let path = std::env::var_os("PATH").expect("a path");
-        let found = std::env::split_paths(&path).map(|folder| folder.join(name)).find(|program| program.exists());
+        let found = std::env::split_paths(&path)
+            .map(|folder| folder.join(name))
+            .find(|program| program.exists());
         let program = found.expect(name);
         std::os::unix::fs::symlink(program, bin.join(name)).ok();
     }
-    let build = Command::new(bin.join("bash")).arg("orders/build").current_dir(stage.path()).env("PATH", &bin).output();
+    let build = Command::new(bin.join("bash"))
+        .arg("orders/build")
+        .current_dir(stage.path())
+        .env("PATH", &bin)
+        .output();
     let build = build.unwrap();
     assert!(!build.status.success());
     String::from_utf8(build.stderr).unwrap()
@@ -34,7 +40,11 @@ fn build_with(stage: &Stage, programs: &[(&str, &str)]) -> String {
 fn a_build_names_what_is_missing() {
     for (lang, programs, words) in [
         ("rust", &[][..], "cargo is missing: install Rust"),
-        ("rust", &[("cargo", ""), ("rustc", "echo /nowhere")], "run `rustup target add wasm32-wasip2`"),
+        (
+            "rust",
+            &[("cargo", ""), ("rustc", "echo /nowhere")],
+            "run `rustup target add wasm32-wasip2`",
+        ),
         ("js", &[], "node is missing: install Node.js"),
         ("js", &[("node", "")], "esbuild is missing: run `npm install`"),
         ("python", &[], "componentize-py is missing: run `python3 -m venv .venv"),
@@ -57,14 +67,18 @@ fn a_build_names_what_is_missing() {
 #[test]
 fn a_new_handler_cancels_only_if_the_target_rejects_the_message_itself() {
     let stage = Stage::sqlite();
-    for (file, cases) in [("plugins/orders.ts", "orders.tests"), ("plugins/mail.js", "mail.tests")] {
+    for (file, cases) in [("plugins/orders.ts", "orders.tests"), ("plugins/mail.js", "mail.tests")]
+    {
         stage.outboxd(&["plugin", "new", file]).ok();
         for status in [302, 400, 401, 403, 404, 408, 409, 422, 429, 500] {
             let outcome = if matches!(status, 400 | 422) { "cancel" } else { "retry" };
             let message = json!({ "payload": { "id": 7, "total": 12.5 } });
-            let case =
-                json!({ "message": message, "replies": [{ "status": status }], "expect": { "outcome": outcome } });
-            std::fs::write(stage.plugins().join(format!("{cases}/status-{status}.json")), case.to_string()).unwrap();
+            let case = json!({ "message": message, "replies": [{ "status": status }], "expect": { "outcome": outcome } });
+            std::fs::write(
+                stage.plugins().join(format!("{cases}/status-{status}.json")),
+                case.to_string(),
+            )
+            .unwrap();
         }
     }
 
@@ -108,7 +122,8 @@ fn verbs_expecting(expected: &str) -> Stage {
     let stage = Stage::sqlite();
     stage.install_verbs("");
     std::fs::create_dir(stage.plugins().join("verbs.tests")).unwrap();
-    let golden = json!({ "message": { "payload": { "do": "succeed" } }, "expect": { "outcome": expected } });
+    let golden =
+        json!({ "message": { "payload": { "do": "succeed" } }, "expect": { "outcome": expected } });
     std::fs::write(stage.plugins().join("verbs.tests/first.json"), golden.to_string()).unwrap();
     stage
 }
@@ -124,16 +139,22 @@ fn plugin_check_prints_the_digest_that_a_relay_lists() {
     let checked = stage.outboxd(&["plugin", "check", &verbs(&stage), "--json"]).ok();
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let admin = relay.admin();
-    let list = |more: &[&str]| stage.outboxd(&[&["plugin", "list", "--admin", &admin], more].concat()).ok();
+    let list = |more: &[&str]| {
+        stage.outboxd(&[&["plugin", "list", "--admin", &admin], more].concat()).ok()
+    };
     let listed = list(&["--json"]);
     let shown = list(&[]);
 
-    let [checked, listed] = [checked, listed].map(|said| serde_json::from_str::<Value>(&said).expect("JSON"));
+    let [checked, listed] =
+        [checked, listed].map(|said| serde_json::from_str::<Value>(&said).expect("JSON"));
     let digest = checked["digest"].as_str().expect("a digest");
     assert_eq!((checked["goldens"].as_u64(), digest.len()), (Some(1), 64), "{checked:#}");
     assert_eq!(listed[0]["digest"], digest, "{listed:#}");
     assert_eq!((&listed[0]["name"], &listed[0]["state"]), (&json!("verbs"), &json!("live")));
-    assert!(shown.contains("verbs") && shown.contains("live") && shown.contains(&digest[..12]), "{shown}");
+    assert!(
+        shown.contains("verbs") && shown.contains("live") && shown.contains(&digest[..12]),
+        "{shown}"
+    );
 }
 
 #[test]
@@ -149,7 +170,10 @@ fn plugin_check_fails_for_a_plugin_that_a_relay_would_reject() {
         ("pipe.wasm", "it is not a regular file"),
     ] {
         let complaint = stage.outboxd(&["plugin", "check", &place(file)]).fails(1);
-        assert!(complaint.contains(&format!("a relay would refuse {:?}: {words}", place(file))), "{complaint}");
+        assert!(
+            complaint.contains(&format!("a relay would refuse {:?}: {words}", place(file))),
+            "{complaint}"
+        );
     }
 }
 
@@ -163,27 +187,41 @@ fn plugin_check_reports_a_missing_or_wrong_pin() {
         stage.outboxd(&[&["plugin", "check", &file], more].concat()).ok()
     };
 
-    let unpinned: Value = serde_json::from_str(&check("[trust]\nrequire_pins = true", &["--json"])).expect("JSON");
+    let unpinned: Value =
+        serde_json::from_str(&check("[trust]\nrequire_pins = true", &["--json"])).expect("JSON");
     let pin = |digest: &str| format!("[trust.pins]\nverbs = [{digest:?}]");
     let pinned = check(&pin(unpinned["digest"].as_str().expect("a digest")), &[]);
     let changed = check(&pin(&"0".repeat(64)), &[]);
 
-    assert!(unpinned["untrusted"].as_str().is_some_and(|why| why.starts_with("it has no pin")), "{unpinned:#}");
+    assert!(
+        unpinned["untrusted"].as_str().is_some_and(|why| why.starts_with("it has no pin")),
+        "{unpinned:#}"
+    );
     assert!(pinned.starts_with(&format!("a relay would load {file}\n")), "{pinned}");
-    assert!(changed.starts_with(&format!("a relay would load {file} if it trusted it: its digest ")), "{changed}");
+    assert!(
+        changed.starts_with(&format!("a relay would load {file} if it trusted it: its digest ")),
+        "{changed}"
+    );
 }
 
 #[test]
 fn plugin_invoke_uses_a_secret_if_its_variable_is_set() {
     let stage = Stage::sqlite();
-    stage.configure("[secrets]\nSHOP_KEY = { env = \"SHOP_KEY\" }\nOTHER = { env = \"NOBODY_SETS_THIS\" }");
+    stage.configure(
+        "[secrets]\nSHOP_KEY = { env = \"SHOP_KEY\" }\nOTHER = { env = \"NOBODY_SETS_THIS\" }",
+    );
     let manifest = "topics = [\"verbs\"]\n[grants.secrets]\nSHOP_KEY = []\n";
     stage.install("verbs", &guests::guest("verbs"), manifest);
     let order = json!({ "do": "sign", "secret": "SHOP_KEY", "data": "" }).to_string();
     let invoke = |environment: &[(&str, &str)]| {
         let file = verbs(&stage);
-        let mut command = stage.command(&["plugin", "invoke", &file, "--payload", &order, "--json"]);
-        let output = command.env_remove("SHOP_KEY").envs(environment.iter().copied()).output().expect("outboxd starts");
+        let mut command =
+            stage.command(&["plugin", "invoke", &file, "--payload", &order, "--json"]);
+        let output = command
+            .env_remove("SHOP_KEY")
+            .envs(environment.iter().copied())
+            .output()
+            .expect("outboxd starts");
         serde_json::from_slice::<Value>(&output.stdout).expect("JSON")["error"].to_string()
     };
 
@@ -199,12 +237,18 @@ fn a_failing_test_case_fails_the_command_and_shows_the_actual_outcome() {
 
     let finished = stage.outboxd(&["plugin", "test", stage.plugins().to_str().unwrap()]);
 
-    assert!(finished.stdout.contains("FAILED  first.json: expected cancel, got"), "{}", finished.stdout);
+    assert!(
+        finished.stdout.contains("FAILED  first.json: expected cancel, got"),
+        "{}",
+        finished.stdout
+    );
     assert!(finished.fails(1).contains("1 of 1 test cases failed"));
 }
 
 fn invoke(stage: &Stage, payload: &Value, more: &[&str]) -> Finished {
-    stage.outboxd(&[&["plugin", "invoke", &verbs(stage), "--payload", &payload.to_string()], more].concat())
+    stage.outboxd(
+        &[&["plugin", "invoke", &verbs(stage), "--payload", &payload.to_string()], more].concat(),
+    )
 }
 
 #[test]
@@ -224,9 +268,16 @@ fn plugin_invoke_prints_the_outcome_and_the_request() {
     assert!(retried.stdout.contains(&request), "{}", retried.stdout);
     assert!(retried.fails(1).contains("the message was not delivered"));
     let delivered: Value = serde_json::from_str(&delivered).expect("JSON");
-    assert_eq!((&delivered["outcome"], &delivered["error"]), (&json!("success"), &Value::Null), "{delivered:#}");
+    assert_eq!(
+        (&delivered["outcome"], &delivered["error"]),
+        (&json!("success"), &Value::Null),
+        "{delivered:#}"
+    );
     let requests = delivered["requests"].as_array().expect("requests");
-    assert_eq!((requests.len(), &requests[0]["url"], &requests[0]["answer"]), (1, &json!(url), &json!("200 OK")));
+    assert_eq!(
+        (requests.len(), &requests[0]["url"], &requests[0]["answer"]),
+        (1, &json!(url), &json!("200 OK"))
+    );
 }
 
 #[test]
@@ -238,13 +289,22 @@ fn plugin_invoke_lists_a_tcp_connection_like_a_request() {
     let manifest = format!("topics = [\"verbs\"]\n[grants]\ntcp = [\"{peer}\"]\n");
     stage.install("verbs", &guests::guest("verbs"), &manifest);
 
-    for (address, answer) in [(&*peer, "allowed"), ("127.0.0.1:9", "denied: TCP to 127.0.0.1:9 is not granted")] {
+    for (address, answer) in
+        [(&*peer, "allowed"), ("127.0.0.1:9", "denied: TCP to 127.0.0.1:9 is not granted")]
+    {
         let finished = invoke(&stage, &json!({ "do": "tcp", "address": address }), &["--json"]);
 
         let said: Value = serde_json::from_str(&finished.stdout).expect("JSON");
         let request = &said["requests"][0];
-        assert_eq!((&request["method"], &request["url"]), (&json!("CONNECT"), &json!(address)), "{said:#}");
-        assert!(request["answer"].as_str().is_some_and(|said| said.starts_with(answer)), "{said:#}");
+        assert_eq!(
+            (&request["method"], &request["url"]),
+            (&json!("CONNECT"), &json!(address)),
+            "{said:#}"
+        );
+        assert!(
+            request["answer"].as_str().is_some_and(|said| said.starts_with(answer)),
+            "{said:#}"
+        );
     }
     let checked = stage.outboxd(&["plugin", "check", &verbs(&stage)]).ok();
     assert!(checked.contains(&format!("reaches   tcp://{peer}\n")), "{checked}");
@@ -268,7 +328,10 @@ fn plugin_invoke_lists_a_request_that_got_no_response() {
         assert_eq!(said["outcome"], outcome, "{said:#}");
         let requests = said["requests"].as_array().expect("requests");
         assert_eq!((requests.len(), &requests[0]["url"]), (1, &payload["url"]), "{said:#}");
-        assert!(requests[0]["answer"].as_str().is_some_and(|said| said.starts_with(answer)), "{said:#}");
+        assert!(
+            requests[0]["answer"].as_str().is_some_and(|said| said.starts_with(answer)),
+            "{said:#}"
+        );
         finished.fails(1);
     }
 }

@@ -19,8 +19,10 @@ fn a_list_shows_name_digest_topics_grants_state_age_calls_and_faults_of_every_pl
     let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("SHOP_KEY", "whsec_c2hvcA==")]);
     let admin = relay.admin();
     let list = |more: &[&str]| {
-        let output =
-            stage.command(&[&["plugin", "list", "--admin", &admin], more].concat()).env("SHOP_KEY", "x").output();
+        let output = stage
+            .command(&[&["plugin", "list", "--admin", &admin], more].concat())
+            .env("SHOP_KEY", "x")
+            .output();
         String::from_utf8(output.expect("outboxd runs").stdout).expect("text")
     };
     let listed = || serde_json::from_str::<Value>(&list(&["--json"])).expect("JSON");
@@ -29,7 +31,14 @@ fn a_list_shows_name_digest_topics_grants_state_age_calls_and_faults_of_every_pl
     // A further custom section makes a new version of the same component.
     let longer = [std::fs::read(&verbs).expect("the guest"), vec![0, 2, 1, b'x']].concat();
     std::fs::write(stage.plugins().join("new.wasm"), longer).expect("written");
-    let states = || listed().as_array().into_iter().flatten().map(|plugin| plugin["state"].clone()).collect::<Vec<_>>();
+    let states = || {
+        listed()
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|plugin| plugin["state"].clone())
+            .collect::<Vec<_>>()
+    };
     let wanted = ["bad", "live", "canary", "parked"];
     assert!(wait_for(PATIENCE, || states() == wanted), "{:#}", listed());
 
@@ -40,12 +49,19 @@ fn a_list_shows_name_digest_topics_grants_state_age_calls_and_faults_of_every_pl
     assert_eq!((&live["name"], &live["topics"]), (&json!("live"), &json!(["live.*"])));
     assert_eq!(live["digest"].as_str().map(str::len), Some(64));
     assert_eq!(live["hosts"], json!(["https://hooks.example.com"]));
-    assert_eq!((&live["private_networks"], &live["secrets"]), (&json!(["127.0.0.0/8"]), &json!(["SHOP_KEY"])));
+    assert_eq!(
+        (&live["private_networks"], &live["secrets"]),
+        (&json!(["127.0.0.0/8"]), &json!(["SHOP_KEY"]))
+    );
     assert_eq!(live["tcp"], json!(["127.0.0.1:4222"]));
-    let limits = json!({ "memory_bytes": 32 << 20, "cpu_ms": 2000, "deadline_ms": 5000, "concurrency": 3 });
+    let limits =
+        json!({ "memory_bytes": 32 << 20, "cpu_ms": 2000, "deadline_ms": 5000, "concurrency": 3 });
     assert_eq!(live["limits"], limits);
     assert!(live["loaded_at_ms"].as_u64() > Some(1_700_000_000_000), "{live:#}");
-    assert_eq!((&live["calls"], &live["faults"], &live["error"]), (&json!(1), &json!(0), &Value::Null));
+    assert_eq!(
+        (&live["calls"], &live["faults"], &live["error"]),
+        (&json!(1), &json!(0), &Value::Null)
+    );
     assert_eq!(new["canary"]["digest"].as_str().map(str::len), Some(64));
     assert_ne!(new["canary"]["digest"], new["digest"]);
     assert!(parked["faults"].as_u64() >= Some(1) && parked["last_error"].is_string(), "{parked:#}");

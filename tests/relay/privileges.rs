@@ -43,11 +43,16 @@ fn install_every_feature(stage: &Stage, receiver: &Receiver) {
 
 fn privileges_finding(stage: &Stage, url: &str) -> Value {
     let findings: Vec<Value> =
-        serde_json::from_str(&stage.outboxd(&["doctor", "--json", "--database", url]).stdout).unwrap();
+        serde_json::from_str(&stage.outboxd(&["doctor", "--json", "--database", url]).stdout)
+            .unwrap();
     findings.into_iter().find(|finding| finding["check"] == "privileges").unwrap()
 }
 
-fn every_feature_works_with_exactly_the_printed_grants(stage: Stage, producer_calls: &str, add_endpoint: &str) {
+fn every_feature_works_with_exactly_the_printed_grants(
+    stage: Stage,
+    producer_calls: &str,
+    add_endpoint: &str,
+) {
     let receiver = Receiver::start();
     let [(relay, relay_url), (producer, producer_url), (manager, manager_url)] =
         ["relay", "producer", "manager"].map(|kind| new_role(&stage, kind));
@@ -55,7 +60,10 @@ fn every_feature_works_with_exactly_the_printed_grants(stage: Stage, producer_ca
     install_every_feature(&stage, &receiver);
     let before = privileges_finding(&stage, &relay_url);
     assert_eq!(before["verdict"], "fail");
-    assert!(before["found"].as_str().unwrap().ends_with("schedules; customer endpoints; shared limits"), "{before}");
+    assert!(
+        before["found"].as_str().unwrap().ends_with("schedules; customer endpoints; shared limits"),
+        "{before}"
+    );
 
     grant(&stage, "--relay", &relay);
     grant(&stage, "--producer", &producer);
@@ -70,7 +78,18 @@ fn every_feature_works_with_exactly_the_printed_grants(stage: Stage, producer_ca
         ("verbs", r#"{"do": "save"}"#),
         ("verbs", r#"{"do": "cancel"}"#),
     ] {
-        stage.outboxd(&["publish", topic, "--key", "acme", "--payload", payload, "--database", &producer_url]).ok();
+        stage
+            .outboxd(&[
+                "publish",
+                topic,
+                "--key",
+                "acme",
+                "--payload",
+                payload,
+                "--database",
+                &producer_url,
+            ])
+            .ok();
     }
     let config = fs::read_to_string(stage.config()).unwrap();
     fs::write(stage.config(), format!("migrate = 'off'\n{config}")).unwrap();
@@ -78,13 +97,28 @@ fn every_feature_works_with_exactly_the_printed_grants(stage: Stage, producer_ca
 
     let count = |from: &str| number(&stage.database, &format!("select count(*) from {from}"));
     let paths = || Vec::from_iter(receiver.received().into_iter().map(|request| request.path));
-    assert!(wait_for(PATIENCE, || paths().len() >= 7 && count("outbox_schedules") == 1), "{:?}", paths());
+    assert!(
+        wait_for(PATIENCE, || paths().len() >= 7 && count("outbox_schedules") == 1),
+        "{:?}",
+        paths()
+    );
     assert_eq!(
         BTreeSet::from_iter(paths()),
         BTreeSet::from(["/crm", "/customer", "/next", "/vendor"].map(String::from))
     );
     wait_until(&running.admin(), "/api/problems", r#"[{"kind":"dead-letters""#);
-    stage.outboxd(&["purge", "--state", "dead", "--older-than", "0s", "--yes", "--database", &relay_url]).ok();
+    stage
+        .outboxd(&[
+            "purge",
+            "--state",
+            "dead",
+            "--older-than",
+            "0s",
+            "--yes",
+            "--database",
+            &relay_url,
+        ])
+        .ok();
     assert_eq!(count("outbox_interventions"), 1);
     assert!(!running.log().contains("denied"), "{}", running.log());
     running.terminate();
@@ -111,7 +145,8 @@ fn every_feature_works_on_mysql() {
         call outbox_replace('vendor', 'r', '1', null, null, null, null, null);
         call outbox_publish_binary('binary', 'x', 'text/plain', null, null, null, null, null);
         commit";
-    let add_endpoint = "start transaction; call outbox_endpoint_add('acme', 'URL', null, null, null); commit";
+    let add_endpoint =
+        "start transaction; call outbox_endpoint_add('acme', 'URL', null, null, null); commit";
     every_feature_works_with_exactly_the_printed_grants(Stage::mysql(), calls, add_endpoint);
 }
 
@@ -119,13 +154,17 @@ fn every_feature_works_on_mysql() {
 fn each_grant(statements: &str) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     for line in statements.replace(['`', '\''], "").lines() {
-        let Some((privileges, rest)) = line.strip_prefix("grant ").and_then(|line| line.split_once(" on ")) else {
+        let Some((privileges, rest)) =
+            line.strip_prefix("grant ").and_then(|line| line.split_once(" on "))
+        else {
             continue;
         };
         let (objects, roles) = rest.split_once(';').unwrap().0.split_once(" to ").unwrap();
         for privilege in privileges.split(", ") {
             for object in objects.split(", ") {
-                all.extend(roles.split(", ").map(|role| format!("{privilege} on {object} to {role}")));
+                all.extend(
+                    roles.split(", ").map(|role| format!("{privilege} on {object} to {role}")),
+                );
             }
         }
     }
@@ -138,13 +177,22 @@ fn the_reference_has_no_grant_that_the_command_lacks() {
     install_every_feature(&stage, &Receiver::start());
     let print = |url| {
         stage
-            .outboxd(&["privileges", "--relay=relay", "--producer=producer", "--manager=manager", "--database", url])
+            .outboxd(&[
+                "privileges",
+                "--relay=relay",
+                "--producer=producer",
+                "--manager=manager",
+                "--database",
+                url,
+            ])
             .ok()
     };
     let printed = each_grant(&(print("postgres://") + &print("mysql://localhost/shop")));
 
-    let pages =
-        concat!(include_str!("../../docs/reference/sql.md"), include_str!("../../docs/reference/endpoints-sql.md"));
+    let pages = concat!(
+        include_str!("../../docs/reference/sql.md"),
+        include_str!("../../docs/reference/endpoints-sql.md")
+    );
     let mut documented = each_grant(pages);
 
     documented.retain(|grant| !grant.contains("to owner"));
@@ -161,5 +209,8 @@ fn the_error_for_a_role_that_may_not_create_tables_says_who_has_to_migrate() {
 
     let error = stage.outboxd(&["migrate", "--table", "other", "--database", &url]).fails(1);
 
-    assert!(error.contains("permission denied") && error.contains("migrate as a role that may create"), "{error}");
+    assert!(
+        error.contains("permission denied") && error.contains("migrate as a role that may create"),
+        "{error}"
+    );
 }

@@ -1,4 +1,5 @@
-//! Breaks each part of a running relay in turn, and looks for it wherever the list of problems is shown.
+//! Breaks each part of a running relay in turn, and looks for it wherever the list of problems is
+//! shown.
 
 use std::fs;
 
@@ -43,8 +44,14 @@ impl Running {
         execute(&self.stage.database, sql);
     }
 
-    /// Makes the database refuse some changes until the problem has been seen. `cause` makes the relay try one.
-    fn refusing(&self, kind: &str, (change, table, condition): (&str, &str, &str), cause: impl FnOnce()) {
+    /// Makes the database refuse some changes until the problem has been seen. `cause` makes the
+    /// relay try one.
+    fn refusing(
+        &self,
+        kind: &str,
+        (change, table, condition): (&str, &str, &str),
+        cause: impl FnOnce(),
+    ) {
         self.sql(&format!(
             "create trigger refuse before {change} on {table} for each row when ({condition}) execute function refuse()"
         ));
@@ -59,7 +66,8 @@ impl Running {
 
     fn message(&self, kind: &str) -> Option<String> {
         let response = get(&self.address, "/api/problems");
-        let problems: Vec<Value> = serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap();
+        let problems: Vec<Value> =
+            serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap();
         problems
             .iter()
             .find(|problem| problem["kind"] == kind)
@@ -74,15 +82,23 @@ impl Running {
             get(&self.address, "/api/problems")
         );
         // The pages escape and shorten the rest.
-        let start = String::from_iter(self.message(kind).unwrap().chars().take(25).take_while(|char| *char != '"'));
+        let start = String::from_iter(
+            self.message(kind).unwrap().chars().take(25).take_while(|char| *char != '"'),
+        );
         let page = get(&self.address, "/");
-        assert!(page.split_once("live-activity").unwrap().0.contains(&start), "{start:?} is not in {page}");
+        assert!(
+            page.split_once("live-activity").unwrap().0.contains(&start),
+            "{start:?} is not in {page}"
+        );
         let doctor = self.stage.outboxd(&["doctor", "--admin", &self.address]).stdout;
         assert!(
             doctor.lines().any(|line| !line.starts_with("ok") && line.contains(&start)),
             "{start:?} is not in {doctor}"
         );
-        assert!(get(&self.address, "/metrics").contains(&format!("outboxd_problems{{kind=\"{kind}\"}}")));
+        assert!(
+            get(&self.address, "/metrics")
+                .contains(&format!("outboxd_problems{{kind=\"{kind}\"}}"))
+        );
         assert!(has_alert(kind), "{kind}");
     }
 
@@ -94,8 +110,12 @@ impl Running {
 
 /// `tests/long alerts` makes each alert fire.
 fn has_alert(kind: &str) -> bool {
-    let row = REFERENCE.lines().find(|row| row.starts_with(&format!("| `{kind}` |"))).expect("a documented kind");
-    let excepted = RULES.split_once("outboxd_problems{kind!~\"").unwrap().1.split('"').next().unwrap();
+    let row = REFERENCE
+        .lines()
+        .find(|row| row.starts_with(&format!("| `{kind}` |")))
+        .expect("a documented kind");
+    let excepted =
+        RULES.split_once("outboxd_problems{kind!~\"").unwrap().1.split('"').next().unwrap();
     let own = row.split('`').find(|word| word.starts_with("Outboxd"));
     !excepted.split('|').any(|other| other == kind)
         || own.is_some_and(|name| RULES.contains(&format!("alert: {name}\n")))
@@ -111,7 +131,11 @@ fn each_part_of_delivery_that_breaks_is_a_problem() {
     stage.install_verbs("");
     install_webhook(&stage, "vendor", "limits.shared = 'vendor'", &receiver);
     install_webhook(&stage, "crm", "subscribe = ['orders']", &receiver);
-    stage.install("patient", &guests::guest("verbs"), "retry = { base = '1h', max = '1h' }\nsettings.n = 1");
+    stage.install(
+        "patient",
+        &guests::guest("verbs"),
+        "retry = { base = '1h', max = '1h' }\nsettings.n = 1",
+    );
     let running = Running::start(stage);
     let state = |old, new| format!("old.state = '{old}' and new.state = '{new}'");
 
@@ -141,7 +165,8 @@ fn each_part_of_delivery_that_breaks_is_a_problem() {
         running.publish("patient", r#"{"do": "retry"}"#);
         wait_until(&running.address, "/api/failures", "asked to retry");
         let manifest = running.stage.plugins().join("patient.toml");
-        fs::write(&manifest, fs::read_to_string(&manifest).unwrap().replace("n = 1", "n = 2")).unwrap();
+        fs::write(&manifest, fs::read_to_string(&manifest).unwrap().replace("n = 1", "n = 2"))
+            .unwrap();
     });
 }
 
@@ -208,12 +233,20 @@ fn counts_that_never_succeed_are_unknown_and_a_purge_that_fails_is_a_problem() {
     running.expect("retention");
     running.expect("counts");
 
-    wait_until(&running.address, "/api/stats", r#""is_counted":false,"is_estimate":false,"is_stale":true"#);
+    wait_until(
+        &running.address,
+        "/api/stats",
+        r#""is_counted":false,"is_estimate":false,"is_stale":true"#,
+    );
     let metrics = get(&running.address, "/metrics");
-    assert!(metrics.contains("outboxd_counts_stale 1") && !metrics.contains("outboxd_messages{"), "{metrics}");
+    assert!(
+        metrics.contains("outboxd_counts_stale 1") && !metrics.contains("outboxd_messages{"),
+        "{metrics}"
+    );
     let doctor = running.stage.outboxd(&["doctor"]).stdout;
     assert!(
-        doctor.contains("warn  messages        could not be checked") && doctor.contains("ok    retention"),
+        doctor.contains("warn  messages        could not be checked")
+            && doctor.contains("ok    retention"),
         "{doctor}"
     );
 }
@@ -225,8 +258,9 @@ fn a_reload_or_a_service_that_fails_is_a_problem() {
     let broken = Receiver::start();
     broken.answer(|_| Answer::status(500));
     let url = broken.url("/crm");
-    let credential =
-        format!("[credentials.crm]\noauth2 = '{url}-token'\nclient_id = 'a'\nclient_secret = {{ env = 'HOME' }}");
+    let credential = format!(
+        "[credentials.crm]\noauth2 = '{url}-token'\nclient_id = 'a'\nclient_secret = {{ env = 'HOME' }}"
+    );
     stage.configure(&credential);
     let manifest = format!(
         "component = 'builtin:webhook'\nsettings.url = '{url}'\ngrants.hosts = ['{0}']\ngrants.credentials.crm = ['{0}']",

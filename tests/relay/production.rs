@@ -72,5 +72,9 @@ fn an_old_delivered_message_is_found_by_its_key_once_the_index_is_built() {
         }
     });
 
-    assert!(page().contains("00000000-0000-0000-0000-000000000001") && !page().contains("--index-keys"), "{}", page());
+    assert!(
+        page().contains("00000000-0000-0000-0000-000000000001") && !page().contains("--index-keys"),
+        "{}",
+        page()
+    );
 }

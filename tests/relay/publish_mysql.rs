@@ -23,7 +23,10 @@ async fn deduplicated(transaction: &mut Open, dedup_key: &str) -> Published {
 }
 
 async fn ids(transaction: &mut Open) -> Vec<Uuid> {
-    sqlx::query_scalar("select id from outbox order by seq").fetch_all(&mut **transaction).await.expect("ids")
+    sqlx::query_scalar("select id from outbox order by seq")
+        .fetch_all(&mut **transaction)
+        .await
+        .expect("ids")
 }
 
 #[tokio::test]
@@ -65,7 +68,10 @@ async fn a_duplicate_of_a_message_newer_than_the_snapshot_is_found() {
     let first = deduplicated(&mut other, "k").await;
     other.commit().await.unwrap();
 
-    assert_eq!(deduplicated(&mut mine, "k").await, Published { id: first.id, insertion: Insertion::Duplicate });
+    assert_eq!(
+        deduplicated(&mut mine, "k").await,
+        Published { id: first.id, insertion: Insertion::Duplicate }
+    );
 }
 
 #[tokio::test]
@@ -89,10 +95,19 @@ async fn a_message_beyond_a_limit_is_refused_before_any_is_written() {
     let good = NewMessage::from_json("orders", "1");
 
     for (message, said) in [
-        (good.clone().key("ä".repeat(501)), "the key has 1002 bytes; MySQL and MariaDB take at most 1000"),
-        (NewMessage::new("orders", &"x".repeat(2 << 20).into()), "the server's max_allowed_packet of 2097152"),
+        (
+            good.clone().key("ä".repeat(501)),
+            "the key has 1002 bytes; MySQL and MariaDB take at most 1000",
+        ),
+        (
+            NewMessage::new("orders", &"x".repeat(2 << 20).into()),
+            "the server's max_allowed_packet of 2097152",
+        ),
     ] {
-        let error = publish_all(&mut mine, &outbox, &[good.clone(), message]).await.unwrap_err().to_string();
+        let error = publish_all(&mut mine, &outbox, &[good.clone(), message])
+            .await
+            .unwrap_err()
+            .to_string();
 
         assert!(error.contains(said), "{error}");
     }

@@ -24,7 +24,11 @@ fn write(stage: &Stage, file: &str, text: &str) {
 
 /// Writes `PATH.toml` for a plugin whose setting `url` is the target.
 fn manifest(stage: &Stage, path: &str, target: &Receiver, more: &str) {
-    write(stage, &format!("{path}.toml"), &format!("{LOOPBACK}settings.url = '{}'\n{more}", target.url("/in")));
+    write(
+        stage,
+        &format!("{path}.toml"),
+        &format!("{LOOPBACK}settings.url = '{}'\n{more}", target.url("/in")),
+    );
 }
 
 /// Writes `PATH.js`. Its statements can use the SDK as `o`, and `url`, `message` and `data`.
@@ -33,7 +37,9 @@ fn handler(stage: &Stage, path: &str, statements: &str) {
     write(
         stage,
         &format!("{path}.js"),
-        &format!("{start} const url = o.setting('url'), data = o.jsonOf(message);\n{statements} }}"),
+        &format!(
+            "{start} const url = o.setting('url'), data = o.jsonOf(message);\n{statements} }}"
+        ),
     );
 }
 

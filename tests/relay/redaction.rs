@@ -1,5 +1,5 @@
-//! Credentials appear in no log, error, history, API response, page or recorded test case, and text from a message
-//! stays text.
+//! Credentials appear in no log, error, history, API response, page or recorded test case, and text
+//! from a message stays text.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,14 @@ use serde_json::{Value, json};
 use outboxd_test_support::http::get;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-/// Random words of 8 characters, which the test searches for, joined by characters that get escaped.
+/// Random words of 8 characters, which the test searches for, joined by characters that get
+/// escaped.
 const SECRET: &str = "[a-z]{3}[0-9][A-Z]{4}([/+=&\"<][a-z]{3}[0-9][A-Z]{4}){2}";
 /// The same without those characters, as in a URL.
 const TOKEN: &str = "[a-z]{3}[0-9][A-Z]{4}(-[a-z]{3}[0-9][A-Z]{4}){2}";
 
-/// The settings of each plugin. `TARGET` is the target's host and port, and `TOKEN` a token of that plugin alone.
+/// The settings of each plugin. `TARGET` is the target's host and port, and `TOKEN` a token of that
+/// plugin alone.
 const SETTINGS: [&str; 14] = [
     "url = 'http://TARGET/hooks/TOKEN'",
     "url = 'http://TARGET/hooks?token=TOKEN'",
@@ -40,16 +42,24 @@ const ECHOES: [fn(&str) -> String; 5] = [
     str::to_uppercase,
     |text| json!({ "error": text }).to_string().replace('/', "\\/").replace('&', "\\u0026"),
     |text| text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;"),
-    |text| text.chars().map(|c| if c.is_alphanumeric() { c.into() } else { format!("%{:02X}", c as u8) }).collect(),
+    |text| {
+        text.chars()
+            .map(|c| if c.is_alphanumeric() { c.into() } else { format!("%{:02X}", c as u8) })
+            .collect()
+    },
 ];
 
-/// Responds with the request's credentials, and with `known`, which no request contained. The padding moves them to
-/// where errors and excerpts are truncated.
+/// Responds with the request's credentials, and with `known`, which no request contained. The
+/// padding moves them to where errors and excerpts are truncated.
 fn echo(request: &Received, known: &str) -> Answer {
     let header = |name| request.header(name).unwrap_or_default();
     let text = format!("{} {} {} {known}", request.path, header("authorization"), header("x-key"));
     let number = |field: &str| request.json()[field].as_u64().expect("a number") as usize;
-    Answer::status(404).body(format!("{} {}", "*".repeat(number("padding")), ECHOES[number("echo")](&text)))
+    Answer::status(404).body(format!(
+        "{} {}",
+        "*".repeat(number("padding")),
+        ECHOES[number("echo")](&text)
+    ))
 }
 
 /// Everything that a command prints.
@@ -79,7 +89,9 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
     let stage = Stage::sqlite();
     let target = Receiver::start();
     let hook = target.url(&format!("/services/{}", tokens[SETTINGS.len()]));
-    for (name, value) in [("SENT", &secrets[0]), ("UNUSED", &secrets[1]), ("BROKER", &secrets[2]), ("HOOK", &hook)] {
+    for (name, value) in
+        [("SENT", &secrets[0]), ("UNUSED", &secrets[1]), ("BROKER", &secrets[2]), ("HOOK", &hook)]
+    {
         std::fs::write(stage.path().join(name), value).expect("written");
     }
     stage.configure(
@@ -93,24 +105,35 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
             "[retry]\nmax_attempts = 1\n[grants]\nhosts = ['{host}']\n\
              [grants.secrets]\nSENT = ['http://127.0.0.1:*']\nHOOK = ['http://127.0.0.1:*']\n[settings]\n{settings}"
         );
-        // A built-in plugin rejects a bad URL when it loads, and its component as a file rejects it for each message.
+        // A built-in plugin rejects a bad URL when it loads, and its component as a file rejects it
+        // for each message.
         stage.install(name, &outboxd_test_support::guests::plugin("webhook"), &manifest);
         let built_in = format!("component = 'builtin:webhook'\n{manifest}");
-        std::fs::write(stage.plugins().join(format!("built-in-{name}.toml")), built_in).expect("written");
+        std::fs::write(stage.plugins().join(format!("built-in-{name}.toml")), built_in)
+            .expect("written");
     };
     write("invalid", &format!("https://shop:{0}@a.example/{0}", tokens[SETTINGS.len() + 1]), "");
     let mut ids = Vec::new();
     for (number, (settings, token)) in SETTINGS.iter().zip(tokens).enumerate() {
         let name = format!("p{number}");
         let address = target.address().to_string();
-        write(&name, "http://127.0.0.1:*", &settings.replace("TARGET", &address).replace("TOKEN", token));
+        write(
+            &name,
+            "http://127.0.0.1:*",
+            &settings.replace("TARGET", &address).replace("TOKEN", token),
+        );
         let payload = |(echo, padding)| json!({ "echo": echo, "padding": padding }).to_string();
         let payloads: Vec<String> = (0..ECHOES.len()).cycle().zip(paddings).map(payload).collect();
         // The requests from `http://shop:` on are never sent, so one message is enough.
-        ids.push(stage.publish_lines_of_key(&name, "k", &payloads[..if number < 8 { payloads.len() } else { 1 }]));
+        ids.push(stage.publish_lines_of_key(
+            &name,
+            "k",
+            &payloads[..if number < 8 { payloads.len() } else { 1 }],
+        ));
     }
 
-    let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_LOG", "info,outboxd=trace,guest=trace")]);
+    let relay = stage
+        .start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_LOG", "info,outboxd=trace,guest=trace")]);
     let admin = relay.admin();
     let mut shown = BTreeMap::new();
     for id in ids.iter().flatten() {
@@ -120,18 +143,24 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
             "{}",
             get(&admin, &path)
         );
-        shown.extend([path, format!("/messages/{id}")].map(|path| (path.clone(), get(&admin, &path))));
+        shown.extend(
+            [path, format!("/messages/{id}")].map(|path| (path.clone(), get(&admin, &path))),
+        );
     }
-    let paths =
-        "/ /messages /failures /metrics /api/stats /api/plugins /api/brokers /api/failures /api/causes /api/messages";
+    let paths = "/ /messages /failures /metrics /api/stats /api/plugins /api/brokers /api/failures /api/causes /api/messages";
     shown.extend(paths.split(' ').map(|path| (path.into(), get(&admin, path))));
     shown.insert("the log".into(), relay.log());
     drop(relay);
-    let mut commands: Vec<String> = ["ls --json -n 1000", "failures", "stats", "run --check"].map(Into::into).into();
+    let mut commands: Vec<String> =
+        ["ls --json -n 1000", "failures", "stats", "run --check"].map(Into::into).into();
     for ids in &ids {
-        commands.extend([format!("messages show {}", ids[0]), format!("messages record {} --expect retry", ids[0])]);
+        commands.extend([
+            format!("messages show {}", ids[0]),
+            format!("messages record {} --expect retry", ids[0]),
+        ]);
     }
-    commands.push(r#"plugin invoke plugins/p0.toml --json --payload {"echo":0,"padding":0}"#.into());
+    commands
+        .push(r#"plugin invoke plugins/p0.toml --json --payload {"echo":0,"padding":0}"#.into());
     commands.push(format!("plugin try plugins/p10.toml {}", ids[10][0]));
     commands.push("plugin check plugins/invalid.toml".into());
     for command in commands {
@@ -139,11 +168,23 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
     }
 
     assert!(target.count() >= 8 * paddings.len(), "only {} requests were echoed", target.count());
-    for place in ["the log", "/api/plugins", "/api/messages", "ls --json -n 1000", "plugin check plugins/invalid.toml"]
-    {
-        assert!(shown[place].contains("[secret]"), "{place} had nothing to redact: {}", shown[place]);
+    for place in [
+        "the log",
+        "/api/plugins",
+        "/api/messages",
+        "ls --json -n 1000",
+        "plugin check plugins/invalid.toml",
+    ] {
+        assert!(
+            shown[place].contains("[secret]"),
+            "{place} had nothing to redact: {}",
+            shown[place]
+        );
     }
-    let words = secrets.iter().chain(tokens).flat_map(|secret| secret.split(|char: char| !char.is_alphanumeric()));
+    let words = secrets
+        .iter()
+        .chain(tokens)
+        .flat_map(|secret| secret.split(|char: char| !char.is_alphanumeric()));
     let words: Vec<String> = words.map(str::to_lowercase).collect();
     for (place, text) in shown {
         for line in text.to_lowercase().lines() {
@@ -172,18 +213,28 @@ fn a_mistyped_database_url_does_not_show_its_password() {
 fn a_token_that_a_handler_fetches_is_not_kept() {
     let stage = Stage::sqlite();
     let target = Receiver::start();
-    target.answer(|_| Answer::status(200).body(r#"{"access_token":"canary-1234","token_type":"bearer"}"#));
+    target.answer(|_| {
+        Answer::status(200).body(r#"{"access_token":"canary-1234","token_type":"bearer"}"#)
+    });
     stage.install_verbs("requests = 1");
-    let quoted = stage.publish("verbs", &json!({ "do": "echo-http", "url": target.url("/token") }).to_string());
-    let followed = stage.publish("verbs", &json!({ "do": "requests", "url": target.url("/token") }).to_string());
+    let quoted = stage
+        .publish("verbs", &json!({ "do": "echo-http", "url": target.url("/token") }).to_string());
+    let followed = stage
+        .publish("verbs", &json!({ "do": "requests", "url": target.url("/token") }).to_string());
 
     let log = printed(&stage, &["run", "--once"]);
 
     let quoted = stage.show(&quoted);
     let followed = stage.show(&followed);
-    assert_eq!(quoted["history"][0]["response"], r#"{"access_token":"[secret]","token_type":"bearer"}"#);
+    assert_eq!(
+        quoted["history"][0]["response"],
+        r#"{"access_token":"[secret]","token_type":"bearer"}"#
+    );
     // The second request was refused, so the attempt has no response.
-    assert_eq!(json!([followed["history"][0]["http_status"], followed["history"][0]["response"]]), json!([null, null]));
+    assert_eq!(
+        json!([followed["history"][0]["http_status"], followed["history"][0]["response"]]),
+        json!([null, null])
+    );
     assert!(!format!("{log}{quoted}{followed}").contains("canary"), "{log}{quoted}{followed}");
 }
 
@@ -246,30 +297,45 @@ fn a_message_cannot_forge_a_log_line_or_control_a_terminal() {
     stage.install("verbs", &guests::guest("verbs"), "topics = ['*']\n[retry]\nmax_attempts = 1");
     let insert = |verb: &str| {
         let payload = json!({ "do": verb, "reason": hostile, "text": hostile });
-        format!("insert into outbox (topic, key, payload) values ('{hostile}', '{hostile}', '{payload}');")
+        format!(
+            "insert into outbox (topic, key, payload) values ('{hostile}', '{hostile}', '{payload}');"
+        )
     };
 
     for format in ["text", "json"] {
-        outboxd_test_support::sql::execute(&stage.database, &["log", "cancel", "panic"].map(insert).concat());
+        outboxd_test_support::sql::execute(
+            &stage.database,
+            &["log", "cancel", "panic"].map(insert).concat(),
+        );
         let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_LOG_FORMAT", format)]);
         let admin = relay.admin();
-        let is_done = |message: &Value| matches!(message["state"].as_str(), Some("dead" | "delivered"));
+        let is_done =
+            |message: &Value| matches!(message["state"].as_str(), Some("dead" | "delivered"));
         let all = || body_of(&get(&admin, "/api/messages")).as_array().expect("a list").clone();
         assert!(wait_for(PATIENCE, || all().iter().all(is_done)), "{}", relay.log());
         outboxd_test_support::http::wait_until(&admin, "/metrics", "outboxd_settled_total");
 
         let id = all()[0]["id"].as_str().expect("an id").to_owned();
         let mut shown = vec![relay.log()];
-        shown.extend(["/metrics", "/api/messages", "/api/stats", "/api/failures"].map(|path| get(&admin, path)));
+        shown.extend(
+            ["/metrics", "/api/messages", "/api/stats", "/api/failures"]
+                .map(|path| get(&admin, path)),
+        );
         for command in ["ls", "stats", "failures", &format!("messages show {id}")] {
             let args: Vec<&str> = command.split(' ').collect();
-            shown.extend([printed(&stage, &args), printed(&stage, &[&args[..], &["--json"]].concat())]);
+            shown.extend([
+                printed(&stage, &args),
+                printed(&stage, &[&args[..], &["--json"]].concat()),
+            ]);
         }
 
         assert_eq!(all()[0]["topic"], hostile, "escaping must not change what JSON means");
         for text in shown {
             assert!(text.contains("2030-01-01"), "the hostile text is missing: {text}");
-            assert!(!text.contains(CONTROLS) && !text.lines().any(|line| line.starts_with(FORGED)), "{text:?}");
+            assert!(
+                !text.contains(CONTROLS) && !text.lines().any(|line| line.starts_with(FORGED)),
+                "{text:?}"
+            );
         }
     }
 }

@@ -84,15 +84,21 @@ fn a_schedule_is_hot_reloaded_and_the_admin_ui_shows_its_last_and_next_run() {
     write_the_guides_manifest(&stage);
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let admin = relay.admin();
-    let status =
-        || -> Value { serde_json::from_str(get(&admin, "/api/schedules").split_once("\r\n\r\n").unwrap().1).unwrap() };
+    let status = || -> Value {
+        serde_json::from_str(get(&admin, "/api/schedules").split_once("\r\n\r\n").unwrap().1)
+            .unwrap()
+    };
     let page = get(&admin, "/");
     assert!(
-        ["0 3 * * *", "Europe/Berlin", "last run</dt><dd>never", "next run"].iter().all(|text| page.contains(text))
+        ["0 3 * * *", "Europe/Berlin", "last run</dt><dd>never", "next run"]
+            .iter()
+            .all(|text| page.contains(text))
     );
 
     write_manifest(&stage, "component = \"builtin:print\"\nschedule.cron = \"0 25 * * *\"");
-    relay.wait_for_log("report.toml:2: schedule.cron: \"0 25 * * *\" is not a valid cron expression");
+    relay.wait_for_log(
+        "report.toml:2: schedule.cron: \"0 25 * * *\" is not a valid cron expression",
+    );
     assert_eq!(status()[0]["cron"], "0 3 * * *");
     write_manifest(&stage, "component = \"builtin:print\"\nschedule.cron = \"* * * * * *\"");
 
@@ -105,13 +111,19 @@ fn a_schedule_is_hot_reloaded_and_the_admin_ui_shows_its_last_and_next_run() {
 #[test]
 fn a_late_run_expires_instead_of_being_delivered() {
     let stage = Stage::sqlite();
-    write_manifest(&stage, "component = \"builtin:print\"\n[schedule]\ncron = \"0 0 29 2 *\"\nexpires = \"1s\"");
+    write_manifest(
+        &stage,
+        "component = \"builtin:print\"\n[schedule]\ncron = \"0 0 29 2 *\"\nexpires = \"1s\"",
+    );
     stage.outboxd(&["run", "--once"]).ok();
     execute(&stage.database, "update outbox_schedules set since_ms = 0");
 
     stage.outboxd(&["run", "--once"]);
 
-    assert_eq!(messages(&stage).iter().map(|message| &message["reason"]).collect::<Vec<_>>(), ["expired"]);
+    assert_eq!(
+        messages(&stage).iter().map(|message| &message["reason"]).collect::<Vec<_>>(),
+        ["expired"]
+    );
 }
 
 #[test]
@@ -151,11 +163,18 @@ fn a_schedule_counts_as_stopped_while_its_ticks_are_rejected_or_the_clock_is_beh
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let address = relay.admin();
     let shows = |count: u8| {
-        wait_until(&address, "/metrics", &format!("outboxd_schedule_stopped{{schedule=\"report\"}} {count}"));
+        wait_until(
+            &address,
+            "/metrics",
+            &format!("outboxd_schedule_stopped{{schedule=\"report\"}} {count}"),
+        );
     };
     shows(0);
 
-    execute(&stage.database, "create trigger rejects before insert on outbox begin select raise(abort, 'no'); end");
+    execute(
+        &stage.database,
+        "create trigger rejects before insert on outbox begin select raise(abort, 'no'); end",
+    );
     shows(1);
     execute(&stage.database, "drop trigger rejects");
     shows(0);

@@ -25,7 +25,10 @@ fn get(port: u16, path: &str, headers: &str) -> String {
 }
 
 fn files_contain(folder: &Path, canary: &str) -> bool {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().map(|entry| entry.expect("an entry").path());
+    let entries = std::fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.expect("an entry").path());
     entries.into_iter().any(|path| match path.is_dir() {
         true => files_contain(&path, canary),
         false => {
@@ -68,7 +71,8 @@ fn no_secret_appears_in_logs_metrics_admin_responses_errors_rows_or_files() {
         ("OUTBOXD_CACHE", cache.to_str().expect("text")),
     ];
     let relay = stage.relay_in(&environment);
-    let port = relay.health().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
+    let port =
+        relay.health().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
     let message = stage.wait_until(&id, "delivered").to_string();
 
     let bearer = format!("Authorization: Bearer {TOKEN}\r\n");
@@ -90,14 +94,23 @@ fn no_secret_appears_in_logs_metrics_admin_responses_errors_rows_or_files() {
     .iter()
     .map(|path| get(port, path, &bearer))
     .collect();
-    assert!(get(port, "/api/plugins", "").contains(" 401 "), "the token is required once there is one");
+    assert!(
+        get(port, "/api/plugins", "").contains(" 401 "),
+        "the token is required once there is one"
+    );
     assert!(answers.iter().all(|answer| answer.contains(" 200 ")), "{answers:#?}");
     assert!(answers[0].contains("outboxd_settled_total"), "{}", answers[0]);
     assert!(answers[3].contains("SHOP_KEY"), "a secret's name may be seen: {}", answers[3]);
-    assert!(answers[4].contains(&id) && answers[4].contains("not now"), "the first attempt failed: {}", answers[4]);
-    let command_line = std::fs::read_to_string(format!("/proc/{}/cmdline", relay.pid())).expect("our child");
+    assert!(
+        answers[4].contains(&id) && answers[4].contains("not now"),
+        "the first attempt failed: {}",
+        answers[4]
+    );
+    let command_line =
+        std::fs::read_to_string(format!("/proc/{}/cmdline", relay.pid())).expect("our child");
     let log = relay.log();
-    let check = stage.command(&["run", "--check"]).envs(environment).output().expect("outboxd runs");
+    let check =
+        stage.command(&["run", "--check"]).envs(environment).output().expect("outboxd runs");
     let check = String::from_utf8_lossy(&check.stdout).into_owned();
     assert!(check.contains("[relay]"), "{check}");
     drop(relay);
@@ -113,7 +126,10 @@ fn no_secret_appears_in_logs_metrics_admin_responses_errors_rows_or_files() {
     assert!(cache.read_dir().expect("the cache").next().is_some(), "the plugin's code is kept");
     for canary in [PASSWORD, TOKEN, KEY] {
         assert!(!log.contains(canary), "{canary} stands in the log");
-        assert!(answers.iter().all(|answer| !answer.contains(canary)), "{canary} stands in an answer");
+        assert!(
+            answers.iter().all(|answer| !answer.contains(canary)),
+            "{canary} stands in an answer"
+        );
         assert!(!message.contains(canary), "{canary} stands in the message's row");
         assert!(!command_line.contains(canary) && !check.contains(canary), "{canary} is shown");
         assert!(!files_contain(&cache, canary), "{canary} stands in the cache of compiled plugins");

@@ -18,7 +18,8 @@ fn next_notification(socket: &UnixDatagram) -> Option<String> {
 pub fn wait_for_notification(socket: &UnixDatagram, text: &str) -> Vec<String> {
     let mut before = Vec::new();
     loop {
-        let said = next_notification(socket).unwrap_or_else(|| panic!("{text:?} was never told, only {before:?}"));
+        let said = next_notification(socket)
+            .unwrap_or_else(|| panic!("{text:?} was never told, only {before:?}"));
         if said.starts_with(text) {
             return before;
         }
@@ -33,7 +34,8 @@ fn systemd_is_notified_of_readiness_liveness_reloads_and_shutdown() {
     let socket = UnixDatagram::bind(&path).expect("bound");
     socket.set_read_timeout(Some(PATIENCE)).expect("set");
 
-    let relay = stage.relay_in(&[("NOTIFY_SOCKET", path.to_str().expect("text")), ("WATCHDOG_USEC", "1000000")]);
+    let relay = stage
+        .relay_in(&[("NOTIFY_SOCKET", path.to_str().expect("text")), ("WATCHDOG_USEC", "1000000")]);
 
     // Watchdog pings come from their own task and may be first.
     wait_for_notification(&socket, "READY=1");
@@ -57,7 +59,8 @@ fn sighup_loads_new_plugins_and_names_the_settings_that_need_a_restart() {
     stage.install_verbs("");
     let id = stage.publish("verbs", r#"{"do": "succeed"}"#);
     let text = std::fs::read_to_string(stage.config()).expect("the configuration");
-    std::fs::write(stage.config(), text.replace("grace = \"10s\"", "grace = \"9s\"")).expect("written");
+    std::fs::write(stage.config(), text.replace("grace = \"10s\"", "grace = \"9s\""))
+        .expect("written");
 
     relay.signal(SIGHUP);
 
@@ -121,7 +124,8 @@ fn sighup_reloads_a_rotated_admin_token() {
     let token = stage.path().join("token");
     std::fs::write(&token, "the old one").expect("written");
     let rest = std::fs::read_to_string(stage.config()).expect("the configuration");
-    std::fs::write(stage.config(), format!("admin_token = {{ file = {token:?} }}\n{rest}")).expect("written");
+    std::fs::write(stage.config(), format!("admin_token = {{ file = {token:?} }}\n{rest}"))
+        .expect("written");
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     relay.wait_for_log("delivering from");
     let admin = relay.admin();
@@ -131,7 +135,8 @@ fn sighup_reloads_a_rotated_admin_token() {
 
     let other = stage.path().join("other");
     std::fs::write(&other, "the new one").expect("written");
-    std::fs::write(stage.config(), format!("admin_token = {{ file = {other:?} }}\n{rest}")).expect("written");
+    std::fs::write(stage.config(), format!("admin_token = {{ file = {other:?} }}\n{rest}"))
+        .expect("written");
     list().fails(1);
     relay.signal(SIGHUP);
     relay.wait_for_log("secrets, admin_token and retention were reloaded");
@@ -166,12 +171,18 @@ fn completions_and_the_manual_are_generated() {
         .expect("bash runs");
     assert_eq!(String::from_utf8_lossy(&completed.stdout).trim(), "redrive");
     let page = run(&["man"]);
-    assert!(page.starts_with(".ie") && page.contains("OUTBOXD REDRIVE") && page.contains("SYNOPSIS"), "{page}");
+    assert!(
+        page.starts_with(".ie") && page.contains("OUTBOXD REDRIVE") && page.contains("SYNOPSIS"),
+        "{page}"
+    );
     let page = page.replace("\\-", "-");
     let (_, list) = page.split_once(".SH \"OUTBOXD MESSAGES LIST\"").expect("a section of its own");
     let list = list.split(".SH \"OUTBOXD").next().expect("the section ends");
     assert!(list.contains("--state") && list.contains("--limit"), "{list}");
-    assert!(page.contains("OUTBOXD PLUGIN CHECK") && !page.contains("OUTBOXD MESSAGES HELP"), "{page}");
+    assert!(
+        page.contains("OUTBOXD PLUGIN CHECK") && !page.contains("OUTBOXD MESSAGES HELP"),
+        "{page}"
+    );
 }
 
 #[test]
@@ -185,7 +196,10 @@ fn an_ignored_proxy_variable_is_reported_without_its_value() {
 
     relay.wait_for_log(warning);
     let findings = String::from_utf8_lossy(&doctor.stdout);
-    assert!(findings.lines().any(|line| line.starts_with("warn") && line.contains(warning)), "{findings}");
+    assert!(
+        findings.lines().any(|line| line.starts_with("warn") && line.contains(warning)),
+        "{findings}"
+    );
     assert!(!findings.contains("hunter2") && !relay.log().contains("hunter2"));
 }
 
@@ -204,6 +218,9 @@ fn systemd_gets_ready_while_the_database_is_down_and_a_token_may_end_in_a_newlin
     outboxd_test_support::http::wait_until(&waiting.health(), "/metrics", "outboxd_database_up 0");
 
     let relay = stage.start(&["--admin", "127.0.0.1:0"], &environment);
-    let listed = stage.command(&["plugin", "list", "--admin", &relay.admin()]).env("TOKEN", "made-up").output();
+    let listed = stage
+        .command(&["plugin", "list", "--admin", &relay.admin()])
+        .env("TOKEN", "made-up")
+        .output();
     assert!(listed.expect("it runs").status.success());
 }

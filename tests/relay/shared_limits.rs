@@ -40,19 +40,26 @@ fn three_relays(stage: &Stage) -> [RelayProcess; 3] {
 }
 
 fn wait_for_requests(receiver: &Receiver, count: usize) {
-    assert!(wait_for(PATIENCE, || receiver.count() >= count), "{} of {count} requests", receiver.count());
+    assert!(
+        wait_for(PATIENCE, || receiver.count() >= count),
+        "{} of {count} requests",
+        receiver.count()
+    );
 }
 
 /// The most requests that arrived within any such time.
 fn most_within(receiver: &Receiver, time: Duration) -> usize {
     let all = receiver.received();
     all.iter()
-        .map(|first| all.iter().filter(|sent| (first.at..first.at + time).contains(&sent.at)).count())
+        .map(|first| {
+            all.iter().filter(|sent| (first.at..first.at + time).contains(&sent.at)).count()
+        })
         .max()
         .unwrap()
 }
 
-/// A busy machine delays some requests after their start. A second limit of the same size would still exceed the margin.
+/// A busy machine delays some requests after their start. A second limit of the same size would
+/// still exceed the margin.
 fn assert_ten_a_second(receiver: &Receiver) {
     let most = most_within(receiver, Duration::from_secs(2));
     assert!(most <= 27, "{most} requests in two seconds");
@@ -94,7 +101,11 @@ fn an_unknown_limit_starts_nothing_and_sighup_adds_and_changes_it(stage: Stage) 
     publish(&stage, 10);
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     relay.wait_for_log("outboxd.toml has no [limits.stripe]");
-    wait_until(&relay.admin(), "/", "Plugin charges starts nothing, because its shared limit stripe is unavailable.");
+    wait_until(
+        &relay.admin(),
+        "/",
+        "Plugin charges starts nothing, because its shared limit stripe is unavailable.",
+    );
 
     for (rate, before, after) in [("1/h", 0, 1), ("1000/s", 1, 10)] {
         stage.wait_until(&stage.publish("other", "1"), "delivered");
@@ -114,7 +125,11 @@ fn follow_the_advice(stage: &Stage, url: &str) {
     stage.configure(block(GUIDE, "Define the limit"));
     let relay = stage.relay_with(&["--database", url]);
     stage.wait_until(&stage.publish("other", "1"), "delivered");
-    assert!(!relay.log().contains("outbox_limits"), "without work, the limit is not read: {}", relay.log());
+    assert!(
+        !relay.log().contains("outbox_limits"),
+        "without work, the limit is not read: {}",
+        relay.log()
+    );
     let id = publish(stage, 1).remove(0);
     relay.wait_for_log("plugin charges starts nothing");
     assert_eq!(receiver.count(), 0);
@@ -130,8 +145,14 @@ fn follow_the_advice(stage: &Stage, url: &str) {
 #[ignore = "needs PostgreSQL"]
 fn a_missing_privilege_on_postgres_stops_only_the_limits_plugins_until_it_is_granted() {
     let stage = Stage::postgres();
-    execute(&stage.database, "create role unlimited login; grant all on all tables in schema public to unlimited");
-    execute(&stage.database, "grant all on outbox_asleep to unlimited; revoke all on outbox_limits from unlimited");
+    execute(
+        &stage.database,
+        "create role unlimited login; grant all on all tables in schema public to unlimited",
+    );
+    execute(
+        &stage.database,
+        "grant all on outbox_asleep to unlimited; revoke all on outbox_limits from unlimited",
+    );
 
     follow_the_advice(&stage, &stage.database.replace("user=postgres", "user=unlimited"));
 }
@@ -144,7 +165,9 @@ fn a_missing_privilege_on_mysql_stops_only_the_limits_plugins_until_it_is_grante
     for table in ["", "_keys", "_control", "_versions", "_tallies", "_replacements"] {
         execute(
             &stage.database,
-            &format!("grant select, insert, update, delete on outbox{table} to unlimited@localhost"),
+            &format!(
+                "grant select, insert, update, delete on outbox{table} to unlimited@localhost"
+            ),
         );
     }
 
@@ -178,7 +201,10 @@ fn run_once_exits_and_says_why_if_the_table_is_missing() {
 
     let log = stage.outboxd(&["run", "--once"]).fails(1);
 
-    assert!(log.lines().any(|line| line.contains("starts nothing") && line.contains("outboxd migrate")), "{log}");
+    assert!(
+        log.lines().any(|line| line.contains("starts nothing") && line.contains("outboxd migrate")),
+        "{log}"
+    );
     assert_eq!(stage.show(&other)["state"], "delivered");
     assert_eq!(receiver.count(), 0);
 }
@@ -192,7 +218,10 @@ fn relays_for_different_outboxes_share_the_limit_that_one_of_them_stores() {
     publish(&eu, 20);
     publish(&us, 20);
     let limit = block(GUIDE, "With several outboxes");
-    eu.configure(&format!("{limit}\n[outboxes]\neu.database = {:?}\nus.database = {:?}", eu.database, us.database));
+    eu.configure(&format!(
+        "{limit}\n[outboxes]\neu.database = {:?}\nus.database = {:?}",
+        eu.database, us.database
+    ));
     let config = std::fs::read_to_string(eu.config()).unwrap();
     std::fs::write(eu.config(), config.split_once('\n').unwrap().1).unwrap();
 
@@ -201,6 +230,9 @@ fn relays_for_different_outboxes_share_the_limit_that_one_of_them_stores() {
 
     wait_for_requests(&receiver, 40);
     assert_ten_a_second(&receiver);
-    assert_eq!([&eu, &us].map(|stage| number(&stage.database, "select count(*) from outbox_limits")), [1, 0]);
+    assert_eq!(
+        [&eu, &us].map(|stage| number(&stage.database, "select count(*) from outbox_limits")),
+        [1, 0]
+    );
     assert!(eu.outboxd(&["run", "--check"]).ok().contains(limit.trim()));
 }

@@ -59,7 +59,8 @@ fn sigterm_under_load_causes_no_duplicate(stage: Stage) {
     wait_for_all(&receiver, &ids);
     stage.wait_until_delivered(ids.len());
 
-    let twice: Vec<_> = deliveries(&receiver).into_iter().filter(|(_, times)| *times != 1).collect();
+    let twice: Vec<_> =
+        deliveries(&receiver).into_iter().filter(|(_, times)| *times != 1).collect();
     assert_eq!(twice, []);
 }
 
@@ -75,11 +76,14 @@ fn sigkill_loses_nothing(stage: Stage) {
     let _relay = stage.relay();
     wait_for_all(&receiver, &ids);
 
-    // Duplicates are messages that were being called, or whose result was not saved. With slow calls these are fewer
-    // than four times the concurrency.
+    // Duplicates are messages that were being called, or whose result was not saved. With slow
+    // calls these are fewer than four times the concurrency.
     let under_way_max = 3 * 4 * CONCURRENCY;
     let duplicates: usize = deliveries(&receiver).values().map(|times| times - 1).sum();
-    assert!(duplicates <= under_way_max, "{duplicates} duplicates, more than were under way at three kills");
+    assert!(
+        duplicates <= under_way_max,
+        "{duplicates} duplicates, more than were under way at three kills"
+    );
     stage.wait_until_delivered(ids.len());
 }
 
@@ -89,11 +93,14 @@ fn a_call_that_outlasts_the_grace_period_is_interrupted_and_uses_no_attempt() {
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200).after(Duration::from_secs(60)));
     stage.configure("");
-    let config = std::fs::read_to_string(stage.config()).expect("the configuration").replace("\"10s\"", "\"300ms\"");
+    let config = std::fs::read_to_string(stage.config())
+        .expect("the configuration")
+        .replace("\"10s\"", "\"300ms\"");
     std::fs::write(stage.config(), config).expect("written");
     stage.install_verbs("deadline = \"60s\"");
     for already in 0..3 {
-        let id = stage.publish("verbs", &format!(r#"{{"do":"http","url":"{}"}}"#, receiver.url("/")));
+        let id =
+            stage.publish("verbs", &format!(r#"{{"do":"http","url":"{}"}}"#, receiver.url("/")));
         let relay = stage.relay();
         assert!(wait_for(PATIENCE, || receiver.count() > already), "{}", relay.log());
 
@@ -101,7 +108,8 @@ fn a_call_that_outlasts_the_grace_period_is_interrupted_and_uses_no_attempt() {
 
         assert_eq!(status.code(), Some(1), "the exit code says that a call was interrupted");
         let message = stage.show(&id);
-        // A stop waits for the database for two seconds beyond its grace, but this machine may be stuck for longer.
+        // A stop waits for the database for two seconds beyond its grace, but this machine may be
+        // stuck for longer.
         if message["state"] != "processing" {
             assert_eq!(message["state"], "pending", "{message:#}");
             assert_eq!(message["attempts"], 0, "{message:#}");
@@ -116,17 +124,27 @@ fn a_call_that_outlasts_the_grace_period_is_interrupted_and_uses_no_attempt() {
 fn a_plugin_that_fails_on_every_message_uses_no_attempt_and_its_panic_is_shown() {
     let stage = Stage::any();
     stage.install_verbs("");
-    let ids = stage.publish_lines("verbs", &vec![r#"{"do":"panic","reason":"no such table"}"#.to_owned(); 3]);
+    let ids = stage
+        .publish_lines("verbs", &vec![r#"{"do":"panic","reason":"no such table"}"#.to_owned(); 3]);
     let relay = stage.relay();
     relay.wait_for_log("no such table");
-    assert!(wait_for(PATIENCE, || stage.outboxd(&["stats"]).ok().contains("no such table")), "{}", relay.log());
+    assert!(
+        wait_for(PATIENCE, || stage.outboxd(&["stats"]).ok().contains("no such table")),
+        "{}",
+        relay.log()
+    );
 
     for id in &ids {
         let message = stage.show(id);
-        assert_eq!(message["attempts"].as_u64().map(|attempts| attempts <= 1), Some(true), "{message:#}");
+        assert_eq!(
+            message["attempts"].as_u64().map(|attempts| attempts <= 1),
+            Some(true),
+            "{message:#}"
+        );
         assert_ne!(message["state"], "dead", "{message:#}");
     }
-    // A success resumes the topic at once. Here the same file succeeds, since new messages tell it to.
+    // A success resumes the topic at once. Here the same file succeeds, since new messages tell it
+    // to.
     drop(relay);
     let id = stage.publish("verbs", r#"{"do":"succeed"}"#);
     let relay = stage.relay();

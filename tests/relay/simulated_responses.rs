@@ -1,4 +1,5 @@
-//! `plugin try` and `messages record` confirm a handler that reads its response, and plugin commands deny what a relay does.
+//! `plugin try` and `messages record` confirm a handler that reads its response, and plugin
+//! commands deny what a relay does.
 
 use outboxd_test_support::guests;
 use outboxd_test_support::incidents::set_up_two_charges;
@@ -29,11 +30,21 @@ fn a_dry_run_offers_the_response_of_a_delivered_message_and_accepts_any_other() 
     try_with(&["--response-body", "{}", "--live"]).fails(2);
     assert_eq!(target.count(), 2);
 
-    let echo = stage.publish("verbs", &json!({ "do": "echo-http", "url": target.url("/") }).to_string());
-    let tried =
-        try_with(&[&echo, "--json", "--answer", "202", "--response-header", "Location=/1", "--response-body", "[1]"]);
+    let echo =
+        stage.publish("verbs", &json!({ "do": "echo-http", "url": target.url("/") }).to_string());
+    let tried = try_with(&[
+        &echo,
+        "--json",
+        "--answer",
+        "202",
+        "--response-header",
+        "Location=/1",
+        "--response-body",
+        "[1]",
+    ]);
     let tried: Value = serde_json::from_str(&tried.stdout).expect("JSON");
-    let seen: Value = serde_json::from_str(tried[0]["error"].as_str().expect("the echo")).expect("JSON");
+    let seen: Value =
+        serde_json::from_str(tried[0]["error"].as_str().expect("the echo")).expect("JSON");
     let headers = json!({ "content-type": "application/json", "location": "/1" });
     assert_eq!(seen, json!({ "status": 202, "headers": headers, "body": "[1]" }));
 }
@@ -42,7 +53,8 @@ fn a_dry_run_offers_the_response_of_a_delivered_message_and_accepts_any_other() 
 fn a_recorded_test_case_passes_with_the_offered_response_and_redacts_it() {
     let stage = Stage::sqlite();
     let target = Receiver::start();
-    let [_, dead] = set_up_two_charges(&stage, &target, r#"{"id": "ch_1", "email": "canary@a.example"}"#);
+    let [_, dead] =
+        set_up_two_charges(&stage, &target, r#"{"id": "ch_1", "email": "canary@a.example"}"#);
     let record = |flags: &[&str]| stage.outboxd(&[&["messages", "record", &dead], flags].concat());
     let file = "plugins/verbs.tests/charge.json";
 
@@ -53,8 +65,12 @@ fn a_recorded_test_case_passes_with_the_offered_response_and_redacts_it() {
     let test_case = std::fs::read_to_string(stage.path().join(file)).expect("the test case");
     assert!(test_case.contains("ch_1") && !test_case.contains("canary"), "{test_case}");
     let two: Value =
-        serde_json::from_str(&record(&["--response-body", "a", "--response-body", "b"]).ok()).expect("JSON");
-    assert_eq!(two["replies"], json!([{ "status": 200, "body": "a" }, { "status": 200, "body": "b" }]));
+        serde_json::from_str(&record(&["--response-body", "a", "--response-body", "b"]).ok())
+            .expect("JSON");
+    assert_eq!(
+        two["replies"],
+        json!([{ "status": 200, "body": "a" }, { "status": 200, "body": "b" }])
+    );
 }
 
 #[test]
@@ -69,7 +85,12 @@ fn the_first_fields_of_a_truncated_response_are_used_with_a_warning() {
     assert!(recorded.stderr.contains("truncated"), "{}", recorded.stderr);
     let test_case: Value = serde_json::from_str(&recorded.ok()).expect("JSON");
     assert_eq!(test_case["replies"][0]["body"], json!({ "id": "ch_1" }));
-    assert!(stage.outboxd(&["plugin", "try", PLUGIN, &delivered]).ok().contains("201 Created (recorded)"));
+    assert!(
+        stage
+            .outboxd(&["plugin", "try", PLUGIN, &delivered])
+            .ok()
+            .contains("201 Created (recorded)")
+    );
 }
 
 #[test]
@@ -77,11 +98,13 @@ fn plugin_commands_deny_the_database_as_a_relay_does() {
     let stage = Stage::sqlite();
     let database = Receiver::start();
     stage.configure(&format!("tcp = [\"{}\"]", database.address()));
-    let grants = format!("[grants]\nhosts = [\"http://127.0.0.1:*\"]\ntcp = [\"{}\"]", database.address());
+    let grants =
+        format!("[grants]\nhosts = [\"http://127.0.0.1:*\"]\ntcp = [\"{}\"]", database.address());
     stage.install("verbs", &guests::guest("verbs"), &grants);
     let payload = json!({ "do": "http", "url": database.url("/") }).to_string();
     let url = format!("postgres://shop@{}/shop", database.address());
-    let run = |command: &[&str], url: &str| stage.outboxd(&[command, &["--database", url]].concat());
+    let run =
+        |command: &[&str], url: &str| stage.outboxd(&[command, &["--database", url]].concat());
     let invoke = ["plugin", "invoke", PLUGIN, "--payload", &payload];
     let check = ["plugin", "check", PLUGIN];
     run(&invoke, &stage.database).ok();

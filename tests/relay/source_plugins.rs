@@ -22,7 +22,9 @@ fn save(stage: &Stage, file: &str, content: impl AsRef<[u8]>) {
 
 fn manifest_for(receiver: &Receiver) -> String {
     let url = receiver.url("");
-    format!("[grants]\nhosts = [{url:?}]\nprivate_networks = [\"127.0.0.0/8\"]\n[settings]\nurl = \"{url}/charges\"\n")
+    format!(
+        "[grants]\nhosts = [{url:?}]\nprivate_networks = [\"127.0.0.0/8\"]\n[settings]\nurl = \"{url}/charges\"\n"
+    )
 }
 
 fn relay_with_admin(stage: &Stage) -> RelayProcess {
@@ -33,8 +35,9 @@ fn relay_with_admin(stage: &Stage) -> RelayProcess {
 fn listed(stage: &Stage, relay: &RelayProcess) -> Vec<[String; 3]> {
     let list = stage.outboxd(&["plugin", "list", "--json", "--admin", &relay.admin()]).ok();
     let list: Vec<Value> = serde_json::from_str(&list).expect("JSON");
-    let row =
-        |plugin: &Value| ["name", "state", "error"].map(|key| plugin[key].as_str().unwrap_or_default().to_owned());
+    let row = |plugin: &Value| {
+        ["name", "state", "error"].map(|key| plugin[key].as_str().unwrap_or_default().to_owned())
+    };
     list.iter().map(row).collect()
 }
 
@@ -75,7 +78,11 @@ fn a_broken_edit_leaves_the_old_version_serving_even_after_a_restart() {
 fn a_waiting_message_is_delivered_when_its_handler_is_saved_without_waiting_for_a_poll() {
     let stage = Stage::postgres();
     let config = fs::read_to_string(stage.config()).expect("the configuration");
-    fs::write(stage.config(), config.replace("poll_interval = \"200ms\"", "poll_interval = \"10m\"")).expect("written");
+    fs::write(
+        stage.config(),
+        config.replace("poll_interval = \"200ms\"", "poll_interval = \"10m\""),
+    )
+    .expect("written");
     let id = stage.publish("orders", "{}");
     let relay = stage.relay();
     relay.wait_for_log("no plugin of this relay handles topic");
@@ -88,7 +95,10 @@ fn a_waiting_message_is_delivered_when_its_handler_is_saved_without_waiting_for_
 #[test]
 fn each_bad_file_has_its_own_error_and_other_plugins_deliver() {
     let stage = Stage::sqlite();
-    let utf16 = format!("\u{feff}{}", logs("wide")).encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    let utf16 = format!("\u{feff}{}", logs("wide"))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect::<Vec<_>>();
     save(
         &stage,
         "orders.mts",
@@ -96,7 +106,11 @@ fn each_bad_file_has_its_own_error_and_other_plugins_deliver() {
     );
     save(&stage, "endless.js", format!("for (;;) {{}}\n{}", logs("never")));
     save(&stage, "huge.js", format!("/*{}*/\n{}", " ".repeat(50 << 20), logs("huge")));
-    save(&stage, "npm.ts", "\nimport Stripe from 'stripe';\nexport function handle() { new Stripe(); }\n");
+    save(
+        &stage,
+        "npm.ts",
+        "\nimport Stripe from 'stripe';\nexport function handle() { new Stripe(); }\n",
+    );
     save(&stage, "throws.js", format!("null.total;\n{}", logs("never")));
     save(&stage, "wide.js", utf16);
 
@@ -115,7 +129,10 @@ fn each_bad_file_has_its_own_error_and_other_plugins_deliver() {
     let listed = listed(&stage, &relay);
     assert_eq!(listed.len(), expected.len(), "{listed:#?}");
     for (row, (name, state, words)) in listed.iter().zip(expected) {
-        assert!(row[0] == name && row[1] == state && row[2].contains(words) && !row[2].contains('\n'), "{row:?}");
+        assert!(
+            row[0] == name && row[1] == state && row[2].contains(words) && !row[2].contains('\n'),
+            "{row:?}"
+        );
     }
 }
 
@@ -163,8 +180,16 @@ fn a_folder_with_stray_source_files_works_as_it_does_without_them() {
 
     let once = stage.outboxd(&["run", "--once"]);
 
-    assert!(once.stderr.ends_with("outboxd: 1 delivered\n") && !once.stderr.contains("WARN"), "{}", once.stderr);
-    assert!(once.stderr.contains("\"helper.js\" in the plugin folder is ignored"), "{}", once.stderr);
+    assert!(
+        once.stderr.ends_with("outboxd: 1 delivered\n") && !once.stderr.contains("WARN"),
+        "{}",
+        once.stderr
+    );
+    assert!(
+        once.stderr.contains("\"helper.js\" in the plugin folder is ignored"),
+        "{}",
+        once.stderr
+    );
     once.ok();
     assert_eq!(listed(&stage, &relay_with_admin(&stage)), [["verbs", "live", ""]]);
     fs::remove_file(stage.plugins().join("commented.js")).expect("removed");
@@ -181,7 +206,10 @@ fn a_source_file_without_a_manifest_takes_no_topic_from_another_plugin() {
     stage.publish("orders", "{}");
 
     let once = stage.outboxd(&["run", "--once"]).stderr;
-    assert!(once.ends_with("outboxd: 1 delivered\n") && once.contains("example.js is not loaded"), "{once}");
+    assert!(
+        once.ends_with("outboxd: 1 delivered\n") && once.contains("example.js is not loaded"),
+        "{once}"
+    );
 }
 
 #[test]
@@ -249,9 +277,21 @@ fn a_new_source_plugin_passes_its_test_cases_and_replaces_no_file() {
 #[test]
 fn a_misused_idempotency_key_is_reported_by_the_test_command_and_once_by_the_relay() {
     for (sends, warning, fix) in [
-        ("send({}, uuid())", "the idempotency key of POST URL changes on a retry", "idempotencyKey("),
-        ("send({ at: Date.now() }, message.id)", "the body of POST URL changes on a retry", "from the message"),
-        ("send(1, message.id); send(2, message.id)", "POST URL is sent with different bodies", "a name of its own"),
+        (
+            "send({}, uuid())",
+            "the idempotency key of POST URL changes on a retry",
+            "idempotencyKey(",
+        ),
+        (
+            "send({ at: Date.now() }, message.id)",
+            "the body of POST URL changes on a retry",
+            "from the message",
+        ),
+        (
+            "send(1, message.id); send(2, message.id)",
+            "POST URL is sent with different bodies",
+            "a name of its own",
+        ),
     ] {
         let stage = Stage::sqlite();
         let receiver = Receiver::start();
@@ -273,7 +313,10 @@ fn a_misused_idempotency_key_is_reported_by_the_test_command_and_once_by_the_rel
         stage.publish_lines("orders", &["1".into(), "2".into()]);
         let relay = stage.relay();
 
-        assert!(tested.contains(&format!("WARNING pays.json: {warning}")) && tested.contains(fix), "{tested}");
+        assert!(
+            tested.contains(&format!("WARNING pays.json: {warning}")) && tested.contains(fix),
+            "{tested}"
+        );
         stage.wait_until_delivered(2);
         relay.wait_for_log(&warning);
         assert_eq!(relay.log().matches(&warning).count(), 1);
@@ -288,11 +331,15 @@ fn a_bundle_becomes_a_component_and_its_top_level_has_no_settings_or_network() {
         stage.outboxd(&["plugin", "build", "orders.js", "--no-snapshot"])
     };
 
-    for (top_level, words) in
-        [("setting('url');", "setting"), ("await fetch('http://127.0.0.1:1');", "inside handle"), ("(", "orders.js:")]
-    {
-        let error = build(&format!("import {{ setting }} from 'outboxd';\n{top_level}\nexport function handle() {{}}"))
-            .fails(1);
+    for (top_level, words) in [
+        ("setting('url');", "setting"),
+        ("await fetch('http://127.0.0.1:1');", "inside handle"),
+        ("(", "orders.js:"),
+    ] {
+        let error = build(&format!(
+            "import {{ setting }} from 'outboxd';\n{top_level}\nexport function handle() {{}}"
+        ))
+        .fails(1);
         let last = error.lines().last().unwrap_or_default();
         assert!(last.contains("cannot become a plugin") && last.contains(words), "{error}");
         assert!(!stage.path().join("orders.wasm").exists());
@@ -309,7 +356,8 @@ fn plugin_dev_builds_and_tests_after_each_save_and_survives_failures() {
     let stage = Stage::sqlite();
     let script = "#!/bin/sh\ncd \"$(dirname \"$0\")\"\ncp app.js copy.js\nexec \"$OUTBOXD\" plugin build app.js -o orders.wasm\n";
     save(&stage, "build", script);
-    fs::set_permissions(stage.plugins().join("build"), fs::Permissions::from_mode(0o755)).expect("executable");
+    fs::set_permissions(stage.plugins().join("build"), fs::Permissions::from_mode(0o755))
+        .expect("executable");
     save(&stage, "app.js", "export function handle() { ( }");
     fs::create_dir(stage.plugins().join("orders.tests")).expect("a folder");
     save(&stage, "orders.tests/a.json", r#"{"expect": {"outcome": "success"}}"#);
@@ -332,7 +380,9 @@ fn plugin_dev_builds_and_tests_after_each_save_and_survives_failures() {
 fn a_change_of_an_imported_file_is_a_new_version_and_a_broken_one_keeps_the_last() {
     let stage = Stage::sqlite();
     let word = |word: &str| {
-        format!("\u{feff}import type {{ Text }} from '../_money.ts';\r\nexport const word: Text = '{word}';")
+        format!(
+            "\u{feff}import type {{ Text }} from '../_money.ts';\r\nexport const word: Text = '{word}';"
+        )
     };
     fs::create_dir(stage.plugins().join("_lib")).expect("created");
     save(&stage, "_lib/words.ts", word("first"));
@@ -347,7 +397,11 @@ fn a_change_of_an_imported_file_is_a_new_version_and_a_broken_one_keeps_the_last
     is_served_by(&stage, &relay, "first version");
 
     save(&stage, "_lib/words.ts", word("second"));
-    assert!(wait_for(PATIENCE, || relay.log().matches("plugin=orders digest=").count() == 2), "{}", relay.log());
+    assert!(
+        wait_for(PATIENCE, || relay.log().matches("plugin=orders digest=").count() == 2),
+        "{}",
+        relay.log()
+    );
     is_served_by(&stage, &relay, "second version");
 
     save(&stage, "_money.ts", "\nexport const text = ;");
@@ -363,7 +417,10 @@ fn only_source_files_inside_the_plugin_folder_can_be_imported() {
     std::os::unix::fs::symlink("../outside.js", stage.plugins().join("_link.js")).expect("linked");
     save(&stage, "_cycle.js", "import './orders.js';");
     for (import, error) in [
-        ("../outside.js", "orders.js:1:8: cannot import \"../outside.js\": it is outside the plugin folder"),
+        (
+            "../outside.js",
+            "orders.js:1:8: cannot import \"../outside.js\": it is outside the plugin folder",
+        ),
         ("./_lib/../../outside.js", "cannot import"),
         ("./_link.js", "it links to a file outside the plugin folder"),
         ("./_cycle", "there is no such source file; write its full name"),
@@ -371,7 +428,8 @@ fn only_source_files_inside_the_plugin_folder_can_be_imported() {
     ] {
         save(&stage, "orders.js", format!("import '{import}';\nexport function handle() {{}}"));
 
-        let printed = stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", "{}"]).fails(1);
+        let printed =
+            stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", "{}"]).fails(1);
 
         assert!(printed.contains(error), "{import}: {printed}");
     }
@@ -395,7 +453,10 @@ fn a_failed_attempt_keeps_its_last_log_lines_without_secrets() {
 
     let page = outboxd_test_support::http::get(&relay.admin(), &format!("/messages/{id}"));
 
-    assert!(page.contains("attempt 1 line 11 &lt;b&gt; [secret]") && page.contains("attempt 1 line 20"), "{page}");
+    assert!(
+        page.contains("attempt 1 line 11 &lt;b&gt; [secret]") && page.contains("attempt 1 line 20"),
+        "{page}"
+    );
     for hidden in ["attempt 1 line 10", "attempt 2 line", "hunter2", &"x".repeat(200)] {
         assert!(!page.contains(hidden), "{hidden}");
     }

@@ -29,7 +29,10 @@ fn commands_the_api_and_the_admin_ui_accept_a_copys_stable_id(stage: Stage) {
     for path in ["/messages/", "/api/messages/", "/api/messages?id=", "/confirm/repair?id="] {
         wait_until(&admin, &format!("{path}{id}"), &row);
     }
-    assert!(get(&admin, "/api/messages/00000000-0000-8000-8000-000000000000").starts_with("HTTP/1.1 404"));
+    assert!(
+        get(&admin, "/api/messages/00000000-0000-8000-8000-000000000000")
+            .starts_with("HTTP/1.1 404")
+    );
     stage.outboxd(&["redrive", &id]).ok();
     stage.wait_until(&row, "dead");
     for path in ["/api/messages/actions/redrive", "/api/replay"] {
@@ -39,7 +42,10 @@ fn commands_the_api_and_the_admin_ui_accept_a_copys_stable_id(stage: Stage) {
     }
     assert_eq!(receiver.count(), 4);
     assert!(
-        receiver.received().iter().all(|sent| sent.id() == id && sent.header("idempotency-key").unwrap().contains(&id))
+        receiver
+            .received()
+            .iter()
+            .all(|sent| sent.id() == id && sent.header("idempotency-key").unwrap().contains(&id))
     );
 }
 
@@ -49,7 +55,11 @@ fn a_follow_up_names_the_id_that_its_handler_saw_and_is_linked_with_that_copy() 
     let handler = "import { publish } from 'outboxd';
     export function handle(message) { publish('next', { id: message.id, headers: message.headers }); }";
     std::fs::write(stage.plugins().join("crm.js"), handler).unwrap();
-    std::fs::write(stage.plugins().join("crm.toml"), "subscribe = ['orders']\ngrants.publish = ['next']").unwrap();
+    std::fs::write(
+        stage.plugins().join("crm.toml"),
+        "subscribe = ['orders']\ngrants.publish = ['next']",
+    )
+    .unwrap();
     let original = stage.publish("orders", "1");
 
     stage.outboxd(&["run", "--once"]).ok();
@@ -58,7 +68,10 @@ fn a_follow_up_names_the_id_that_its_handler_saw_and_is_linked_with_that_copy() 
     let next = stage.show(copy["follow_ups"][0]["id"].as_str().unwrap_or_else(|| panic!("{copy}")));
     let stable = copy["headers"]["outboxd-stable-id"].as_str().unwrap();
     let seen = next["payload"].to_string();
-    assert!(seen.contains(stable) && seen.contains(&original) && !seen.contains("outboxd-stable-id"), "{seen}");
+    assert!(
+        seen.contains(stable) && seen.contains(&original) && !seen.contains("outboxd-stable-id"),
+        "{seen}"
+    );
     assert_eq!(next["headers"]["outboxd-cause"], stable);
     assert_eq!(next["cause"]["message"]["id"], copy["id"]);
 }

@@ -20,7 +20,12 @@ fn deliver(settings: &str, payload: &Value, end: &str) -> (Value, Vec<Received>)
 ///
 /// The payload describes the response to the first attempt, for example
 /// `{"status": 429, "retry-after": "1"}`. Later attempts get 200.
-fn deliver_with(settings: &str, payload: &Value, options: &[&str], end: &str) -> (Value, Vec<Received>) {
+fn deliver_with(
+    settings: &str,
+    payload: &Value,
+    options: &[&str],
+    end: &str,
+) -> (Value, Vec<Received>) {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     let tried = Mutex::new(HashSet::new());
@@ -29,7 +34,9 @@ fn deliver_with(settings: &str, payload: &Value, options: &[&str], end: &str) ->
             return Answer::status(200);
         }
         let asked = received.json();
-        let answer = Answer::status(asked["status"].as_u64().and_then(|status| status.try_into().ok()).unwrap_or(200));
+        let answer = Answer::status(
+            asked["status"].as_u64().and_then(|status| status.try_into().ok()).unwrap_or(200),
+        );
         match asked["retry-after"].as_str() {
             Some(value) => answer.header("retry-after", value),
             None => answer.body("the target's words"),
@@ -48,7 +55,11 @@ fn deliver_with(settings: &str, payload: &Value, options: &[&str], end: &str) ->
     let id = stage.outboxd(&[&publish[..], options].concat()).ok().trim().to_owned();
     let _relay = stage.relay();
     if end == "parked" {
-        assert!(wait_for(PATIENCE, || !stage.show(&id)["last_error"].is_null()), "{:#}", stage.show(&id));
+        assert!(
+            wait_for(PATIENCE, || !stage.show(&id)["last_error"].is_null()),
+            "{:#}",
+            stage.show(&id)
+        );
         return (stage.show(&id), receiver.received());
     }
     (stage.wait_until(&id, end), receiver.received())
@@ -64,7 +75,10 @@ fn a_server_error_is_retried_and_its_body_is_recorded() {
     let (message, received) = deliver("", &json!({ "status": 500 }), "delivered");
 
     assert_eq!(results(&message), ["retry", "delivered"], "{message:#}");
-    assert_eq!(message["history"][0]["error"], "responded with 500: the target's words", "{message:#}");
+    assert_eq!(
+        message["history"][0]["error"], "responded with 500: the target's words",
+        "{message:#}"
+    );
     assert_eq!(received[0].id(), received[1].id(), "every attempt has the message's id");
 }
 
@@ -79,7 +93,8 @@ fn a_redirect_is_retried_instead_of_followed() {
 #[test]
 fn a_retry_waits_for_retry_after() {
     for status in [429, 503] {
-        let (message, _) = deliver("", &json!({ "status": status, "retry-after": "1" }), "delivered");
+        let (message, _) =
+            deliver("", &json!({ "status": status, "retry-after": "1" }), "delivered");
 
         let at = |index: usize| message["history"][index]["at_ms"].as_i64().expect("a time");
         assert!(at(1) - at(0) >= 1_000, "{message:#}");
@@ -88,7 +103,8 @@ fn a_retry_waits_for_retry_after() {
 
 #[test]
 fn an_invalid_retry_after_is_ignored() {
-    let (message, _) = deliver("", &json!({ "status": 503, "retry-after": "soon, or -30" }), "delivered");
+    let (message, _) =
+        deliver("", &json!({ "status": 503, "retry-after": "soon, or -30" }), "delivered");
 
     let at = |index: usize| message["history"][index]["at_ms"].as_i64().expect("a time");
     assert!(at(1) - at(0) < 20_000, "{message:#}");
@@ -96,7 +112,9 @@ fn an_invalid_retry_after_is_ignored() {
 
 #[test]
 fn a_410_dead_letters_immediately_and_so_does_any_4xx_if_on_4xx_is_cancel() {
-    for (status, settings) in [(410, ""), (400, "on_4xx = \"cancel\""), (404, "on_4xx = \"cancel\"")] {
+    for (status, settings) in
+        [(410, ""), (400, "on_4xx = \"cancel\""), (404, "on_4xx = \"cancel\"")]
+    {
         let (message, received) = deliver(settings, &json!({ "status": status }), "dead");
 
         assert_eq!(message["reason"], "cancelled", "{message:#}");
@@ -126,8 +144,7 @@ fn extra_headers_come_from_the_settings_and_without_a_secret_nothing_is_signed()
 
 #[test]
 fn the_endpoint_and_headers_may_come_from_the_message() {
-    let settings =
-        "url = \"RECEIVER/{header.tenant}/hooks/{key}?topic={topic}\"\n\"header.X-Tenant\" = \"{header.tenant}\"";
+    let settings = "url = \"RECEIVER/{header.tenant}/hooks/{key}?topic={topic}\"\n\"header.X-Tenant\" = \"{header.tenant}\"";
     let options = ["--key", "c/77 ä", "--header", "Tenant=acme"];
     let (_, received) = deliver_with(settings, &json!({}), &options, "delivered");
 
@@ -141,7 +158,10 @@ fn a_whole_url_from_a_header_reaches_granted_hosts_only() {
     let endpoint = ["--header", "endpoint=http://127.0.0.2:9/"];
     let (message, received) = deliver_with(settings, &json!({}), &endpoint, "parked");
 
-    assert!(message["last_error"].as_str().is_some_and(|error| error.starts_with("denied")), "{message:#}");
+    assert!(
+        message["last_error"].as_str().is_some_and(|error| error.starts_with("denied")),
+        "{message:#}"
+    );
     assert_eq!(received.len(), 0);
 }
 
@@ -156,13 +176,17 @@ fn a_message_without_the_key_that_the_url_needs_is_dead_lettered_immediately() {
 
 #[test]
 fn a_wrong_setting_or_an_ungranted_secret_dead_letters_no_message() {
-    for (settings, complaint) in
-        [("secert = \"SHOP_KEY\"", "unknown setting \"secert\""), ("secret = \"SHOP_KEY\"", "no secret \"SHOP_KEY\"")]
-    {
+    for (settings, complaint) in [
+        ("secert = \"SHOP_KEY\"", "unknown setting \"secert\""),
+        ("secret = \"SHOP_KEY\"", "no secret \"SHOP_KEY\""),
+    ] {
         let (message, received) = deliver(settings, &json!({}), "parked");
 
         assert_ne!(message["state"], "dead", "{message:#}");
-        assert!(message["last_error"].as_str().is_some_and(|error| error.contains(complaint)), "{message:#}");
+        assert!(
+            message["last_error"].as_str().is_some_and(|error| error.contains(complaint)),
+            "{message:#}"
+        );
         assert_eq!(received.len(), 0, "nothing goes out unsigned by mistake");
     }
 }
@@ -183,7 +207,11 @@ fn wrong_settings_dead_letter_nothing_and_the_log_says_what_is_wrong() {
     let relay = stage.relay();
 
     relay.wait_for_log("failures that sent nothing use no attempts: unknown setting \"ulr\"");
-    let told = || stage.show(&id)["last_error"].as_str().is_some_and(|error| error.contains("unknown setting"));
+    let told = || {
+        stage.show(&id)["last_error"]
+            .as_str()
+            .is_some_and(|error| error.contains("unknown setting"))
+    };
     assert!(wait_for(PATIENCE, told), "{:#}", stage.show(&id));
 
     stage.install("webhook", &guests::plugin("webhook"), &settings("url"));

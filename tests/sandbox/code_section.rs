@@ -20,11 +20,16 @@ async fn a_guest_reads_its_code_section_and_changing_the_section_compiles_nothin
 
     for (component, code) in [(interpreter.clone(), ""), with("first"), with("second")] {
         let content = Content::new(component.into(), None);
-        let plugin = OnePlugin::load(options(), Some(cache.path()), "guest", content, manifest("")).await.unwrap();
+        let plugin = OnePlugin::load(options(), Some(cache.path()), "guest", content, manifest(""))
+            .await
+            .unwrap();
 
         assert_eq!(error(&call(&plugin, "{}").await.outcome), code);
     }
 
     let files = std::fs::read_dir(cache.path()).unwrap().map(|entry| entry.unwrap().path());
-    assert_eq!(files.filter(|file| file.extension().is_some_and(|extension| extension == "cwasm")).count(), 1);
+    assert_eq!(
+        files.filter(|file| file.extension().is_some_and(|extension| extension == "cwasm")).count(),
+        1
+    );
 }

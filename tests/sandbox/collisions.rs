@@ -33,7 +33,10 @@ async fn a_topic_conflict_names_both_plugins_and_keeps_the_running_one() {
 
     assert_eq!(deliver(&host, "orders.paid").await, Some(Outcome::Success));
     let error = entry(&host, "b").error.unwrap();
-    assert!(error.contains("a.wasm") && error.contains("b.wasm") && error.contains("orders.paid"), "{error}");
+    assert!(
+        error.contains("a.wasm") && error.contains("b.wasm") && error.contains("orders.paid"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -76,7 +79,8 @@ async fn the_plugin_that_served_a_contested_topic_keeps_it_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let state_dir = tempfile::tempdir().unwrap();
     let start = || {
-        let options = PluginOptions { cache_dir: Some(state_dir.path().into()), ..options_of(dir.path()) };
+        let options =
+            PluginOptions { cache_dir: Some(state_dir.path().into()), ..options_of(dir.path()) };
         PluginHost::start(options).unwrap()
     };
     put(dir.path(), "b", "\"orders\"");
@@ -98,7 +102,8 @@ async fn a_plugin_that_goes_live_after_a_conflict_is_saved_as_the_last_good_vers
     let dir = tempfile::tempdir().unwrap();
     let state_dir = tempfile::tempdir().unwrap();
     let start = || {
-        let options = PluginOptions { cache_dir: Some(state_dir.path().into()), ..options_of(dir.path()) };
+        let options =
+            PluginOptions { cache_dir: Some(state_dir.path().into()), ..options_of(dir.path()) };
         PluginHost::start(options).unwrap()
     };
     put(dir.path(), "a", "\"orders\"");
@@ -121,8 +126,12 @@ async fn a_plugin_that_goes_live_after_a_conflict_is_saved_as_the_last_good_vers
 async fn a_problem_is_logged_once_for_each_content() {
     let logs = watch_logs();
     let dir = tempfile::tempdir().unwrap();
-    let refused =
-        || logs.marked().iter().filter(|line| line.contains("plugin mark-refused.wasm is not loaded")).count();
+    let refused = || {
+        logs.marked()
+            .iter()
+            .filter(|line| line.contains("plugin mark-refused.wasm is not loaded"))
+            .count()
+    };
     put(dir.path(), "a", "\"orders\"");
     put(dir.path(), "mark-refused", "\"orders\"");
     let host = start(dir.path());
@@ -144,7 +153,11 @@ async fn a_problem_is_logged_once_for_each_content() {
 #[tokio::test]
 async fn a_subscriber_outlasts_ten_minutes_without_its_manifest_and_then_ends() {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("lake.toml"), "component = \"builtin:print\"\nsubscribe = [\"a\"]").unwrap();
+    std::fs::write(
+        dir.path().join("lake.toml"),
+        "component = \"builtin:print\"\nsubscribe = [\"a\"]",
+    )
+    .unwrap();
     std::fs::write(dir.path().join("mail.toml"), "subscribe = [\"a\"]").unwrap();
     let host = crate::folder::start(dir.path());
     let copies = async || {

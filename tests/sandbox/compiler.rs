@@ -16,7 +16,8 @@ fn child() -> ChildCompiler {
 
 async fn load(compiler: ChildCompiler, component: Vec<u8>) -> Result<OnePlugin, String> {
     let options = SandboxOptions { compiler: Compiler::Child(compiler), ..options() };
-    OnePlugin::load(options, None, "guest", Content::new(component.into(), None), manifest("")).await
+    OnePlugin::load(options, None, "guest", Content::new(component.into(), None), manifest(""))
+        .await
 }
 
 #[tokio::test]
@@ -36,15 +37,20 @@ async fn the_childs_error_is_passed_on() {
     assert!(error.starts_with("it cannot be compiled: "), "{error}");
 }
 
-/// Functions whose compilation takes a long time and much memory: many values, all alive until the end.
+/// Functions whose compilation takes a long time and much memory: many values, all alive until the
+/// end.
 fn bomb() -> Vec<u8> {
     const VALUES: usize = 40_000;
     let mut text = String::from("(component (core module\n");
     for _ in 0..6 {
         writeln!(text, "(func (param i64) (result i64) (local {})", "i64 ".repeat(VALUES)).unwrap();
         for n in 1..=VALUES {
-            writeln!(text, "(local.set {n} (i64.mul (local.get {}) (i64.add (local.get 0) (i64.const {n}))))", n - 1)
-                .unwrap();
+            writeln!(
+                text,
+                "(local.set {n} (i64.mul (local.get {}) (i64.add (local.get 0) (i64.const {n}))))",
+                n - 1
+            )
+            .unwrap();
         }
         text.push_str("(local.get 0)\n");
         for n in 1..=VALUES {
@@ -59,10 +65,18 @@ fn bomb() -> Vec<u8> {
 #[tokio::test]
 async fn a_component_that_exhausts_the_compiler_kills_only_the_child_process() {
     let bomb = bomb();
-    // A development build maps about 200 MiB before it compiles anything. The bomb needs more than 600.
-    let memory = load(ChildCompiler { memory: 448 << 20, ..child() }, bomb.clone()).await.err().unwrap();
-    let cpu = load(ChildCompiler { cpu: Duration::from_secs(1), ..child() }, bomb.clone()).await.err().unwrap();
-    let wall = load(ChildCompiler { wall: Duration::from_millis(100), ..child() }, bomb).await.err().unwrap();
+    // A development build maps about 200 MiB before it compiles anything. The bomb needs more
+    // than 600.
+    let memory =
+        load(ChildCompiler { memory: 448 << 20, ..child() }, bomb.clone()).await.err().unwrap();
+    let cpu = load(ChildCompiler { cpu: Duration::from_secs(1), ..child() }, bomb.clone())
+        .await
+        .err()
+        .unwrap();
+    let wall = load(ChildCompiler { wall: Duration::from_millis(100), ..child() }, bomb)
+        .await
+        .err()
+        .unwrap();
 
     assert!(memory.contains("exceeds the compiler's limits"), "{memory}");
     assert!(cpu.contains("1 s of CPU time"), "{cpu}");
@@ -78,12 +92,19 @@ async fn the_child_sees_nothing_of_its_parents_environment() {
     // This program prints its arguments and environment on stderr, and ends with 1.
     let dir = tempfile::tempdir().unwrap();
     let program = dir.path().join("shows");
-    std::fs::write(&program, "#!/bin/sh\nenv | grep -v -e PWD -e SHLVL -e '^_=' >&2; echo args: \"$@\" >&2; exit 1\n")
+    std::fs::write(
+        &program,
+        "#!/bin/sh\nenv | grep -v -e PWD -e SHLVL -e '^_=' >&2; echo args: \"$@\" >&2; exit 1\n",
+    )
+    .unwrap();
+    std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755))
         .unwrap();
-    std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
 
     let error =
-        load(ChildCompiler { program, ..child() }, build("(func $main (result i32) (call $ok))")).await.err().unwrap();
+        load(ChildCompiler { program, ..child() }, build("(func $main (result i32) (call $ok))"))
+            .await
+            .err()
+            .unwrap();
 
     assert_eq!(error, format!("args: compile-plugin {} 120", 4u64 << 30));
 }

@@ -27,10 +27,16 @@ async fn assert_gets_response(plugin: &OnePlugin, server: &Server) {
 
 #[tokio::test]
 async fn a_connection_is_used_again_whether_a_body_comes_with_its_head_or_later() {
-    let at_once = Server::start(|stream, _| drop(stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")));
+    let at_once = Server::start(|stream, _| {
+        drop(stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok"))
+    });
     let in_chunks = Server::start(|stream, _| {
-        for piece in ["HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", "1\r\no\r\n", "1\r\nk\r\n", "0\r\n\r\n"]
-        {
+        for piece in [
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
+            "1\r\no\r\n",
+            "1\r\nk\r\n",
+            "0\r\n\r\n",
+        ] {
             stream.write_all(piece.as_bytes()).unwrap();
         }
     });
@@ -95,7 +101,10 @@ async fn a_target_that_keeps_the_host_busy_spends_nothing_of_the_plugins_cpu() {
 
     let outcome = call(&plugin, &server.url()).await.outcome;
 
-    assert!(outcome_name(&outcome) == "deadline" || error(&outcome).starts_with('4'), "{outcome:?}");
+    assert!(
+        outcome_name(&outcome) == "deadline" || error(&outcome).starts_with('4'),
+        "{outcome:?}"
+    );
 }
 
 #[tokio::test]
@@ -124,7 +133,8 @@ async fn one_dead_connection_closes_the_other_idle_ones() {
     assert_eq!([(); 3].map(|()| was_used.recv_timeout(PATIENCE).unwrap()), [true, false, false]);
 }
 
-/// Responds to the first request of the first connection, and then lets `dies` end it. Later connections work.
+/// Responds to the first request of the first connection, and then lets `dies` end it. Later
+/// connections work.
 fn first_connection(dies: fn(&mut TcpStream)) -> Server {
     let is_first = AtomicBool::new(true);
     Server::raw(move |stream, requests| {
@@ -158,7 +168,8 @@ fn drop_packets(socket: socket2::SockRef) -> std::io::Result<()> {
 }
 
 async fn posting(server: &Server) -> OnePlugin {
-    let guest = sends_with("POST", &server.url(), &[("idempotency-key", "7")], "order 7", REPORT_RESPONSE);
+    let guest =
+        sends_with("POST", &server.url(), &[("idempotency-key", "7")], "order 7", REPORT_RESPONSE);
     load(&guest, &format!("[grants]\nhosts = [\"{}\"]", server.url())).await.unwrap()
 }
 
@@ -183,9 +194,12 @@ async fn a_request_with_an_idempotency_key_is_resent_if_its_reused_connection_is
 #[cfg(target_os = "linux")]
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_request_with_an_idempotency_key_is_resent_if_the_packets_of_its_reused_connection_vanish() {
+async fn a_request_with_an_idempotency_key_is_resent_if_the_packets_of_its_reused_connection_vanish()
+ {
     if drop_packets((&std::net::TcpListener::bind("127.0.0.1:0").unwrap()).into()).is_err() {
-        outboxd_test_support::skip("the privilege to filter a socket's packets: run the tests as root");
+        outboxd_test_support::skip(
+            "the privilege to filter a socket's packets: run the tests as root",
+        );
     }
 
     assert_is_resent(|stream| {
@@ -245,7 +259,8 @@ async fn a_slow_target_on_a_reused_connection_gets_the_request_once() {
 
 #[tokio::test]
 async fn a_connection_is_not_used_when_the_idle_time_that_its_target_announced_is_nearly_over() {
-    let server = Server::start(|stream, _| respond(stream, "200 OK\r\nkeep-alive: timeout=1", "ok"));
+    let server =
+        Server::start(|stream, _| respond(stream, "200 OK\r\nkeep-alive: timeout=1", "ok"));
     let plugin = granted(&server, "").await;
     assert_gets_response(&plugin, &server).await;
 

@@ -7,7 +7,8 @@ use crate::harness::{call, load, watch_logs};
 
 #[tokio::test]
 async fn the_payload_arrives_as_the_bytes_that_were_written() {
-    let echoes = "(func $main (result i32) (call $cancel (global.get $payload) (global.get $payload_len)))";
+    let echoes =
+        "(func $main (result i32) (call $cancel (global.get $payload) (global.get $payload_len)))";
     let plugin = load(echoes, "").await.unwrap();
     let payload = "{\"b\": 1.0,   \"a\":\t12345678901234567890.10, \"a\": \"\u{e9}\\u0000\"}";
 
@@ -24,9 +25,13 @@ async fn wasi_config_returns_the_settings_of_the_manifest() {
           (if (i32.or (i32.load8_u (i32.const 256)) (i32.load8_u (i32.const 260))) (then unreachable))
           (call $get (i32.const 1024) (i32.const 3) (i32.const 256))
           (call $cancel (i32.load (i32.const 264)) (i32.load (i32.const 268))))"#;
-    let plugin = load(reads, "[settings]\nurl = \"https://hooks.example.com/orders\"").await.unwrap();
+    let plugin =
+        load(reads, "[settings]\nurl = \"https://hooks.example.com/orders\"").await.unwrap();
 
-    assert_eq!(call(&plugin, "{}").await.outcome, Outcome::Cancel { error: "https://hooks.example.com/orders".into() });
+    assert_eq!(
+        call(&plugin, "{}").await.outcome,
+        Outcome::Cancel { error: "https://hooks.example.com/orders".into() }
+    );
 }
 
 #[tokio::test]
@@ -47,11 +52,15 @@ async fn the_context_has_the_attempt_limit_deadline_idempotency_key_and_trace() 
           (call $pause (i64.const 1000))
           (call $trace (i32.const 256))
           (call $cancel (i32.load (i32.const 260)) (i32.load (i32.const 264))))"#;
-    let plugin = load(tells, "[retry]\nmax_attempts = 7\n[limits]\ndeadline = \"3s\"").await.unwrap();
+    let plugin =
+        load(tells, "[retry]\nmax_attempts = 7\n[limits]\ndeadline = \"3s\"").await.unwrap();
 
     let outcome = call(&plugin, "{}").await.outcome;
 
-    assert_eq!(outcome, Outcome::Cancel { error: "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".into() });
+    assert_eq!(
+        outcome,
+        Outcome::Cancel { error: "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".into() }
+    );
 }
 
 #[tokio::test]
@@ -71,7 +80,8 @@ async fn a_guests_output_becomes_log_lines_that_name_its_message() {
     call(&plugin, "{}").await;
 
     let lines = logs.marked();
-    let says = |words: &[&str]| lines.iter().any(|line| words.iter().all(|word| line.contains(word)));
+    let says =
+        |words: &[&str]| lines.iter().any(|line| words.iter().all(|word| line.contains(word)));
     let whose = ["topic", "guest", "plugin", "message.id", "attempt"];
     assert!(says(&[&whose[..], &["stderr", "mark-one"]].concat()), "{lines:#?}");
     assert!(says(&["stderr", "mark-two\\u{1b}[31m"]), "{lines:#?}");

@@ -1,7 +1,9 @@
 //! Named credentials for requests through `wasi:http`.
 
 use outboxd::plugin::SandboxOptions;
-use outboxd::plugin::egress::credentials::{ClientAuth, CredentialOptions, Endpoint, Method, OAuth2};
+use outboxd::plugin::egress::credentials::{
+    ClientAuth, CredentialOptions, Endpoint, Method, OAuth2,
+};
 use outboxd::plugin::egress::{Credentials, SecretValue};
 use outboxd_core::Blame;
 
@@ -20,8 +22,12 @@ async fn post(endpoint: &Server, target: &Server) -> outboxd_core::Outcome {
     let all = [("crm".to_owned(), CredentialOptions { method: Some(method), identity: None })];
     let credentials = Credentials::new(all.into(), Default::default(), Default::default());
     let manifest = format!("[grants]\nhosts = [{0:?}]\ncredentials.crm = [{0:?}]", target.url());
-    let plugin =
-        load_with(SandboxOptions { credentials, ..options() }, &posts(&target.address, 2, None), &manifest).await;
+    let plugin = load_with(
+        SandboxOptions { credentials, ..options() },
+        &posts(&target.address, 2, None),
+        &manifest,
+    )
+    .await;
     call(&plugin.unwrap(), "{}").await.outcome
 }
 
@@ -33,7 +39,11 @@ async fn a_streamed_request_is_sent_again_whole_after_a_401() {
         respond(stream, "200 OK", &format!(r#"{{"access_token": "canary-{number}"}}"#));
     });
     let target = Server::start(|stream, request| {
-        respond(stream, if request.contains("Bearer canary-2") { "201 Created" } else { "401 Unauthorized" }, "");
+        respond(
+            stream,
+            if request.contains("Bearer canary-2") { "201 Created" } else { "401 Unauthorized" },
+            "",
+        );
     });
 
     let outcome = post(&endpoint, &target).await;

@@ -30,7 +30,8 @@ enum Interface {
     Wasi,
 }
 
-/// A plugin that posts [`BYTES`] and cancels if it gets a response, and the connections of its target.
+/// A plugin that posts [`BYTES`] and cancels if it gets a response, and the connections of its
+/// target.
 struct Upload {
     plugin: OnePlugin,
     /// The head of each request has been read.
@@ -67,7 +68,10 @@ impl Upload {
     }
 
     /// Calls the plugin while `target` serves its connection.
-    async fn to<T: Send + 'static>(&mut self, target: impl FnOnce(TcpStream) -> T + Send + 'static) -> (Handled, T) {
+    async fn to<T: Send + 'static>(
+        &mut self,
+        target: impl FnOnce(TcpStream) -> T + Send + 'static,
+    ) -> (Handled, T) {
         let serve = async {
             let stream = self.connections.recv().await.unwrap();
             spawn_blocking(move || target(stream)).await.unwrap()
@@ -91,7 +95,11 @@ fn received(body: TcpStream) -> u64 {
 
 #[track_caller]
 fn assert_got(status: u16, handled: &Handled) {
-    assert_eq!((outcome_name(&handled.outcome), handled.http_status), ("cancelled", Some(status)), "{handled:?}");
+    assert_eq!(
+        (outcome_name(&handled.outcome), handled.http_status),
+        ("cancelled", Some(status)),
+        "{handled:?}"
+    );
 }
 
 #[tokio::test]
@@ -189,7 +197,10 @@ async fn a_response_that_precedes_a_reset_reaches_the_plugin() {
             let (handled, ()) = upload.to(resets).await;
 
             assert_got(status, &handled);
-            assert!(matches!(interface, Interface::Wasi) || error(&handled.outcome) == "why", "{handled:?}");
+            assert!(
+                matches!(interface, Interface::Wasi) || error(&handled.outcome) == "why",
+                "{handled:?}"
+            );
         }
     }
 }
@@ -199,9 +210,13 @@ async fn an_early_rejection_ends_the_upload_and_frees_its_socket() {
     for interface in [Interface::Simple, Interface::Wasi] {
         let mut upload = Upload::new(interface, PATIENT).await;
 
-        let (handled, stream) = upload.to(responds("HTTP/1.1 413 Too Large\r\ncontent-length: 3\r\n\r\nwhy")).await;
+        let (handled, stream) =
+            upload.to(responds("HTTP/1.1 413 Too Large\r\ncontent-length: 3\r\n\r\nwhy")).await;
 
         assert_got(413, &handled);
-        assert!(wait_for(Duration::from_secs(60), || stream.take_error().unwrap().is_some()), "{interface:?}");
+        assert!(
+            wait_for(Duration::from_secs(60), || stream.take_error().unwrap().is_some()),
+            "{interface:?}"
+        );
     }
 }

@@ -39,7 +39,13 @@ async fn a_request_goes_out_in_origin_form_with_the_hosts_own_headers() {
         ("te", "trailers"),
         ("x-mine", "yes"),
     ];
-    let guest = sends_with("POST", &format!("{}/hook?x=1#frag", server.url()), &headers, "{\"a\":1}", REPORT_RESPONSE);
+    let guest = sends_with(
+        "POST",
+        &format!("{}/hook?x=1#frag", server.url()),
+        &headers,
+        "{\"a\":1}",
+        REPORT_RESPONSE,
+    );
     let plugin = load(&guest, &grant(&server)).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
@@ -55,7 +61,10 @@ async fn a_request_goes_out_in_origin_form_with_the_hosts_own_headers() {
     lines.sort_unstable();
     let agent = format!("user-agent: outboxd/{}", env!("CARGO_PKG_VERSION"));
     let host = format!("host: {}", server.address);
-    assert_eq!(lines, ["accept-encoding: identity", "content-length: 7", &host, &agent, "x-mine: yes"]);
+    assert_eq!(
+        lines,
+        ["accept-encoding: identity", "content-length: 7", &host, &agent, "x-mine: yes"]
+    );
 }
 
 #[tokio::test]
@@ -73,8 +82,14 @@ async fn a_guest_may_set_its_own_user_agent_and_encodings() {
     call(&plugin, "{}").await;
 
     let request = server.requests().remove(0).to_lowercase();
-    assert!(request.matches("user-agent:").count() == 1 && request.contains("user-agent: shop/1\r\n"), "{request}");
-    assert!(request.contains("accept-encoding: gzip\r\n") && !request.contains("identity"), "{request}");
+    assert!(
+        request.matches("user-agent:").count() == 1 && request.contains("user-agent: shop/1\r\n"),
+        "{request}"
+    );
+    assert!(
+        request.contains("accept-encoding: gzip\r\n") && !request.contains("identity"),
+        "{request}"
+    );
 }
 
 #[tokio::test]
@@ -108,7 +123,9 @@ async fn localhost_is_reached_if_only_its_ipv4_address_is_granted() {
 #[tokio::test]
 async fn a_redirect_is_returned_to_the_guest_and_not_followed() {
     let canary = Server::start(|stream, _| respond(stream, "200 OK", "canary"));
-    for location in [canary.url(), format!("//{}/", canary.address), format!("https://{}/", canary.address)] {
+    for location in
+        [canary.url(), format!("//{}/", canary.address), format!("https://{}/", canary.address)]
+    {
         let expected = format!("moved [redirected to {location}]");
         let server = Server::start(move |stream, _| {
             let _ = write!(
@@ -149,8 +166,10 @@ async fn a_call_to_a_server_that_never_finishes_its_response_ends_by_the_deadlin
         assert_outcome(
             "drips its head",
             Server::start(|stream, _| {
-                for byte in
-                    b"HTTP/1.1 200 OK\r\nx-slow: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa".iter().cycle().take(100)
+                for byte in b"HTTP/1.1 200 OK\r\nx-slow: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
+                    .iter()
+                    .cycle()
+                    .take(100)
                 {
                     let _ = stream.write_all(&[*byte]);
                     std::thread::sleep(Duration::from_millis(150));
@@ -213,7 +232,9 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
     .await;
     assert_outcome(
         "endless head",
-        Server::start(|stream, _| endless(stream, "HTTP/1.1 200 OK\r\n", b"x-header: some value\r\n")),
+        Server::start(|stream, _| {
+            endless(stream, "HTTP/1.1 200 OK\r\n", b"x-header: some value\r\n")
+        }),
         "retry 6",
     )
     .await;
@@ -261,7 +282,11 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
     assert_outcome(
         "two lengths",
         Server::start(|stream, _| {
-            drop(stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab"))
+            drop(
+                stream.write_all(
+                    b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab",
+                ),
+            )
         }),
         "retry 6",
     )
@@ -269,7 +294,11 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
     assert_outcome(
         "a length beyond numbers",
         Server::start(|stream, _| {
-            drop(stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 99999999999999999999999\r\n\r\n"))
+            drop(
+                stream.write_all(
+                    b"HTTP/1.1 200 OK\r\ncontent-length: 99999999999999999999999\r\n\r\n",
+                ),
+            )
         }),
         "retry 6",
     )
@@ -290,11 +319,17 @@ async fn the_host_never_decompresses() {
     // The start of a gzip file: the guest gets these very bytes.
     let bomb = vec![0x1f_u8, 0x8b, 8, 0, 0, 0, 0, 0, 0, 3];
     let server = Server::start(move |stream, _| {
-        let _ = write!(stream, "HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: {}\r\n\r\n", bomb.len());
+        let _ = write!(
+            stream,
+            "HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: {}\r\n\r\n",
+            bomb.len()
+        );
         let _ = stream.write_all(&bomb);
     });
-    let length = "(if (i32.ne (i32.load (i32.const 148)) (i32.const 10)) (then unreachable)) (call $ok)";
-    let plugin = load(&sends_with("GET", &server.url(), &[], "", length), &grant(&server)).await.unwrap();
+    let length =
+        "(if (i32.ne (i32.load (i32.const 148)) (i32.const 10)) (then unreachable)) (call $ok)";
+    let plugin =
+        load(&sends_with("GET", &server.url(), &[], "", length), &grant(&server)).await.unwrap();
 
     assert_eq!(call(&plugin, "{}").await.outcome, Outcome::Success);
 }
@@ -303,13 +338,18 @@ async fn the_host_never_decompresses() {
 async fn a_tls_handshake_that_hangs_fails_at_the_plugins_timeout() {
     let server = Server::raw(|stream, _| drop(std::io::copy(stream, &mut std::io::sink())));
     let url = format!("https://{}", server.address);
-    let with_timeout = sends_with("GET", &url, &[], "", crate::guest::REPORT_RESPONSE)
-        .replace("(i32.const 0) (i64.const 0) (i32.const 128)", "(i32.const 1) (i64.const 2000) (i32.const 128)");
+    let with_timeout = sends_with("GET", &url, &[], "", crate::guest::REPORT_RESPONSE).replace(
+        "(i32.const 0) (i64.const 0) (i32.const 128)",
+        "(i32.const 1) (i64.const 2000) (i32.const 128)",
+    );
     let plugin = load(&with_timeout, &format!("[grants]\nhosts = [\"{url}\"]")).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
 
-    assert!(error(&handled.outcome).starts_with("3 [TLS failed: the handshake timed out"), "{handled:?}");
+    assert!(
+        error(&handled.outcome).starts_with("3 [TLS failed: the handshake timed out"),
+        "{handled:?}"
+    );
 }
 
 #[tokio::test]
@@ -317,13 +357,15 @@ async fn a_name_is_resolved_once_and_every_address_of_it_is_checked() {
     let server = Server::start(|stream, _| respond(stream, "200 OK", "inside"));
     let names = Arc::new(FakeResolver::default());
     let port = server.address.port();
-    // The first look-up gives a granted address, the second would give the server's. There is no second.
+    // The first look-up gives a granted address, the second would give the server's. There is no
+    // second.
     names.set("rebinds.example.com", &[&["127.0.0.2"], &["127.0.0.1"]]);
     names.set("mixed.example.com", &[&["127.0.0.2", "127.0.0.1"]]);
     names.set("home.example.com", &[&["127.0.0.1"]]);
     names.set("mapped.example.com", &[&["::ffff:127.0.0.1"]]);
-    let manifest =
-        format!("[grants]\nhosts = [\"http://*.example.com:{port}\"]\nprivate_networks = [\"127.0.0.2/32\"]");
+    let manifest = format!(
+        "[grants]\nhosts = [\"http://*.example.com:{port}\"]\nprivate_networks = [\"127.0.0.2/32\"]"
+    );
     let plugin = load_with(with_resolver(&names), &gets_its_payload(), &manifest).await.unwrap();
 
     for name in ["mixed", "home", "mapped"] {
@@ -338,13 +380,14 @@ async fn a_name_is_resolved_once_and_every_address_of_it_is_checked() {
 }
 
 #[tokio::test]
-async fn the_relays_own_listeners_and_the_database_are_out_of_reach_even_if_everything_is_granted() {
+async fn the_relays_own_listeners_and_the_database_are_out_of_reach_even_if_everything_is_granted()
+{
     let admin = Server::start(|stream, _| respond(stream, "200 OK", "admin"));
     let names = Arc::new(FakeResolver::default());
     names.set("admin.example.com", &[&["127.0.0.1"]]);
-    let options = SandboxOptions { refused_addresses: vec![admin.address], ..with_resolver(&names) };
-    let manifest =
-        "[grants]\nhosts = [\"http://127.0.0.1:*\", \"http://*.example.com:*\"]\nprivate_networks = [\"127.0.0.0/8\"]";
+    let options =
+        SandboxOptions { refused_addresses: vec![admin.address], ..with_resolver(&names) };
+    let manifest = "[grants]\nhosts = [\"http://127.0.0.1:*\", \"http://*.example.com:*\"]\nprivate_networks = [\"127.0.0.0/8\"]";
     let plugin = load_with(options, &gets_its_payload(), manifest).await.unwrap();
 
     for host in ["127.0.0.1", "admin.example.com"] {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd::handler::CallControl;
-use outboxd::plugin::{ChildCompiler, Compiler, PluginHost, PluginInfo, PluginOptions, SandboxOptions};
+use outboxd::plugin::{
+    ChildCompiler, Compiler, PluginHost, PluginInfo, PluginOptions, SandboxOptions,
+};
 use outboxd_core::Outcome;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -34,7 +36,12 @@ pub(crate) fn start_with(options: PluginOptions) -> Arc<PluginHost> {
 }
 
 pub(crate) fn options_of(dir: &Path) -> PluginOptions {
-    PluginOptions { dir: dir.into(), cache_dir: Some(cache().into()), sandbox: options(), ..PluginOptions::default() }
+    PluginOptions {
+        dir: dir.into(),
+        cache_dir: Some(cache().into()),
+        sandbox: options(),
+        ..PluginOptions::default()
+    }
 }
 
 pub(crate) async fn deliver(host: &PluginHost, topic: &str) -> Option<Outcome> {
@@ -44,7 +51,10 @@ pub(crate) async fn deliver(host: &PluginHost, topic: &str) -> Option<Outcome> {
 }
 
 pub(crate) fn entry(host: &PluginHost, name: &str) -> PluginInfo {
-    host.list().into_iter().find(|info| info.name == name).unwrap_or_else(|| panic!("{name} is not listed"))
+    host.list()
+        .into_iter()
+        .find(|info| info.name == name)
+        .unwrap_or_else(|| panic!("{name} is not listed"))
 }
 
 /// Waits for `condition`, and fails after a minute. `what` describes it.
@@ -79,7 +89,10 @@ pub(crate) fn watch_folder_with(options: PluginOptions) -> WatchedFolder {
 
 /// Waits until the topic `orders` is served by the version that cancels with `text`.
 pub(crate) async fn wait_until_serving(host: &PluginHost, text: &str) {
-    wait_until(text, async || deliver(host, "orders").await == Some(Outcome::Cancel { error: text.into() })).await;
+    wait_until(text, async || {
+        deliver(host, "orders").await == Some(Outcome::Cancel { error: text.into() })
+    })
+    .await;
 }
 
 /// Returns a component of over 100 KiB that cancels every message with `text`.
@@ -93,7 +106,8 @@ pub(crate) fn options_with_compiler(dir: &Path, state_dir: &Path, script: &str) 
     let program = state_dir.join("compiler");
     let script = script.replace("COMPILE", concat!("'", env!("CARGO_BIN_EXE_outboxd"), "' \"$@\""));
     std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
-    std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755))
+        .unwrap();
     let compiler = Compiler::Child(ChildCompiler::new(program));
     let sandbox = SandboxOptions { compiler, ..options() };
     PluginOptions { cache_dir: Some(state_dir.join("cache")), sandbox, ..options_of(dir) }

@@ -76,8 +76,10 @@ const PRELUDE: &str = r#"
 
 /// Builds the component of a guest's source.
 pub(crate) fn build(text: &str) -> Vec<u8> {
-    let code =
-        text.lines().find(|line| !line.trim().is_empty() && !line.trim_start().starts_with(";;")).unwrap_or_default();
+    let code = text
+        .lines()
+        .find(|line| !line.trim().is_empty() && !line.trim_start().starts_with(";;"))
+        .unwrap_or_default();
     if code.starts_with("(component") {
         return wat::parse_str(text).expect("the text of a component");
     }
@@ -92,20 +94,29 @@ pub(crate) fn build(text: &str) -> Vec<u8> {
 }
 
 fn encode(text: &str) -> Vec<u8> {
-    let version =
-        ["1.3.0", "1.2.0", "1.1.0"].into_iter().find(|later| text.contains(&format!("@{later}"))).unwrap_or("1.0.0");
+    let version = ["1.3.0", "1.2.0", "1.1.0"]
+        .into_iter()
+        .find(|later| text.contains(&format!("@{later}")))
+        .unwrap_or("1.0.0");
     let text = text.replace("@1.0.0", &format!("@{version}"));
     let text = text.replace(&format!("script/code@{version}"), "script/code@1.0.0");
     let mut module = wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
     let mut resolve = Resolve::default();
-    let (contract, _) = resolve.push_dir(outboxd_test_support::repository().join("wit/v1")).expect("the contract");
-    resolve.push_dir(outboxd_test_support::repository().join("wit/script")).expect("the package for interpreters");
+    let (contract, _) =
+        resolve.push_dir(outboxd_test_support::repository().join("wit/v1")).expect("the contract");
+    resolve
+        .push_dir(outboxd_test_support::repository().join("wit/script"))
+        .expect("the package for interpreters");
     let package = resolve.push_str("guests.wit", WORLD).expect("the world of guests");
     let world = resolve.select_world(&[package], Some("guest")).expect("its only world");
     resolve.packages[contract].name.version = version.parse().ok();
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).expect("room for metadata");
+    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
+        .expect("room for metadata");
     let encoder = ComponentEncoder::default().module(&module).expect("a module of the world");
-    encoder.validate(true).encode().unwrap_or_else(|error| panic!("the guest is no component: {error:#}"))
+    encoder
+        .validate(true)
+        .encode()
+        .unwrap_or_else(|error| panic!("the guest is no component: {error:#}"))
 }
 
 /// Returns a guest that sends one request with `http.send`, and then runs the code `after`. The
@@ -116,7 +127,13 @@ pub(crate) fn sends(method: &str, url: &str, after: &str) -> String {
 }
 
 /// Like [`sends`], with headers and a body.
-pub(crate) fn sends_with(method: &str, url: &str, headers: &[(&str, &str)], body: &str, after: &str) -> String {
+pub(crate) fn sends_with(
+    method: &str,
+    url: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+    after: &str,
+) -> String {
     let mut data = Vec::new();
     let mut at = 8192;
     let mut placed: std::collections::HashMap<Vec<u8>, usize> = std::collections::HashMap::new();

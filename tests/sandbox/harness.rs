@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 
 use outboxd::handler::{CallControl, Handled};
 use outboxd::plugin::{Ceiling, Content, Manifest, OnePlugin, SandboxOptions, Secrets};
-use outboxd_core::{Attempt, Blame, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, Reason, RetryPolicy};
+use outboxd_core::{
+    Attempt, Blame, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, Reason,
+    RetryPolicy,
+};
 use uuid::Uuid;
 
 use crate::guest;
@@ -15,7 +18,10 @@ pub(crate) const SECRET: &str = "canary-0123456789-value";
 
 /// Returns the global allowlist of these tests, under which a manifest may grant loopback.
 pub(crate) fn ceiling() -> Ceiling {
-    Ceiling { private_networks: vec!["127.0.0.0/8".parse().unwrap(), "::1/128".parse().unwrap()], ..Ceiling::default() }
+    Ceiling {
+        private_networks: vec!["127.0.0.0/8".parse().unwrap(), "::1/128".parse().unwrap()],
+        ..Ceiling::default()
+    }
 }
 
 pub(crate) fn manifest(text: &str) -> Manifest {
@@ -27,7 +33,10 @@ pub(crate) fn options() -> SandboxOptions {
     let secrets = [("API_KEY", SECRET), ("OTHER", "canary-other-9876543210")];
     SandboxOptions {
         slots: 8,
-        secrets: secrets.into_iter().map(|(name, value)| (name.to_string(), value.to_string())).collect::<Secrets>(),
+        secrets: secrets
+            .into_iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect::<Secrets>(),
         ..SandboxOptions::default()
     }
 }
@@ -37,7 +46,11 @@ pub(crate) async fn load(text: &str, manifest_text: &str) -> Result<OnePlugin, S
     load_with(options(), text, manifest_text).await
 }
 
-pub(crate) async fn load_with(options: SandboxOptions, text: &str, manifest_text: &str) -> Result<OnePlugin, String> {
+pub(crate) async fn load_with(
+    options: SandboxOptions,
+    text: &str,
+    manifest_text: &str,
+) -> Result<OnePlugin, String> {
     let content = Content::new(guest::build(text).into(), Some(manifest_text.into()));
     OnePlugin::load(options, Some(cache()), "guest", content, manifest(manifest_text)).await
 }
@@ -54,7 +67,10 @@ pub(crate) fn claim(payload: &str) -> Arc<Claim> {
         topic: "guest".into(),
         key: None,
         payload: Payload::Bytes(payload.as_bytes().to_vec()),
-        headers: vec![("traceparent".into(), "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".into())],
+        headers: vec![(
+            "traceparent".into(),
+            "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".into(),
+        )],
         created_at_ms: 1_700_000_000_000,
     };
     Arc::new(Claim {
@@ -165,7 +181,8 @@ pub(crate) fn watch_logs() -> Logs {
             .with_max_level(tracing::Level::TRACE)
             .with_writer(move || writer.clone())
             .finish();
-        tracing::subscriber::set_global_default(subscriber).expect("no other subscriber in this process");
+        tracing::subscriber::set_global_default(subscriber)
+            .expect("no other subscriber in this process");
         logs
     };
     LOGS.get_or_init(watch).clone()

@@ -16,8 +16,8 @@ use crate::harness::{cache, ceiling, claim, error, options, outcome_name};
 /// The least number of guests, so that a missing file is noticed.
 const GUESTS_MIN: usize = 60;
 
-/// The budget of a guest that should end for another reason. The host's own work for a guest counts too, and takes many times as
-/// long in a debug build on a busy machine.
+/// The budget of a guest that should end for another reason. The host's own work for a guest counts
+/// too, and takes many times as long in a debug build on a busy machine.
 const AMPLE_CPU: Duration = Duration::from_secs(60);
 
 /// A guest from `tests/guests/wat`, with its expected outcome.
@@ -34,7 +34,8 @@ struct Case {
 
 fn corpus() -> Vec<Case> {
     let dir = outboxd_test_support::repository().join("tests/guests/wat");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<PathBuf> =
+        std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files.into_iter().map(|file| read(&file)).collect()
 }
@@ -57,7 +58,9 @@ fn read(file: &std::path::Path) -> Case {
         says,
         longest: one("longest").map_or(8192, |text| text.parse().unwrap()),
         manifest: match notes("manifest") {
-            lines if lines.is_empty() => format!("[limits]\ncpu = \"{cpu}\"\ndeadline = \"300s\"\n"),
+            lines if lines.is_empty() => {
+                format!("[limits]\ncpu = \"{cpu}\"\ndeadline = \"300s\"\n")
+            }
             lines => lines.join("\n"),
         },
         name,
@@ -71,7 +74,8 @@ async fn host_of(cases: &[Case]) -> (tempfile::TempDir, Arc<PluginHost>) {
         std::fs::write(dir.path().join(format!("{}.wasm", case.name)), build(&case.text)).unwrap();
         std::fs::write(dir.path().join(format!("{}.toml", case.name)), &case.manifest).unwrap();
     }
-    std::fs::write(dir.path().join("good.wasm"), build("(func $main (result i32) (call $ok))")).unwrap();
+    std::fs::write(dir.path().join("good.wasm"), build("(func $main (result i32) (call $ok))"))
+        .unwrap();
     let host = PluginHost::start(PluginOptions {
         dir: dir.path().into(),
         cache_dir: Some(cache().into()),
@@ -91,7 +95,11 @@ async fn deliver(host: &PluginHost, topic: &str) -> Option<Outcome> {
 }
 
 /// Describes how a case's result differs from the expected one, if it does.
-fn mismatch(case: &Case, refusals: &BTreeMap<String, String>, outcome: Option<&Outcome>) -> Option<String> {
+fn mismatch(
+    case: &Case,
+    refusals: &BTreeMap<String, String>,
+    outcome: Option<&Outcome>,
+) -> Option<String> {
     let (came_to, said) = match (outcome, refusals.get(&case.name)) {
         (Some(outcome), _) => (outcome_name(outcome), error(outcome).to_string()),
         (None, Some(why)) => ("refused", why.clone()),
@@ -157,9 +165,9 @@ async fn all_hostile_guests_at_once_stay_within_the_memory_that_is_promised() {
     while let Some(done) = calls.join_next().await {
         peak = peak.max(resident());
         let (n, outcome) = done.unwrap();
-        if let Some(outcome) =
-            outcome.filter(|outcome| outcome_name(outcome) == "overload" || outcome_name(outcome) == "panic")
-        {
+        if let Some(outcome) = outcome.filter(|outcome| {
+            outcome_name(outcome) == "overload" || outcome_name(outcome) == "panic"
+        }) {
             failures.push(format!("{}: {}", cases[n].name, error(&outcome)));
         }
     }

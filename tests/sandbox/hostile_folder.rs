@@ -78,11 +78,31 @@ fn corpus() -> Vec<(&'static [u8], Contents, &'static str)> {
         (b"cut-at-a-half", first(50), "truncated"),
         (b"cut-near-its-end", first(98), "truncated"),
         (b"nothing-exported", Bytes(wat::parse_str("(component)").unwrap()), "exports nothing"),
-        (b"no-handler", text(include_str!("../guests/wat/exports-no-handler.wat")), "no outboxd:plugin/handler"),
-        (b"later-contract", text(include_str!("../guests/wat/speaks-a-later-contract.wat")), "this relay supports"),
-        (b"unknown-import", text(include_str!("../guests/wat/imports-what-nobody-has.wat")), "does not provide"),
-        (b"spins-in-start", text(include_str!("../guests/wat/spins-in-start.wat")), "cannot be started"),
-        (b"too-much-memory", text(include_str!("../guests/wat/starts-with-too-much-memory.wat")), "limits.memory"),
+        (
+            b"no-handler",
+            text(include_str!("../guests/wat/exports-no-handler.wat")),
+            "no outboxd:plugin/handler",
+        ),
+        (
+            b"later-contract",
+            text(include_str!("../guests/wat/speaks-a-later-contract.wat")),
+            "this relay supports",
+        ),
+        (
+            b"unknown-import",
+            text(include_str!("../guests/wat/imports-what-nobody-has.wat")),
+            "does not provide",
+        ),
+        (
+            b"spins-in-start",
+            text(include_str!("../guests/wat/spins-in-start.wat")),
+            "cannot be started",
+        ),
+        (
+            b"too-much-memory",
+            text(include_str!("../guests/wat/starts-with-too-much-memory.wat")),
+            "limits.memory",
+        ),
         (
             b"too-large-a-table",
             text(include_str!("../guests/wat/starts-with-a-huge-table.wat")),
@@ -90,15 +110,30 @@ fn corpus() -> Vec<(&'static [u8], Contents, &'static str)> {
         ),
         // Bombs. `compiler` tries components that take long to compile.
         (b"nested-a-thousand-times", Bytes(nested(1000)), "exports nothing"),
-        (b"too-many-locals", binary(&core(&format!("(func (local {}))", "i64 ".repeat(60_000)))), "locals"),
-        (b"too-many-segments", binary(&core(&format!("(memory 1) {}", "(data \"x\")".repeat(100_001)))), "segments"),
-        (b"larger-than-it-says", Bytes([build(OK), vec![1, 0xff, 0xff, 0xff, 0xff, 0x0f]].concat()), "truncated"),
+        (
+            b"too-many-locals",
+            binary(&core(&format!("(func (local {}))", "i64 ".repeat(60_000)))),
+            "locals",
+        ),
+        (
+            b"too-many-segments",
+            binary(&core(&format!("(memory 1) {}", "(data \"x\")".repeat(100_001)))),
+            "segments",
+        ),
+        (
+            b"larger-than-it-says",
+            Bytes([build(OK), vec![1, 0xff, 0xff, 0xff, 0xff, 0x0f]].concat()),
+            "truncated",
+        ),
         // Wrong manifests.
         (b"no-toml", with_manifest("topics = ["), "no-toml.toml:1"),
         (b"unknown-key", with_manifest("topic = [\"a\"]"), "\"topics\""),
         (
             b"too-many-topics",
-            with_manifest(&format!("topics = {:?}", (0..101).map(|n| format!("t{n}")).collect::<Vec<_>>())),
+            with_manifest(&format!(
+                "topics = {:?}",
+                (0..101).map(|n| format!("t{n}")).collect::<Vec<_>>()
+            )),
             "the limit is 100",
         ),
         (b"no-topic", with_manifest("topics = []"), "must not be empty"),
@@ -106,7 +141,11 @@ fn corpus() -> Vec<(&'static [u8], Contents, &'static str)> {
         (b"grants-everything", with_manifest("[grants]\nhosts = [\"*\"]"), "bare"),
         (b"no-scheme", with_manifest("[grants]\nhosts = [\"example.com\"]"), "no scheme"),
         (b"beyond-the-ceiling", with_manifest("[limits]\nmemory = \"4GiB\""), "256 MiB"),
-        (b"private-network", with_manifest("[grants]\nprivate_networks = [\"10.0.0.0/8\"]"), "is not allowed by"),
+        (
+            b"private-network",
+            with_manifest("[grants]\nprivate_networks = [\"10.0.0.0/8\"]"),
+            "is not allowed by",
+        ),
         (b"manifest-not-utf8", WithManifest(b"topics = [\"\xff\"]".to_vec()), "not UTF-8"),
         (b"owns-it-too", with_manifest("topics = [\"owned\"]"), "handled by both"),
         (b"owns-it", with_manifest("topics = [\"own*\"]"), "handled by both"),
@@ -115,7 +154,9 @@ fn corpus() -> Vec<(&'static [u8], Contents, &'static str)> {
 
 /// Native code as wasmtime keeps it.
 fn native() -> Vec<u8> {
-    wasmtime::Engine::default().precompile_component(&wat::parse_str("(component)").unwrap()).expect("compiles")
+    wasmtime::Engine::default()
+        .precompile_component(&wat::parse_str("(component)").unwrap())
+        .expect("compiles")
 }
 
 /// Components within components.
@@ -126,7 +167,9 @@ pub(crate) fn nested(times: usize) -> Vec<u8> {
         // A component's section, with its length in five digits; the last digit may be zero.
         let length = HEADER.len() + left * (HEADER.len() + 6);
         bytes.push(4);
-        bytes.extend((0..5).map(|n| (length >> (7 * n)) as u8 & 0x7f | if n < 4 { 0x80 } else { 0 }));
+        bytes.extend(
+            (0..5).map(|n| (length >> (7 * n)) as u8 & 0x7f | if n < 4 { 0x80 } else { 0 }),
+        );
         bytes.extend(HEADER);
     }
     bytes
@@ -142,7 +185,9 @@ fn create(path: &Path, contents: Contents) {
         Contents::Sparse(size) => File::create(path).unwrap().set_len(size).unwrap(),
         Contents::Folder => fs::create_dir(path).unwrap(),
         Contents::LinkTo(target) => symlink(target, path).unwrap(),
-        Contents::Pipe => assert!(std::process::Command::new("mkfifo").arg(path).status().unwrap().success()),
+        Contents::Pipe => {
+            assert!(std::process::Command::new("mkfifo").arg(path).status().unwrap().success())
+        }
         Contents::Socket => drop(UnixListener::bind(path).unwrap()),
     }
 }
@@ -160,7 +205,9 @@ async fn each_invalid_file_is_rejected_with_a_reason_and_the_valid_plugin_serves
     fs::write(dir.path().join("orders.wasm"), build(OK)).unwrap();
     let host = start(dir.path());
 
-    tokio::time::timeout(Duration::from_secs(60), host.scan_once()).await.expect("a scan that ends");
+    tokio::time::timeout(Duration::from_secs(60), host.scan_once())
+        .await
+        .expect("a scan that ends");
 
     assert_eq!(deliver(&host, "orders").await, Some(Outcome::Success));
     let mut listed: BTreeMap<String, String> = BTreeMap::new();
@@ -168,7 +215,9 @@ async fn each_invalid_file_is_rejected_with_a_reason_and_the_valid_plugin_serves
         assert_eq!(plugin.state, "bad", "{plugin:?}");
         listed.insert(format!("{}.wasm", plugin.name), plugin.error.expect("a reason"));
     }
-    let as_expected = |(name, words): (&String, &&str)| listed.get(name).is_some_and(|error| error.contains(words));
+    let as_expected = |(name, words): (&String, &&str)| {
+        listed.get(name).is_some_and(|error| error.contains(words))
+    };
     let wrong: Vec<_> = expected.iter().filter(|entry| !as_expected(*entry)).collect();
     assert!(wrong.is_empty() && listed.len() == expected.len(), "{wrong:#?}, of {listed:#?}");
     for (name, error) in &listed {

@@ -76,7 +76,9 @@ async fn idle_instances_make_room_when_the_pool_is_nearly_full() {
     host.scan_once().await;
     let handle = |topic: &str| {
         let handler = host.handlers().route(topic).unwrap().handler;
-        tokio::spawn(async move { handler.handle(&crate::harness::claim("{}"), Default::default()).await.outcome })
+        tokio::spawn(async move {
+            handler.handle(&crate::harness::claim("{}"), Default::default()).await.outcome
+        })
     };
     handle("counts").await.unwrap();
     assert_eq!(handle("counts").await.unwrap(), cancelled("2"));
@@ -98,7 +100,10 @@ async fn idle_instances_make_room_when_the_pool_is_nearly_full() {
 async fn an_instance_that_failed_is_not_reused() {
     let fails = format!(
         "{}\n(func $unused)",
-        COUNTS.replace("(call $cancel", "(if (i32.eq (global.get $n) (i32.const 2)) (then unreachable)) (call $cancel")
+        COUNTS.replace(
+            "(call $cancel",
+            "(if (i32.eq (global.get $n) (i32.const 2)) (then unreachable)) (call $cancel"
+        )
     );
     let plugin = load(&fails, "[instances]\nreuse = 100").await.unwrap();
 
@@ -109,7 +114,8 @@ async fn an_instance_that_failed_is_not_reused() {
 
 #[tokio::test]
 async fn every_limit_starts_anew_for_each_message_of_a_reused_instance() {
-    // Each call computes for 120 ms within a budget of 300 ms: ten calls would spend it four times over.
+    // Each call computes for 120 ms within a budget of 300 ms: ten calls would spend it four times
+    // over.
     let works = "(global $i (mut i32) (i32.const 0))
         (import \"wasi:clocks/monotonic-clock@0.2.12\" \"now\" (func $now (result i64)))
         (func $main (result i32) (local $end i64)
@@ -144,7 +150,8 @@ async fn a_reused_instance_keeps_only_its_own_memory() {
     assert!(!error(&nothing).contains("1234"), "{nothing:?}");
 }
 
-/// Searches all of its memory for the start of the payload, then writes the payload to the end of its memory.
+/// Searches all of its memory for the start of the payload, then writes the payload to the end of
+/// its memory.
 const LOOKS_FOR_ITS_PAYLOAD: &str = "(func $main (result i32) (local $at i32) (local $end i32) (local $found i32)
     (drop (memory.grow (i32.const 64)))
     (local.set $end (i32.sub (i32.mul (memory.size) (i32.const 65536)) (i32.const 64)))
@@ -182,7 +189,11 @@ async fn the_minimal_profile_rejects_imports_of_files_sockets_and_the_environmen
         assert!(refused.contains(word), "{refused}");
     }
     assert!(load(COUNTS, "profile = \"minimal\"").await.is_ok());
-    assert!(load(include_str!("../guests/wat/sleeps-for-ever.wat"), "profile = \"minimal\"").await.is_ok());
+    assert!(
+        load(include_str!("../guests/wat/sleeps-for-ever.wat"), "profile = \"minimal\"")
+            .await
+            .is_ok()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -190,10 +201,15 @@ async fn spinning_guests_leave_room_for_short_calls_and_never_delay_the_host() {
     let options = SandboxOptions { slots: 16, ..options() };
     // Both guests run in one sandbox, and share its threads.
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("spins.wasm"), build("(func $main (result i32) (loop $l (br $l)) unreachable)"))
+    std::fs::write(
+        dir.path().join("spins.wasm"),
+        build("(func $main (result i32) (loop $l (br $l)) unreachable)"),
+    )
+    .unwrap();
+    std::fs::write(dir.path().join("spins.toml"), "[limits]\ncpu = \"200ms\"\ndeadline = \"60s\"")
         .unwrap();
-    std::fs::write(dir.path().join("spins.toml"), "[limits]\ncpu = \"200ms\"\ndeadline = \"60s\"").unwrap();
-    std::fs::write(dir.path().join("short.wasm"), build("(func $main (result i32) (call $ok))")).unwrap();
+    std::fs::write(dir.path().join("short.wasm"), build("(func $main (result i32) (call $ok))"))
+        .unwrap();
     let host = outboxd::plugin::PluginHost::start(outboxd::plugin::PluginOptions {
         dir: dir.path().into(),
         cache_dir: Some(cache().into()),
@@ -213,11 +229,17 @@ async fn spinning_guests_leave_room_for_short_calls_and_never_delay_the_host() {
         .collect();
     tokio::time::sleep(Duration::from_millis(100)).await;
 
-    // The spinning calls end after a fixed CPU time, so this count does not depend on the machine's load.
+    // The spinning calls end after a fixed CPU time, so this count does not depend on the machine's
+    // load.
     let mut short_calls = 0;
     while !spinning.iter().all(|call| call.is_finished()) && short_calls < 100 {
-        let outcome =
-            handlers.route("short").unwrap().handler.handle(&crate::harness::claim("{}"), control()).await.outcome;
+        let outcome = handlers
+            .route("short")
+            .unwrap()
+            .handler
+            .handle(&crate::harness::claim("{}"), control())
+            .await
+            .outcome;
         assert_eq!(outcome, Outcome::Success);
         tokio::time::sleep(Duration::from_millis(1)).await;
         short_calls += 1;

@@ -19,21 +19,26 @@ fn ok_server() -> Server {
 
 /// A guest with these limits that may reach `server`.
 async fn guest(text: &str, server: &Server, limits: &str) -> OnePlugin {
-    let manifest = format!("[limits]\ndeadline = \"15s\"\n{limits}\n[grants]\nhosts = [\"{}\"]", server.url());
+    let manifest =
+        format!("[limits]\ndeadline = \"15s\"\n{limits}\n[grants]\nhosts = [\"{}\"]", server.url());
     load(text, &manifest).await.unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// A guest whose deadline comes long after a [`silent_server`] has given up.
 async fn patient_guest(text: &str, server: &Server) -> OnePlugin {
-    load(text, &format!("[limits]\ndeadline = \"5m\"\n[grants]\nhosts = [\"{}\"]", server.url())).await.unwrap()
+    load(text, &format!("[limits]\ndeadline = \"5m\"\n[grants]\nhosts = [\"{}\"]", server.url()))
+        .await
+        .unwrap()
 }
 
-/// A server that never responds. The flag is set if it closes a connection itself, after its read timeout.
+/// A server that never responds. The flag is set if it closes a connection itself, after its read
+/// timeout.
 fn silent_server() -> (Server, Arc<AtomicBool>) {
     let gave_up = Arc::new(AtomicBool::new(false));
     let flag = gave_up.clone();
     let server = Server::start(move |stream, _| {
-        let timed_out = std::io::Read::read(stream, &mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        let timed_out = std::io::Read::read(stream, &mut [0])
+            .is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
         flag.fetch_or(timed_out, Ordering::SeqCst);
     });
     (server, gave_up)
@@ -54,8 +59,10 @@ fn sends_times(url: &str, times: u32) -> String {
 async fn a_call_cannot_exceed_limits_requests() {
     let server = ok_server();
 
-    let within = call(&guest(&sends_times(&server.url(), 5), &server, "requests = 5").await, "{}").await;
-    let beyond = call(&guest(&sends_times(&server.url(), 6), &server, "requests = 5").await, "{}").await;
+    let within =
+        call(&guest(&sends_times(&server.url(), 5), &server, "requests = 5").await, "{}").await;
+    let beyond =
+        call(&guest(&sends_times(&server.url(), 6), &server, "requests = 5").await, "{}").await;
 
     assert_eq!(outcome_name(&within.outcome), "cancelled");
     assert!(error(&beyond.outcome).contains("limits.requests"), "{beyond:?}");
@@ -66,7 +73,8 @@ async fn a_call_cannot_exceed_limits_requests() {
 async fn a_request_over_the_limit_does_not_hide_the_targets_earlier_failures() {
     let sick = Server::start(|stream, _| respond(stream, "500 Internal Server Error", ""));
 
-    let beyond = call(&guest(&sends_times(&sick.url(), 6), &sick, "requests = 5").await, "{}").await;
+    let beyond =
+        call(&guest(&sends_times(&sick.url(), 6), &sick, "requests = 5").await, "{}").await;
 
     assert!(error(&beyond.outcome).contains("limits.requests"), "{beyond:?}");
     assert_eq!(beyond.target, Target::Failed);
@@ -75,14 +83,16 @@ async fn a_request_over_the_limit_does_not_hide_the_targets_earlier_failures() {
 #[tokio::test]
 async fn a_request_body_cannot_exceed_limits_upload() {
     let server = ok_server();
-    let body = |bytes: usize| sends_with("POST", &server.url(), &[], &"b".repeat(bytes), REPORT_RESPONSE);
+    let body =
+        |bytes: usize| sends_with("POST", &server.url(), &[], &"b".repeat(bytes), REPORT_RESPONSE);
 
     let within = call(&guest(&body(1024), &server, "upload = \"1KiB\"").await, "{}").await;
     let beyond = call(&guest(&body(1025), &server, "upload = \"1KiB\"").await, "{}").await;
 
     assert_eq!(outcome_name(&within.outcome), "cancelled");
     assert!(
-        error(&beyond.outcome).starts_with("5 [") && error(&beyond.outcome).contains("limits.upload"),
+        error(&beyond.outcome).starts_with("5 [")
+            && error(&beyond.outcome).contains("limits.upload"),
         "{beyond:?}"
     );
 }
@@ -97,7 +107,8 @@ async fn a_response_body_cannot_exceed_limits_download() {
 
     assert_eq!(outcome_name(&within.outcome), "cancelled");
     assert!(
-        error(&beyond.outcome).starts_with("5 [") && error(&beyond.outcome).contains("limits.download"),
+        error(&beyond.outcome).starts_with("5 [")
+            && error(&beyond.outcome).contains("limits.download"),
         "{beyond:?}"
     );
 }
@@ -111,15 +122,22 @@ async fn a_request_has_a_hundred_headers_at_most_and_a_url_of_eight_kibibytes() 
     let run = async |text: String| call(&guest(&text, &server, "").await, "{}").await.outcome;
 
     assert_eq!(
-        outcome_name(&run(sends_with("GET", &server.url(), &headers[..100], "", REPORT_RESPONSE)).await),
+        outcome_name(
+            &run(sends_with("GET", &server.url(), &headers[..100], "", REPORT_RESPONSE)).await
+        ),
         "cancelled"
     );
     let many = run(sends_with("GET", &server.url(), &headers, "", REPORT_RESPONSE)).await;
     assert!(error(&many).contains("more than 100 headers"), "{many:?}");
     let large = "v".repeat(40_000);
-    let wide = run(sends_with("GET", &server.url(), &[("a", &large), ("b", &large)], "", REPORT_RESPONSE)).await;
+    let wide =
+        run(sends_with("GET", &server.url(), &[("a", &large), ("b", &large)], "", REPORT_RESPONSE))
+            .await;
     assert!(error(&wide).contains("64 KiB"), "{wide:?}");
-    assert_eq!(outcome_name(&run(sends_with("GET", &long(8000), &[], "", REPORT_RESPONSE)).await), "cancelled");
+    assert_eq!(
+        outcome_name(&run(sends_with("GET", &long(8000), &[], "", REPORT_RESPONSE)).await),
+        "cancelled"
+    );
     let too_long = run(sends_with("GET", &long(8193), &[], "", REPORT_RESPONSE)).await;
     assert!(error(&too_long).contains("longer than 8 KiB"), "{too_long:?}");
 }
@@ -139,7 +157,12 @@ async fn a_line_break_in_a_header_or_a_method_is_an_error_and_nothing_is_sent() 
         ("TRACE", "x-a", "1"),
     ] {
         let handled = call(
-            &guest(&sends_with(method, &server.url(), &[(name, value)], "", REPORT_RESPONSE), &server, "").await,
+            &guest(
+                &sends_with(method, &server.url(), &[(name, value)], "", REPORT_RESPONSE),
+                &server,
+                "",
+            )
+            .await,
             "{}",
         )
         .await;
@@ -223,8 +246,10 @@ async fn concurrent_requests_beyond_the_limit_are_denied() {
 #[tokio::test]
 async fn a_request_that_a_guest_left_running_ends_with_its_call() {
     let (silent, gave_up) = silent_server();
-    let leaves = streams_at_once(&silent.address, 3)
-        .replace("(call $block (call $subscribe (i32.load (i32.const 264))))", "(return (call $ok))");
+    let leaves = streams_at_once(&silent.address, 3).replace(
+        "(call $block (call $subscribe (i32.load (i32.const 264))))",
+        "(return (call $ok))",
+    );
     let plugin = patient_guest(&leaves, &silent).await;
 
     assert_eq!(call(&plugin, "{}").await.outcome, Outcome::Success);

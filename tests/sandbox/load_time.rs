@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd::plugin::{ChildCompiler, Compiler, PluginHost, PluginInfo, PluginOptions, SandboxOptions, Secrets};
+use outboxd::plugin::{
+    ChildCompiler, Compiler, PluginHost, PluginInfo, PluginOptions, SandboxOptions, Secrets,
+};
 use outboxd_test_support::guests;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +26,11 @@ fn install(folder: &Path, source: &str, name: &str, component: &[u8]) {
     let read = |path: &Path| std::fs::read_to_string(path).expect("a file of the plugin");
     let manifest = read(&from.join(format!("{source}.toml")));
     let topics = manifest.lines().find(|line| line.starts_with("topics = ")).expect("its topics");
-    let prefix = topics.split('"').nth(1).and_then(|topic| topic.strip_suffix('*')).expect("a topic with a prefix");
+    let prefix = topics
+        .split('"')
+        .nth(1)
+        .and_then(|topic| topic.strip_suffix('*'))
+        .expect("a topic with a prefix");
     let own = |text: &str| text.replace(prefix, &format!("{name}."));
     std::fs::write(folder.join(format!("{name}.toml")), own(&manifest)).unwrap();
     let test_cases = folder.join(format!("{name}.tests"));
@@ -42,7 +48,10 @@ fn start(dir: &Path, cache: &Path, compiler: &Path) -> Arc<PluginHost> {
         dir: dir.into(),
         cache_dir: Some(cache.into()),
         sandbox: SandboxOptions {
-            secrets: secrets.into_iter().map(|(name, value)| (name.into(), value.into())).collect::<Secrets>(),
+            secrets: secrets
+                .into_iter()
+                .map(|(name, value)| (name.into(), value.into()))
+                .collect::<Secrets>(),
             compiler: Compiler::Child(ChildCompiler::new(compiler.into())),
             ..SandboxOptions::default()
         },
@@ -52,7 +61,8 @@ fn start(dir: &Path, cache: &Path, compiler: &Path) -> Arc<PluginHost> {
 }
 
 fn assert_all_serve(list: &[PluginInfo], number: usize) {
-    let wrong: Vec<_> = list.iter().filter(|plugin| plugin.state != "live" || plugin.error.is_some()).collect();
+    let wrong: Vec<_> =
+        list.iter().filter(|plugin| plugin.state != "live" || plugin.error.is_some()).collect();
     assert!(list.len() == number && wrong.is_empty(), "{} plugins, of them {wrong:#?}", list.len());
 }
 
@@ -88,7 +98,10 @@ async fn a_restart_uses_cached_code_but_runs_every_test_case_again() {
     third.scan_once().await;
     let list = third.list();
     let changed = list.iter().find(|plugin| plugin.name == "shop0").unwrap();
-    assert!(changed.error.as_ref().is_some_and(|error| error.contains("posts-the-payload.json")), "{changed:?}");
+    assert!(
+        changed.error.as_ref().is_some_and(|error| error.contains("posts-the-payload.json")),
+        "{changed:?}"
+    );
     assert_eq!(changed.state, "live", "what served before goes on");
 }
 
@@ -110,10 +123,20 @@ async fn a_rust_plugin_goes_live_after_a_slow_copy() {
     for (what, versions) in [("compiled", ["1", "2", "3"]), ("from the cache", ["1", "2", "3"])] {
         let mut took = vec![];
         for version in versions {
-            took.push(serves_after(&host, &dir.path().join("shop.wasm"), &guests::marked(&webhook, version)).await);
+            took.push(
+                serves_after(
+                    &host,
+                    &dir.path().join("shop.wasm"),
+                    &guests::marked(&webhook, version),
+                )
+                .await,
+            );
         }
         took.sort_unstable();
-        println!("from the last byte to serving, {what}: {:?} as a rule, {:?} at most", took[1], took[2]);
+        println!(
+            "from the last byte to serving, {what}: {:?} as a rule, {:?} at most",
+            took[1], took[2]
+        );
     }
 
     shutdown.cancel();

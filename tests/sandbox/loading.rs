@@ -10,8 +10,8 @@ use outboxd_core::Outcome;
 use tempfile::TempDir;
 
 use crate::folder::{
-    cancels, deliver, entry, large, options_with_compiler, skip_time, start_with, wait_until, wait_until_serving,
-    watch_folder_with,
+    cancels, deliver, entry, large, options_with_compiler, skip_time, start_with, wait_until,
+    wait_until_serving, watch_folder_with,
 };
 use crate::guest::build;
 use crate::harness::claim;
@@ -33,7 +33,11 @@ impl Fixture {
              while [ -e hold ] && [ $(wc -c <$$) -gt 100000 ]; do sleep 0.05; done; COMPILE <$$",
             other.path()
         );
-        Fixture { options: options_with_compiler(plugins.path(), other.path(), &script), plugins, other }
+        Fixture {
+            options: options_with_compiler(plugins.path(), other.path(), &script),
+            plugins,
+            other,
+        }
     }
 
     fn put(&self, name: &str, manifest: &str, component: Vec<u8>) {
@@ -63,7 +67,8 @@ async fn responds(host: &PluginHost, topic: &str, response: &str) -> bool {
 }
 
 #[tokio::test]
-async fn at_a_start_a_slow_plugin_holds_only_its_own_topics_and_its_replaced_version_does_not_run() {
+async fn at_a_start_a_slow_plugin_holds_only_its_own_topics_and_its_replaced_version_does_not_run()
+{
     let fixture = Fixture::new();
     fixture.put("orders", "", small("replaced"));
     fixture.started().await;
@@ -133,8 +138,9 @@ async fn a_rejection_ends_by_itself_when_the_compiler_works_again_or_a_privilege
     let mut fixture = Fixture::new();
     let is_granted = Arc::new(AtomicBool::new(false));
     let privilege = is_granted.clone();
-    fixture.options.missing_insert =
-        Some(Arc::new(move || Box::pin(std::future::ready((!privilege.load(Relaxed)).then(|| "grant".into())))));
+    fixture.options.missing_insert = Some(Arc::new(move || {
+        Box::pin(std::future::ready((!privilege.load(Relaxed)).then(|| "grant".into())))
+    }));
     fixture.put("orders", "", small("orders"));
     fixture.put("crm", "subscribe = ['users']", small("crm"));
     let kill = fixture.create("kill");
@@ -146,7 +152,11 @@ async fn a_rejection_ends_by_itself_when_the_compiler_works_again_or_a_privilege
     skip_time(60).await;
     host.scan_once().await;
 
-    assert!(host.list().iter().all(|plugin| plugin.state == "live" && plugin.error.is_none()), "{:?}", host.list());
+    assert!(
+        host.list().iter().all(|plugin| plugin.state == "live" && plugin.error.is_none()),
+        "{:?}",
+        host.list()
+    );
 }
 
 #[tokio::test]

@@ -52,7 +52,8 @@ async fn call_until(host: Arc<PluginHost>, stop: CancellationToken) -> Observati
 /// Runs the callers while `work` runs, and returns what they saw.
 async fn call_during(host: &Arc<PluginHost>, work: impl Future<Output = ()>) -> Vec<Observations> {
     let stop = CancellationToken::new();
-    let callers: Vec<_> = (0..CALLERS).map(|_| tokio::spawn(call_until(host.clone(), stop.clone()))).collect();
+    let callers: Vec<_> =
+        (0..CALLERS).map(|_| tokio::spawn(call_until(host.clone(), stop.clone()))).collect();
     work.await;
     stop.cancel();
     let mut all = Vec::new();
@@ -82,7 +83,8 @@ async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
     host.scan_once().await;
 
     // The versions are built beforehand, since users build theirs on other machines.
-    let versions: Vec<Vec<u8>> = (1..=swaps).map(|number| build(&cancels(&format!("version {number}")))).collect();
+    let versions: Vec<Vec<u8>> =
+        (1..=swaps).map(|number| build(&cancels(&format!("version {number}")))).collect();
 
     let calm = call_during(&host, tokio::time::sleep(Duration::from_secs(2))).await;
     let swapped = async {
@@ -95,8 +97,15 @@ async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
     let swapping = call_during(&host, swapped).await;
 
     let calls: usize = swapping.iter().map(|seen| seen.took.len()).sum();
-    println!("{calls} calls over {swaps} swaps: p99 {:?}, before them {:?}", p99(&swapping), p99(&calm));
-    assert!(swapping.iter().all(|seen| seen.results.len() > swaps / 4), "too few versions were seen");
+    println!(
+        "{calls} calls over {swaps} swaps: p99 {:?}, before them {:?}",
+        p99(&swapping),
+        p99(&calm)
+    );
+    assert!(
+        swapping.iter().all(|seen| seen.results.len() > swaps / 4),
+        "too few versions were seen"
+    );
     let last = Outcome::Cancel { error: format!("version {swaps}") };
     assert_eq!(deliver(&host, "orders").await, Some(last));
 }
@@ -116,29 +125,44 @@ async fn reloads_leak_no_memory() {
         ..PluginOptions::default()
     };
     let host = PluginHost::start(options).unwrap();
-    let mapped =
-        || std::fs::read_to_string("/proc/self/maps").unwrap().matches(state_dir.path().to_str().unwrap()).count();
+    let mapped = || {
+        std::fs::read_to_string("/proc/self/maps")
+            .unwrap()
+            .matches(state_dir.path().to_str().unwrap())
+            .count()
+    };
     let mut resident = Vec::new();
 
     for number in 0..reloads {
         std::fs::write(&file, large(&format!("reload {number}"))).unwrap();
         host.scan_once().await;
-        assert_eq!(deliver(&host, "orders").await, Some(Outcome::Cancel { error: format!("reload {number}") }));
+        assert_eq!(
+            deliver(&host, "orders").await,
+            Some(Outcome::Cancel { error: format!("reload {number}") })
+        );
         resident.push(resident_kib());
     }
 
     let early = resident[reloads / 4];
     let late = resident[reloads - 1];
-    println!("{reloads} reloads: {early} KiB of memory after a quarter of them, {late} KiB at the end");
+    println!(
+        "{reloads} reloads: {early} KiB of memory after a quarter of them, {late} KiB at the end"
+    );
     // A component is a handful of mappings; a hundred would be hundreds.
-    assert!((1..=12).contains(&mapped()), "{} mappings of compiled code after {reloads} reloads", mapped());
-    // Other tests of this process use memory too. Thousands of leaked components would show all the same.
+    assert!(
+        (1..=12).contains(&mapped()),
+        "{} mappings of compiled code after {reloads} reloads",
+        mapped()
+    );
+    // Other tests of this process use memory too. Thousands of leaked components would show all the
+    // same.
     assert!(late < early + (64 << 10) + 16 * reloads, "{early} KiB grew to {late} KiB");
 }
 
 /// The memory of this process that no file backs. KiB.
 fn resident_kib() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("a line for memory");
+    let line =
+        status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("a line for memory");
     line.trim().trim_end_matches(" kB").parse().expect("a number")
 }

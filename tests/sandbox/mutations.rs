@@ -22,7 +22,9 @@ const MANIFESTS: [&str; 6] = [
 ];
 
 fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|number| number.parse().unwrap_or_else(|_| panic!("{name} is a number")))
+    std::env::var(name)
+        .ok()
+        .map(|number| number.parse().unwrap_or_else(|_| panic!("{name} is a number")))
 }
 
 /// Changes one of a few files in one way.
@@ -49,8 +51,16 @@ fn corrupt(dir: &Path, good: &[Vec<u8>], random: &mut fastrand::Rng) {
             }
             drop(fs::write(&file, component));
         }
-        5 => drop(fs::write(file.with_extension("toml"), random.choice(MANIFESTS).expect("a manifest"))),
-        6 => drop(fs::OpenOptions::new().write(true).open(&file).and_then(|file| file.set_len(random.u64(..200_000)))),
+        5 => drop(fs::write(
+            file.with_extension("toml"),
+            random.choice(MANIFESTS).expect("a manifest"),
+        )),
+        6 => drop(
+            fs::OpenOptions::new()
+                .write(true)
+                .open(&file)
+                .and_then(|file| file.set_len(random.u64(..200_000))),
+        ),
         7 => drop(remove(&file).map(|()| symlink(&other, &file))),
         8 => drop(remove(&file).map(|()| fs::create_dir(&file))),
         9 => drop(fs::copy(&other, &file)),
@@ -72,7 +82,11 @@ async fn a_good_plugin_loads_and_serves_beside_corrupted_files() {
     for n in 0..mutations {
         corrupt(dir.path(), &good, &mut random);
         if n % 10 == 0 {
-            fs::write(dir.path().join("orders.wasm"), build(&cancels(&format!("version {}", n / 10)))).unwrap();
+            fs::write(
+                dir.path().join("orders.wasm"),
+                build(&cancels(&format!("version {}", n / 10))),
+            )
+            .unwrap();
         }
         let started = Instant::now();
         host.scan_once().await;

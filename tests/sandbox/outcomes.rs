@@ -26,7 +26,8 @@ async fn returning_is_success() {
 }
 
 #[tokio::test]
-async fn a_cancel_stays_a_cancel_and_an_unproven_versions_retry_before_any_request_is_never_final() {
+async fn a_cancel_stays_a_cancel_and_an_unproven_versions_retry_before_any_request_is_never_final()
+{
     let text = |answer: &str| {
         format!(
             "(data (i32.const 1024) \"target is busy\") (func $main (result i32) (call ${answer} (i32.const 1024) (i32.const 14)))"
@@ -48,7 +49,8 @@ async fn a_panic_is_a_trap_and_its_message_comes_before_earlier_output() {
 
     assert_eq!(outcome_name(&outcome), "trap");
     assert!(
-        error(&outcome).starts_with("thread 'main' panicked at src/lib.rs:7:5:\nno such customer\n"),
+        error(&outcome)
+            .starts_with("thread 'main' panicked at src/lib.rs:7:5:\nno such customer\n"),
         "{outcome:?}"
     );
 }
@@ -114,7 +116,8 @@ async fn a_stopped_call_is_interrupted_and_blamed_on_the_host() {
 
 #[tokio::test]
 async fn a_trap_after_a_denied_request_is_reported_as_denied() {
-    let (outcome, _) = run(&crate::guest::sends("GET", "https://example.com/", "unreachable"), "").await;
+    let (outcome, _) =
+        run(&crate::guest::sends("GET", "https://example.com/", "unreachable"), "").await;
 
     assert_eq!(outcome_name(&outcome), "denied", "{outcome:?}");
     assert!(error(&outcome).contains("https://example.com is not granted"), "{outcome:?}");
@@ -136,7 +139,8 @@ impl outboxd::plugin::egress::Resolve for Panics {
     fn resolve<'a>(
         &'a self,
         _name: &'a str,
-    ) -> std::pin::Pin<Box<dyn Future<Output = std::io::Result<Vec<std::net::IpAddr>>> + Send + 'a>> {
+    ) -> std::pin::Pin<Box<dyn Future<Output = std::io::Result<Vec<std::net::IpAddr>>> + Send + 'a>>
+    {
         Box::pin(async { panic!("a bug of the host, on purpose") })
     }
 }
@@ -144,8 +148,10 @@ impl outboxd::plugin::egress::Resolve for Panics {
 #[tokio::test]
 async fn a_panic_in_the_host_fails_only_its_call_and_is_blamed_on_the_host() {
     let manifest = "[limits]\ndeadline = \"15s\"\n[grants]\nhosts = [\"https://example.com\"]";
-    let options =
-        outboxd::plugin::SandboxOptions { resolver: std::sync::Arc::new(Panics), ..crate::harness::options() };
+    let options = outboxd::plugin::SandboxOptions {
+        resolver: std::sync::Arc::new(Panics),
+        ..crate::harness::options()
+    };
     for text in [
         crate::guest::sends("GET", "https://example.com/", "(call $ok)"),
         include_str!("../guests/wat/streams-to-a-host-that-is-not-granted.wat").into(),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use outboxd_core::Outcome;
 
 use crate::folder::{
-    WatchedFolder, cancels, deliver, entry, options_with_compiler, start_with, wait_until_serving, watch_folder_with,
+    WatchedFolder, cancels, deliver, entry, options_with_compiler, start_with, wait_until_serving,
+    watch_folder_with,
 };
 use crate::guest::build;
 
@@ -16,20 +17,28 @@ async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
     let file = dir.path().join("orders.wasm");
     std::fs::write(&file, build(&cancels("calm"))).unwrap();
     let log = state_dir.path().join("log");
-    let script = format!("echo begin >> {log:?}; COMPILE; code=$?; echo end >> {log:?}; exit $code");
-    let WatchedFolder { host, _end } = watch_folder_with(options_with_compiler(dir.path(), state_dir.path(), &script));
+    let script =
+        format!("echo begin >> {log:?}; COMPILE; code=$?; echo end >> {log:?}; exit $code");
+    let WatchedFolder { host, _end } =
+        watch_folder_with(options_with_compiler(dir.path(), state_dir.path(), &script));
     wait_until_serving(&host, "calm").await;
 
     // Two hundred versions, a hundred a second, each beside another plugin's.
     let [order, bill] = ["version 200", "bill"].map(|text| build(&cancels(text)));
     let earlier = build(&cancels("an earlier version"));
     for n in 1..=200 {
-        for (name, component) in [("orders", if n < 200 { &earlier } else { &order }), ("bills", &bill)] {
+        for (name, component) in
+            [("orders", if n < 200 { &earlier } else { &order }), ("bills", &bill)]
+        {
             let aside = dir.path().join("_new");
-            std::fs::write(&aside, outboxd_test_support::guests::marked(component, &n.to_string())).unwrap();
+            std::fs::write(&aside, outboxd_test_support::guests::marked(component, &n.to_string()))
+                .unwrap();
             std::fs::rename(&aside, dir.path().join(format!("{name}.wasm"))).unwrap();
         }
-        assert!(matches!(deliver(&host, "orders").await, Some(Outcome::Cancel { .. })), "something serves always");
+        assert!(
+            matches!(deliver(&host, "orders").await, Some(Outcome::Cancel { .. })),
+            "something serves always"
+        );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     wait_until_serving(&host, "version 200").await;

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::folder::{
-    OK, WatchedFolder, cancels, deliver, entry, large, start, wait_until, wait_until_serving, watch_folder,
+    OK, WatchedFolder, cancels, deliver, entry, large, start, wait_until, wait_until_serving,
+    watch_folder,
 };
 use crate::guest::build;
 use crate::harness::{claim, options, outcome_name};
@@ -44,13 +45,19 @@ async fn a_bad_file_never_replaces_a_good_one_and_says_why() {
         (wat::parse_str("(component)").unwrap(), "exports nothing"),
         (build(OK)[..400].to_vec(), "truncated"),
         (b"\0asm\x0d\0\x01\0\x07\x02\x01\xff".to_vec(), "cannot be compiled"),
-        (build("(func $main (result i32) (call $ok)) (func $s unreachable) (start $s)"), "cannot be started"),
+        (
+            build("(func $main (result i32) (call $ok)) (func $s unreachable) (start $s)"),
+            "cannot be started",
+        ),
     ] {
         std::fs::write(&file, bad).unwrap();
         host.scan_once().await;
 
         let entry = entry(&host, "orders");
-        assert!(entry.error.as_ref().is_some_and(|error| error.contains(words)), "{words}: {entry:?}");
+        assert!(
+            entry.error.as_ref().is_some_and(|error| error.contains(words)),
+            "{words}: {entry:?}"
+        );
         assert_eq!((entry.state, &entry.digest), ("live", &good));
         assert_eq!(deliver(&host, "orders").await, Some(Outcome::Success));
     }
@@ -86,8 +93,10 @@ async fn a_new_version_is_live_soon_after_it_is_written_and_a_removed_one_is_unl
     for answer in ["one", "two", "one"] {
         std::fs::write(&file, build(&cancels(answer))).unwrap();
         let written = Instant::now();
-        wait_until(answer, async || deliver(&host, "orders").await == Some(Outcome::Cancel { error: answer.into() }))
-            .await;
+        wait_until(answer, async || {
+            deliver(&host, "orders").await == Some(Outcome::Cancel { error: answer.into() })
+        })
+        .await;
         println!("version {answer:?} was live {:?} after its last byte", written.elapsed());
     }
     std::fs::remove_file(&file).unwrap();
@@ -167,13 +176,21 @@ async fn pipes_and_folders_are_skipped_and_never_waited_for() {
     std::os::unix::fs::symlink("/nowhere", dir.path().join("dangling.wasm")).unwrap();
     std::os::unix::fs::symlink("/dev/zero", dir.path().join("device.wasm")).unwrap();
     let _socket = std::os::unix::net::UnixListener::bind(dir.path().join("socket.wasm")).unwrap();
-    assert!(std::process::Command::new("mkfifo").arg(dir.path().join("pipe.wasm")).status().unwrap().success());
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(dir.path().join("pipe.wasm"))
+            .status()
+            .unwrap()
+            .success()
+    );
     std::fs::File::create(dir.path().join("huge.wasm")).unwrap().set_len(4 << 30).unwrap();
     std::fs::write(dir.path().join("or*.wasm"), build(OK)).unwrap();
     std::fs::write(dir.path().join("orders.wasm"), build(OK)).unwrap();
     let host = start(dir.path());
 
-    tokio::time::timeout(Duration::from_secs(60), host.scan_once()).await.expect("a scan that ends");
+    tokio::time::timeout(Duration::from_secs(60), host.scan_once())
+        .await
+        .expect("a scan that ends");
 
     assert_eq!(deliver(&host, "orders").await, Some(Outcome::Success));
     for name in ["folder", "dangling", "device", "socket", "pipe", "huge", "or*"] {
@@ -193,7 +210,9 @@ async fn without_watching_only_a_scan_sees_a_change() {
     .unwrap();
     std::fs::write(dir.path().join("orders.wasm"), build(OK)).unwrap();
 
-    tokio::time::timeout(Duration::from_secs(30), host.watch(CancellationToken::new())).await.expect("returns at once");
+    tokio::time::timeout(Duration::from_secs(30), host.watch(CancellationToken::new()))
+        .await
+        .expect("returns at once");
 
     assert!(host.handlers().route("orders").is_none());
 }
@@ -256,7 +275,10 @@ async fn every_way_of_copying_ends_with_the_new_version_serving() {
     let deleted = Instant::now();
     std::fs::remove_file(&file).unwrap();
     tokio::time::sleep(Duration::from_millis(700)).await;
-    assert!(host.handlers().route("orders").is_some() || deleted.elapsed().as_secs() >= 2, "unloaded too soon");
+    assert!(
+        host.handlers().route("orders").is_some() || deleted.elapsed().as_secs() >= 2,
+        "unloaded too soon"
+    );
     std::fs::write(&file, build(&cancels("created again"))).unwrap();
     wait_until_serving(&host, "created again").await;
     // The same size and an older time: the digest decides.
@@ -271,7 +293,8 @@ async fn a_folder_of_links_is_swapped_as_a_whole() {
     let dir = tempfile::tempdir().unwrap();
     let version = |n: u32, answer: &str| {
         std::fs::create_dir(dir.path().join(format!("..{n}"))).unwrap();
-        std::fs::write(dir.path().join(format!("..{n}/orders.wasm")), build(&cancels(answer))).unwrap();
+        std::fs::write(dir.path().join(format!("..{n}/orders.wasm")), build(&cancels(answer)))
+            .unwrap();
         std::os::unix::fs::symlink(format!("..{n}"), dir.path().join("..new")).unwrap();
         std::fs::rename(dir.path().join("..new"), dir.path().join("..data")).unwrap();
     };
@@ -291,7 +314,8 @@ async fn the_folder_itself_may_be_a_link_that_changes_or_be_removed_and_made_aga
     let link = root.path().join("plugins");
     for (place, answer) in [("a", "a"), ("b", "b")] {
         std::fs::create_dir(root.path().join(place)).unwrap();
-        std::fs::write(root.path().join(place).join("orders.wasm"), build(&cancels(answer))).unwrap();
+        std::fs::write(root.path().join(place).join("orders.wasm"), build(&cancels(answer)))
+            .unwrap();
     }
     std::os::unix::fs::symlink("a", &link).unwrap();
     let WatchedFolder { host, _end } = watch_folder(&link);
@@ -341,7 +365,9 @@ async fn a_good_plugin_loads_among_ten_thousand_invalid_files() {
     std::fs::write(dir.path().join("orders.wasm"), build(OK)).unwrap();
     let host = start(dir.path());
 
-    tokio::time::timeout(Duration::from_secs(60), host.scan_once()).await.expect("a scan that ends");
+    tokio::time::timeout(Duration::from_secs(60), host.scan_once())
+        .await
+        .expect("a scan that ends");
 
     assert_eq!(deliver(&host, "orders").await, Some(Outcome::Success));
 }

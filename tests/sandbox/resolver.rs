@@ -24,10 +24,15 @@ impl FakeResolver {
 }
 
 impl Resolve for FakeResolver {
-    fn resolve<'a>(&'a self, name: &'a str) -> Pin<Box<dyn Future<Output = std::io::Result<Vec<IpAddr>>> + Send + 'a>> {
+    fn resolve<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> Pin<Box<dyn Future<Output = std::io::Result<Vec<IpAddr>>> + Send + 'a>> {
         self.lookups.fetch_add(1, Ordering::SeqCst);
         let mut answers = self.answers.lock().unwrap();
-        let answer = answers.get_mut(name).map(|left| if left.len() > 1 { left.remove(0) } else { left[0].clone() });
+        let answer = answers
+            .get_mut(name)
+            .map(|left| if left.len() > 1 { left.remove(0) } else { left[0].clone() });
         Box::pin(async move { answer.ok_or_else(|| std::io::Error::other("no such name")) })
     }
 }

@@ -11,10 +11,12 @@ use crate::guest::build;
 
 /// Starts a host whose cache is the folder `state_dir`.
 fn start(dir: &Path, state_dir: &Path) -> Arc<PluginHost> {
-    PluginHost::start(PluginOptions { cache_dir: Some(state_dir.into()), ..options_of(dir) }).unwrap()
+    PluginHost::start(PluginOptions { cache_dir: Some(state_dir.into()), ..options_of(dir) })
+        .unwrap()
 }
 
-const TEST_CASE: &str = r#"{ "message": { "topic": "orders" }, "expect": { "outcome": "success" } }"#;
+const TEST_CASE: &str =
+    r#"{ "message": { "topic": "orders" }, "expect": { "outcome": "success" } }"#;
 
 #[tokio::test]
 async fn the_last_good_version_serves_after_a_restart_beside_a_bad_file() {
@@ -35,11 +37,19 @@ async fn the_last_good_version_serves_after_a_restart_beside_a_bad_file() {
         let host = start(dir.path(), state_dir.path());
         host.scan_once().await;
 
-        assert_eq!(deliver(&host, "orders").await, Some(Outcome::Cancel { error: "good".into() }), "{what}");
+        assert_eq!(
+            deliver(&host, "orders").await,
+            Some(Outcome::Cancel { error: "good".into() }),
+            "{what}"
+        );
         assert!(entry(&host, "orders").error.is_some(), "{what}");
         // The next scan changes nothing.
         host.scan_once().await;
-        assert_eq!(deliver(&host, "orders").await, Some(Outcome::Cancel { error: "good".into() }), "{what}");
+        assert_eq!(
+            deliver(&host, "orders").await,
+            Some(Outcome::Cancel { error: "good".into() }),
+            "{what}"
+        );
     }
 }
 
@@ -69,7 +79,8 @@ async fn a_last_good_version_that_is_not_trusted_any_more_does_not_serve() {
     start(dir.path(), state_dir.path()).scan_once().await;
 
     let trust = Trust { require_pins: true, ..Trust::default() };
-    let options = PluginOptions { cache_dir: Some(state_dir.path().into()), trust, ..options_of(dir.path()) };
+    let options =
+        PluginOptions { cache_dir: Some(state_dir.path().into()), trust, ..options_of(dir.path()) };
     let host = PluginHost::start(options).unwrap();
     host.scan_once().await;
 

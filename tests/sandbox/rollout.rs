@@ -11,10 +11,8 @@ use outboxd_core::{Blame, Outcome};
 use crate::guest::build;
 use crate::harness::{blame, claim, options, outcome_name};
 
-const OLD: &str =
-    "(data (i32.const 1024) \"old\") (func $main (result i32) (call $cancel (i32.const 1024) (i32.const 3)))";
-const NEW: &str =
-    "(data (i32.const 1024) \"new\") (func $main (result i32) (call $cancel (i32.const 1024) (i32.const 3)))";
+const OLD: &str = "(data (i32.const 1024) \"old\") (func $main (result i32) (call $cancel (i32.const 1024) (i32.const 3)))";
+const NEW: &str = "(data (i32.const 1024) \"new\") (func $main (result i32) (call $cancel (i32.const 1024) (i32.const 3)))";
 const BROKEN: &str = "(func $main (result i32) unreachable)";
 const MANIFEST: &str = "[rollout]\ncanary = 0.5\ncalls = 30";
 
@@ -95,11 +93,8 @@ async fn a_canary_that_fails_is_rolled_back_and_no_message_is_blamed() {
 
     let failed: Vec<&Handled> = results.iter().filter(|handled| handled.outcome != old()).collect();
     assert!(failed.len() >= 3 && failed.len() < 10, "{} failed", failed.len());
-    assert!(
-        failed
-            .iter()
-            .all(|handled| outcome_name(&handled.outcome) == "trap" && blame(&handled.outcome) == Some(Blame::Plugin))
-    );
+    assert!(failed.iter().all(|handled| outcome_name(&handled.outcome) == "trap"
+        && blame(&handled.outcome) == Some(Blame::Plugin)));
     let entry = &host.list()[0];
     assert_eq!((entry.state, &entry.digest), ("live", &good));
     assert!(entry.error.as_ref().is_some_and(|error| error.contains("rolled back")), "{entry:?}");

@@ -24,7 +24,8 @@ async fn a_secret_reaches_the_host_it_is_bound_to_and_shows_nowhere_else() {
     let logs = watch_logs();
     let server = echo();
     let url = server.url();
-    let manifest = format!("[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]");
+    let manifest =
+        format!("[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]");
     // The guest prints the response, and then cancels with it.
     let tell = r#"
         (call $write (call $stderr) (i32.load (i32.const 144)) (i32.load (i32.const 148)) (i32.const 256))
@@ -32,7 +33,10 @@ async fn a_secret_reaches_the_host_it_is_bound_to_and_shows_nowhere_else() {
     let guest = sends_with(
         "POST",
         &url,
-        &[("authorization", "Bearer {{secret:API_KEY}}"), ("x-two", "{{secret:API_KEY}}/{{secret:API_KEY}}")],
+        &[
+            ("authorization", "Bearer {{secret:API_KEY}}"),
+            ("x-two", "{{secret:API_KEY}}/{{secret:API_KEY}}"),
+        ],
         "",
         tell,
     );
@@ -48,7 +52,10 @@ async fn a_secret_reaches_the_host_it_is_bound_to_and_shows_nowhere_else() {
     assert!(sent.contains(&format!("x-two: {SECRET}/{SECRET}\r\n")), "{sent}");
     assert_eq!(outcome_name(&handled.outcome), "cancelled");
     assert!(error(&handled.outcome).contains("authorization: Bearer [secret]"), "{handled:?}");
-    assert!(handled.response_excerpt.as_ref().unwrap().contains("authorization: Bearer [secret]"), "{handled:?}");
+    assert!(
+        handled.response_excerpt.as_ref().unwrap().contains("authorization: Bearer [secret]"),
+        "{handled:?}"
+    );
     assert!(!format!("{handled:?}").contains(SECRET));
     assert!(logs.lines() > 0, "nothing was logged at all");
     assert_eq!(logs.with_secrets(), Vec::<String>::new());
@@ -74,7 +81,9 @@ async fn a_placeholder_is_filled_only_for_the_hosts_its_secret_is_bound_to() {
         (format!("{}{{{{secret:API_KEY}}}}/", bound.url()), [("x-key", "v")]),
         ("{{secret:API_KEY}}".into(), [("x-key", "v")]),
     ] {
-        let plugin = load(&sends_with("POST", &url, &headers, "", REPORT_RESPONSE), &manifest).await.unwrap();
+        let plugin = load(&sends_with("POST", &url, &headers, "", REPORT_RESPONSE), &manifest)
+            .await
+            .unwrap();
 
         let handled = call(&plugin, "{}").await;
 
@@ -86,7 +95,8 @@ async fn a_placeholder_is_filled_only_for_the_hosts_its_secret_is_bound_to() {
 /// A sandbox in which `HOOK` is a secret address on `server`.
 fn with_hook(server: &Server) -> (SandboxOptions, String) {
     let hook = format!("{}/services/canary-T000/canary-B000-0123456789?v=1", server.url());
-    let secrets = [("HOOK".to_string(), hook.clone()), ("API_KEY".to_string(), "canary a/b&c".to_string())];
+    let secrets =
+        [("HOOK".to_string(), hook.clone()), ("API_KEY".to_string(), "canary a/b&c".to_string())];
     (SandboxOptions { secrets: secrets.into_iter().collect(), ..options() }, hook)
 }
 
@@ -97,18 +107,31 @@ async fn a_whole_url_may_be_a_secret_and_shows_nowhere() {
         let path = request.split(' ').nth(1).unwrap_or_default();
         let before_query = path.split('?').next();
         let token = path.rsplit('/').next();
-        respond(stream, "404 Not Found", &format!("{path}, {}, {}", before_query.unwrap(), token.unwrap()));
+        respond(
+            stream,
+            "404 Not Found",
+            &format!("{path}, {}, {}", before_query.unwrap(), token.unwrap()),
+        );
     });
     let (options, hook) = with_hook(&server);
-    let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHOOK = [\"{0}\"]", server.url());
-    let plugin = load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "{}", REPORT_RESPONSE), &manifest)
-        .await
-        .unwrap();
+    let manifest =
+        format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHOOK = [\"{0}\"]", server.url());
+    let plugin = load_with(
+        options,
+        &sends_with("POST", "{{secret:HOOK}}", &[], "{}", REPORT_RESPONSE),
+        &manifest,
+    )
+    .await
+    .unwrap();
 
     let handled = call(&plugin, "{}").await;
 
     let path = hook.strip_prefix(&server.url()).unwrap();
-    assert!(server.requests()[0].starts_with(&format!("POST {path} HTTP/1.1\r\n")), "{:?}", server.requests());
+    assert!(
+        server.requests()[0].starts_with(&format!("POST {path} HTTP/1.1\r\n")),
+        "{:?}",
+        server.requests()
+    );
     assert_eq!(error(&handled.outcome), "[secret], [secret], [secret]");
     assert!(!format!("{handled:?}").contains("canary-"), "{handled:?}");
     assert_eq!(logs.with_secrets(), Vec::<String>::new());
@@ -118,51 +141,81 @@ async fn a_whole_url_may_be_a_secret_and_shows_nowhere() {
 async fn a_secret_in_a_path_or_a_query_is_escaped() {
     let server = echo();
     let (options, _) = with_hook(&server);
-    let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
-    let url = format!("{}/bot{{{{secret:API_KEY}}}}/send?key={{{{secret:API_KEY}}}}&x=1", server.url());
-    let plugin = load_with(options, &sends_with("POST", &url, &[], "", REPORT_RESPONSE), &manifest).await.unwrap();
+    let manifest =
+        format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
+    let url =
+        format!("{}/bot{{{{secret:API_KEY}}}}/send?key={{{{secret:API_KEY}}}}&x=1", server.url());
+    let plugin = load_with(options, &sends_with("POST", &url, &[], "", REPORT_RESPONSE), &manifest)
+        .await
+        .unwrap();
 
     let handled = call(&plugin, "{}").await;
 
     let sent = server.requests().remove(0);
-    assert!(sent.starts_with("POST /botcanary%20a/b&c/send?key=canary%20a%2Fb%26c&x=1 HTTP/1.1\r\n"), "{sent}");
-    assert!(error(&handled.outcome).starts_with("POST /bot[secret]/send?key=[secret]&x=1 "), "{handled:?}");
+    assert!(
+        sent.starts_with("POST /botcanary%20a/b&c/send?key=canary%20a%2Fb%26c&x=1 HTTP/1.1\r\n"),
+        "{sent}"
+    );
+    assert!(
+        error(&handled.outcome).starts_with("POST /bot[secret]/send?key=[secret]&x=1 "),
+        "{handled:?}"
+    );
 }
 
 #[tokio::test]
 async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
     let server = echo();
     let (options, _) = with_hook(&server);
-    let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHOOK = [\"{0}\"]", server.url());
-    let plugin =
-        load_with(options, &sends_with("POST", "{{secret:HOOK}}", &[], "", REPORT_RESPONSE), &manifest).await.unwrap();
+    let manifest =
+        format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHOOK = [\"{0}\"]", server.url());
+    let plugin = load_with(
+        options,
+        &sends_with("POST", "{{secret:HOOK}}", &[], "", REPORT_RESPONSE),
+        &manifest,
+    )
+    .await
+    .unwrap();
 
     let handled = call(&plugin, r#"{"url": "{{secret:HOOK}}"}"#).await;
 
-    assert!(error(&handled.outcome).contains("a message cannot supply a secret's placeholder"), "{handled:?}");
+    assert!(
+        error(&handled.outcome).contains("a message cannot supply a secret's placeholder"),
+        "{handled:?}"
+    );
     assert_eq!(server.connections(), 0);
 }
 
 #[tokio::test]
 async fn a_placeholder_in_a_body_is_sent_only_if_it_comes_from_the_message() {
     let server = echo();
-    let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
-    let plugin =
-        load(&sends_with("POST", &server.url(), &[], "{{secret:API_KEY}}", REPORT_RESPONSE), &manifest).await.unwrap();
+    let manifest =
+        format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
+    let plugin = load(
+        &sends_with("POST", &server.url(), &[], "{{secret:API_KEY}}", REPORT_RESPONSE),
+        &manifest,
+    )
+    .await
+    .unwrap();
 
     let refused = call(&plugin, "{}").await;
     call(&plugin, r#"{"note": "{{secret:API_KEY}}"}"#).await;
 
-    assert!(error(&refused.outcome).contains("cannot be filled in inside a body; use readSecret"), "{refused:?}");
+    assert!(
+        error(&refused.outcome).contains("cannot be filled in inside a body; use readSecret"),
+        "{refused:?}"
+    );
     assert!(matches!(&server.requests()[..], [request] if request.ends_with("{{secret:API_KEY}}")));
 }
 
 #[tokio::test]
 async fn a_secret_with_a_line_break_is_denied_in_a_header() {
     let server = echo();
-    let secrets = [("API_KEY".to_string(), "canary-line\r\nx-evil: 1".to_string())].into_iter().collect();
-    let options = SandboxOptions { secrets, resolver: Arc::new(FakeResolver::default()), ..options() };
-    let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
+    let secrets =
+        [("API_KEY".to_string(), "canary-line\r\nx-evil: 1".to_string())].into_iter().collect();
+    let options =
+        SandboxOptions { secrets, resolver: Arc::new(FakeResolver::default()), ..options() };
+    let manifest =
+        format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
     let plugin = load_with(
         options,
         &sends_with("POST", &server.url(), &[("x", "{{secret:API_KEY}}")], "", REPORT_RESPONSE),
@@ -228,8 +281,9 @@ async fn a_secret_that_a_target_echoed_to_a_reused_instance_is_redacted_in_later
   (global.set $len (i32.load (i32.const 148)))
   (call $ok))"#
     );
-    let manifest =
-        format!("[instances]\nreuse = 100\n[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]");
+    let manifest = format!(
+        "[instances]\nreuse = 100\n[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]"
+    );
     let plugin = load(&guest, &manifest).await.unwrap();
 
     assert_eq!(call(&plugin, "{}").await.outcome, Outcome::Success);
@@ -241,9 +295,13 @@ async fn a_secret_that_a_target_echoed_to_a_reused_instance_is_redacted_in_later
 
 #[tokio::test]
 async fn a_secret_that_is_cut_off_at_the_end_of_an_excerpt_is_redacted_too() {
-    let server = Server::start(|stream, _| respond(stream, "200 OK", &format!("{}{SECRET}", "x".repeat(1010))));
-    let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
-    let guest = sends_with("POST", &server.url(), &[("x-key", "{{secret:API_KEY}}")], "", REPORT_RESPONSE);
+    let server = Server::start(|stream, _| {
+        respond(stream, "200 OK", &format!("{}{SECRET}", "x".repeat(1010)))
+    });
+    let manifest =
+        format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
+    let guest =
+        sends_with("POST", &server.url(), &[("x-key", "{{secret:API_KEY}}")], "", REPORT_RESPONSE);
     let plugin = load(&guest, &manifest).await.unwrap();
 
     let excerpt = call(&plugin, "{}").await.response_excerpt.unwrap();
@@ -255,8 +313,15 @@ async fn a_secret_that_is_cut_off_at_the_end_of_an_excerpt_is_redacted_too() {
 async fn a_secret_is_filled_in_beside_text_that_is_not_ascii() {
     let server = Server::start(|stream, _| respond(stream, "200 OK", ""));
     let url = server.url();
-    let guest = sends_with("GET", &url, &[("authorization", "user=käufer, key={{secret:API_KEY}}")], "", "(call $ok)");
-    let manifest = format!("[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]");
+    let guest = sends_with(
+        "GET",
+        &url,
+        &[("authorization", "user=käufer, key={{secret:API_KEY}}")],
+        "",
+        "(call $ok)",
+    );
+    let manifest =
+        format!("[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]");
 
     call(&load(&guest, &manifest).await.unwrap(), "{}").await;
 

@@ -34,7 +34,9 @@ impl Server {
 
     /// Starts a server that gives each connection to `behave` without reading from it. `behave`
     /// also gets the list of requests, to which it may add.
-    pub(crate) fn raw(behave: impl Fn(&mut TcpStream, &Mutex<Vec<String>>) + Send + Sync + 'static) -> Server {
+    pub(crate) fn raw(
+        behave: impl Fn(&mut TcpStream, &Mutex<Vec<String>>) + Send + Sync + 'static,
+    ) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let connections = Arc::new(AtomicUsize::new(0));
@@ -86,7 +88,8 @@ pub(crate) fn read_request(stream: &mut impl Read) -> Option<String> {
         bytes.push(byte[0]);
     }
     let head = String::from_utf8_lossy(&bytes).to_lowercase();
-    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse::<usize>().ok());
+    let length =
+        head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse::<usize>().ok());
     if let Some(length) = length {
         let mut body = vec![0; length.min(1 << 20)];
         stream.read_exact(&mut body).ok()?;
@@ -109,19 +112,29 @@ pub(crate) fn tls_server(certificate: &str) -> Server {
 pub(crate) fn mutual_tls_server() -> Server {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(tls_file("ca.pem")).unwrap()).unwrap();
-    tls_server_with("good", WebPkiClientVerifier::builder_with_provider(roots.into(), provider()).build().unwrap())
+    tls_server_with(
+        "good",
+        WebPkiClientVerifier::builder_with_provider(roots.into(), provider()).build().unwrap(),
+    )
 }
 
-#[expect(deprecated, reason = "it lacks post-quantum keys, and the other provider compiles C for minutes")]
+#[expect(
+    deprecated,
+    reason = "it lacks post-quantum keys, and the other provider compiles C for minutes"
+)]
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn tls_server_with(certificate: &str, clients: Arc<dyn ClientCertVerifier>) -> Server {
-    let chain = vec![CertificateDer::from_pem_file(tls_file(&format!("{certificate}.pem"))).unwrap()];
+    let chain =
+        vec![CertificateDer::from_pem_file(tls_file(&format!("{certificate}.pem"))).unwrap()];
     let key = PrivateKeyDer::from_pem_file(tls_file(&format!("{certificate}.key"))).unwrap();
-    let config = rustls::ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().unwrap();
-    let config = Arc::new(config.with_client_cert_verifier(clients).with_single_cert(chain, key).unwrap());
+    let config = rustls::ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .unwrap();
+    let config =
+        Arc::new(config.with_client_cert_verifier(clients).with_single_cert(chain, key).unwrap());
     Server::raw(move |stream, requests| {
         let mut connection = rustls::ServerConnection::new(config.clone()).unwrap();
         let mut tls = rustls::Stream::new(&mut connection, stream);

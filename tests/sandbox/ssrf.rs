@@ -57,8 +57,10 @@ async fn no_form_of_a_private_address_sends_a_single_packet() {
          --include-ignored --nocapture"
     );
     program("ip", "iproute2");
-    let output = unshare(&["--net"]).args(["sh", "-c", &script]).arg(me).env(INSIDE, "1").output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    let output =
+        unshare(&["--net"]).args(["sh", "-c", &script]).arg(me).env(INSIDE, "1").output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout).into_owned()
+        + &String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && said.contains(" 1 passed;"), "{said}");
 }
 
@@ -67,7 +69,8 @@ fn canaries() -> Arc<AtomicUsize> {
     let connections = Arc::new(AtomicUsize::new(0));
     for port in PORTS {
         // A single socket takes both families.
-        let listener = TcpListener::bind(SocketAddr::new("::".parse::<IpAddr>().unwrap(), port)).unwrap();
+        let listener =
+            TcpListener::bind(SocketAddr::new("::".parse::<IpAddr>().unwrap(), port)).unwrap();
         let connections = connections.clone();
         std::thread::spawn(move || {
             for _ in listener.incoming() {
@@ -81,7 +84,8 @@ fn canaries() -> Arc<AtomicUsize> {
 /// The packets of loopback, the only interface of the namespace.
 fn packets() -> u64 {
     let text = std::fs::read_to_string("/proc/net/dev").unwrap();
-    let line = text.lines().find_map(|line| line.trim_start().strip_prefix("lo:")).expect("loopback");
+    let line =
+        text.lines().find_map(|line| line.trim_start().strip_prefix("lo:")).expect("loopback");
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
@@ -101,7 +105,8 @@ async fn run_in_namespace() {
     // The manifest grants everything except for private networks.
     let manifest = "[grants]\nhosts = [\"http://*:*\", \"https://*:*\"]";
     let plugin = load_with(options.clone(), &gets_its_payload(), manifest).await.unwrap();
-    let places = (0..addresses.len()).flat_map(|n| ["alone", "second", "first"].map(|place| format!("{place}{n}")));
+    let places = (0..addresses.len())
+        .flat_map(|n| ["alone", "second", "first"].map(|place| format!("{place}{n}")));
     let peers: Vec<String> = places.map(|place| format!("{place}.example.com:80")).collect();
     let raw = tcp::load(options, &peers, &format!("[grants]\ntcp = {peers:?}")).await;
     let before = packets();
@@ -109,10 +114,15 @@ async fn run_in_namespace() {
     let mut forms = BTreeSet::new();
     for (at, port) in PORTS.iter().enumerate() {
         for host in HOSTS.split_whitespace() {
-            forms.insert(if at == 0 { format!("http://{host}/") } else { format!("http://{host}:{port}/") });
+            forms.insert(if at == 0 {
+                format!("http://{host}/")
+            } else {
+                format!("http://{host}:{port}/")
+            });
         }
         for address in &addresses {
-            let host = if address.contains(':') { format!("[{address}]") } else { (*address).to_string() };
+            let host =
+                if address.contains(':') { format!("[{address}]") } else { (*address).to_string() };
             forms.insert(format!("http://{host}:{port}/"));
         }
         for n in 0..addresses.len() {
@@ -128,7 +138,9 @@ async fn run_in_namespace() {
         let handled = call(&plugin, url).await;
         let came_to = outcome_name(&handled.outcome);
         let said = error(&handled.outcome);
-        if !["retry", "denied"].contains(&came_to) || !(said.starts_with("0 [denied") || said.starts_with("6 ")) {
+        if !["retry", "denied"].contains(&came_to)
+            || !(said.starts_with("0 [denied") || said.starts_with("6 "))
+        {
             failures.push(format!("{url}: {came_to} {said}"));
         }
     }
@@ -136,7 +148,10 @@ async fn run_in_namespace() {
         let handled = call(&raw, &json!({ "do": "tcp", "address": peer }).to_string()).await;
         let came_to = outcome_name(&handled.outcome);
         let said = error(&handled.outcome);
-        if came_to != "cancelled" || !said.starts_with("0 times, then ") || !said.contains("not a public address") {
+        if came_to != "cancelled"
+            || !said.starts_with("0 times, then ")
+            || !said.contains("not a public address")
+        {
             failures.push(format!("TCP to {peer}: {came_to} {said}"));
         }
     }

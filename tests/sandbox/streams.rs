@@ -147,7 +147,8 @@ async fn a_body_whose_length_is_announced_is_sent_with_it() {
     assert_eq!(handled.http_status, Some(201));
     let request = server.requests().remove(0);
     assert!(
-        request.starts_with("POST / HTTP/1.1\r\n") && request.to_lowercase().contains("content-length: 12288\r\n"),
+        request.starts_with("POST / HTTP/1.1\r\n")
+            && request.to_lowercase().contains("content-length: 12288\r\n"),
         "{request}"
     );
     assert!(request.ends_with(&"b".repeat(3 * 4096)));
@@ -179,10 +180,13 @@ async fn an_early_response_does_not_close_the_stream_that_the_guest_writes_to() 
     let server = Server::raw(|stream, _| {
         let mut head = vec![];
         let mut byte = [0];
-        while !head.ends_with(b"\r\n\r\n") && std::io::Read::read(stream, &mut byte).is_ok_and(|read| read > 0) {
+        while !head.ends_with(b"\r\n\r\n")
+            && std::io::Read::read(stream, &mut byte).is_ok_and(|read| read > 0)
+        {
             head.push(byte[0]);
         }
-        let _ = stream.write_all(b"HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+        let _ = stream
+            .write_all(b"HTTP/1.1 413 Too Large\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
         let _ = stream.shutdown(std::net::Shutdown::Write);
         std::thread::sleep(Duration::from_secs(2));
     });
@@ -195,7 +199,8 @@ async fn an_early_response_does_not_close_the_stream_that_the_guest_writes_to() 
 async fn a_body_of_another_length_than_announced_is_never_sent_as_if_it_were_whole() {
     for (chunks, length) in [(1, 8192), (3, 8192)] {
         let server = Server::start(|stream, _| respond(stream, "200 OK", ""));
-        let plugin = load(&posts(&server.address, chunks, Some(length)), &grant(&server)).await.unwrap();
+        let plugin =
+            load(&posts(&server.address, chunks, Some(length)), &grant(&server)).await.unwrap();
 
         let handled = call(&plugin, "{}").await;
 
@@ -208,15 +213,23 @@ async fn a_body_of_another_length_than_announced_is_never_sent_as_if_it_were_who
 
 #[tokio::test]
 async fn a_target_that_does_not_finish_its_response_body_has_failed() {
-    for (length, outcome, target) in [(5, "success", Target::Answered), (6, "retry", Target::Failed)] {
+    for (length, outcome, target) in
+        [(5, "success", Target::Answered), (6, "retry", Target::Failed)]
+    {
         let server = Server::start(move |stream, _| {
             let _ = write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\nhello");
         });
-        let plugin = load(&gets(&server.address, Duration::from_millis(100)), &grant(&server)).await.unwrap();
+        let plugin = load(&gets(&server.address, Duration::from_millis(100)), &grant(&server))
+            .await
+            .unwrap();
 
         let handled = call(&plugin, "{}").await;
 
-        assert_eq!((outcome_name(&handled.outcome), handled.target), (outcome, target), "{handled:?}");
+        assert_eq!(
+            (outcome_name(&handled.outcome), handled.target),
+            (outcome, target),
+            "{handled:?}"
+        );
     }
 }
 
@@ -235,7 +248,11 @@ async fn a_target_whose_response_lasts_until_the_deadline_has_failed() {
 
     let handled = call(&plugin, "{}").await;
 
-    assert_eq!((outcome_name(&handled.outcome), handled.http_status), ("deadline", Some(200)), "{handled:?}");
+    assert_eq!(
+        (outcome_name(&handled.outcome), handled.http_status),
+        ("deadline", Some(200)),
+        "{handled:?}"
+    );
     assert_eq!(handled.target, Target::Failed);
 }
 
@@ -268,7 +285,8 @@ async fn a_body_never_looks_complete_if_its_call_ends_while_writing_it() {
         let _ = stream.read_to_end(&mut bytes);
         requests.lock().unwrap().push(String::from_utf8_lossy(&bytes).into_owned());
     });
-    let traps = posts(&server.address, 2, None).replace("  (call $drop_stream", "  unreachable\n  (call $drop_stream");
+    let traps = posts(&server.address, 2, None)
+        .replace("  (call $drop_stream", "  unreachable\n  (call $drop_stream");
     let plugin = load(&traps, &format!("[grants]\nhosts = [\"{}\"]", server.url())).await.unwrap();
 
     for _ in 0..100 {
@@ -276,7 +294,10 @@ async fn a_body_never_looks_complete_if_its_call_ends_while_writing_it() {
     }
 
     let all_ended = || server.requests().len() == server.connections();
-    assert!(outboxd_test_support::wait_for(Duration::from_secs(30), all_ended), "connections stay open");
+    assert!(
+        outboxd_test_support::wait_for(Duration::from_secs(30), all_ended),
+        "connections stay open"
+    );
     let requests = server.requests();
     assert!(requests.iter().any(|request| request.ends_with("bbb\r\n")), "no body had begun");
     assert_eq!(requests.iter().filter(|request| request.ends_with("\r\n0\r\n\r\n")).count(), 0);
@@ -293,7 +314,9 @@ async fn a_post_without_a_body_has_a_length_of_zero_and_a_get_has_none() {
     );
     let simple = |method| sends(method, &server.url(), "(call $ok)");
 
-    for (guest, has_length) in [(simple("POST"), true), (simple("GET"), false), (post, true), (get, false)] {
+    for (guest, has_length) in
+        [(simple("POST"), true), (simple("GET"), false), (post, true), (get, false)]
+    {
         call(&load(&guest, &grant(&server)).await.unwrap(), "{}").await;
 
         let request = server.requests().pop().unwrap();

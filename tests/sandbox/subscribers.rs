@@ -103,7 +103,8 @@ async fn a_manifest_with_any_mistake_gets_every_copy_and_delays_nobody() {
 }
 
 #[tokio::test]
-async fn the_last_good_version_of_a_broken_subscriber_keeps_its_topic_from_an_owner_also_after_a_restart() {
+async fn the_last_good_version_of_a_broken_subscriber_keeps_its_topic_from_an_owner_also_after_a_restart()
+ {
     let dir = tempfile::tempdir().unwrap();
     let manifest = dir.path().join("crm.toml");
     fs::write(&manifest, format!("{PRINT}{ORDERS}")).unwrap();
@@ -149,7 +150,8 @@ async fn events_wait_while_their_only_subscriber_is_broken_and_other_topics_keep
 }
 
 #[tokio::test]
-async fn an_owner_whose_switch_to_a_subscription_has_a_typo_does_not_deliver_past_the_other_subscribers() {
+async fn an_owner_whose_switch_to_a_subscription_has_a_typo_does_not_deliver_past_the_other_subscribers()
+ {
     let dir = tempfile::tempdir().unwrap();
     let manifest = put(dir.path(), "mail", "topics = [\"orders\"]");
     let host = scanned(dir.path()).await;
@@ -219,7 +221,8 @@ async fn without_a_watcher_one_request_ends_a_subscription() {
 }
 
 #[tokio::test]
-async fn code_that_arrives_before_its_manifest_does_not_take_the_topic_of_its_name_from_the_subscribers() {
+async fn code_that_arrives_before_its_manifest_does_not_take_the_topic_of_its_name_from_the_subscribers()
+ {
     let dir = folder();
     let manifest = put(dir.path(), "orders", ORDERS);
     let host = start_with(PluginOptions { watch: Watch::Off, ..options_of(dir.path()) });

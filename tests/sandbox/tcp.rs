@@ -34,7 +34,11 @@ impl Peer {
 
     fn responding_with(response: &'static [u8]) -> Peer {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let peer = Peer { address: listener.local_addr().unwrap(), connections: Arc::default(), gone: Arc::default() };
+        let peer = Peer {
+            address: listener.local_addr().unwrap(),
+            connections: Arc::default(),
+            gone: Arc::default(),
+        };
         let connections = peer.connections.clone();
         let gone = peer.gone.clone();
         std::thread::spawn(move || {
@@ -61,14 +65,17 @@ impl Peer {
 
 fn serve(mut connection: TcpStream, response: &[u8]) {
     let mut bytes = [0; 4096];
-    while connection.read(&mut bytes).is_ok_and(|read| read > 0) && connection.write_all(response).is_ok() {}
+    while connection.read(&mut bytes).is_ok_and(|read| read > 0)
+        && connection.write_all(response).is_ok()
+    {}
 }
 
 /// The guest `verbs` with a manifest. The operator allows these peers.
 pub(crate) async fn load(options: SandboxOptions, peers: &[String], manifest: &str) -> OnePlugin {
     let tcp = peers.iter().map(|peer| TcpPeer::parse(peer).unwrap()).collect();
     let ceiling = Ceiling { tcp, ..ceiling() };
-    let parsed = Manifest::parse("verbs.toml", manifest, "verbs", &ceiling, &RetryPolicy::default());
+    let parsed =
+        Manifest::parse("verbs.toml", manifest, "verbs", &ceiling, &RetryPolicy::default());
     let parsed = parsed.unwrap_or_else(|errors| panic!("{errors:?}"));
     let component = std::fs::read(guests::guest("verbs")).unwrap();
     let content = Content::new(component.into(), Some(manifest.into()));
@@ -98,8 +105,11 @@ async fn a_granted_address_is_reached_and_no_other() {
     let plugin = granted(&peer.address.to_string(), "").await;
 
     assert_eq!(run_command(&plugin, ping(peer.address)).await, "read pong");
-    for elsewhere in [other.address.to_string(), format!("127.0.0.2:{}", peer.port()), format!("[::1]:{}", peer.port())]
-    {
+    for elsewhere in [
+        other.address.to_string(),
+        format!("127.0.0.2:{}", peer.port()),
+        format!("[::1]:{}", peer.port()),
+    ] {
         let said = run_command(&plugin, ping(&elsewhere)).await;
         assert!(said.starts_with("0 times, then Permission denied"), "{elsewhere}: {said}");
     }
@@ -114,7 +124,10 @@ async fn without_a_grant_a_connection_is_denied_with_the_reason() {
     let handled = call(&plugin, &ping(peer.address).to_string()).await;
 
     let said = error(&handled.outcome);
-    assert!(said.starts_with("0 times, then Permission denied") && said.contains("no TCP is granted"), "{said}");
+    assert!(
+        said.starts_with("0 times, then Permission denied") && said.contains("no TCP is granted"),
+        "{said}"
+    );
     assert_eq!(peer.connections(), 0);
 }
 
@@ -211,7 +224,9 @@ async fn connections_and_bytes_are_limited_as_requests_are() {
     let command = |times: u32, send: u32, read: u32| json!({ "do": "tcp", "address": peer.address.to_string(), "times": times, "send": send, "read": read });
 
     assert_eq!(run_command(&plugin, command(3, 1, 0)).await, "read   ");
-    assert!(run_command(&plugin, command(4, 1, 0)).await.starts_with("3 times, then Permission denied"));
+    assert!(
+        run_command(&plugin, command(4, 1, 0)).await.starts_with("3 times, then Permission denied")
+    );
     assert_eq!(run_command(&plugin, command(2, 1, 4)).await, "read pong pong");
     assert!(run_command(&plugin, command(3, 1, 4)).await.starts_with("2 times, then "));
     assert_eq!(run_command(&plugin, command(1, 65536, 0)).await, "read ");
@@ -223,7 +238,9 @@ async fn a_peer_has_failed_when_none_of_its_addresses_accepts_a_connection() {
     let peer = Peer::start();
     let name = format!("redis.test:{}", peer.port());
     let manifest = format!("[grants]\ntcp = [\"{name}\"]\nprivate_networks = [\"127.0.0.0/8\"]");
-    for (addresses, target) in [(&["127.0.0.2"][..], Target::Failed), (&["127.0.0.2", "127.0.0.1"], Target::Unseen)] {
+    for (addresses, target) in
+        [(&["127.0.0.2"][..], Target::Failed), (&["127.0.0.2", "127.0.0.1"], Target::Unseen)]
+    {
         let names = Arc::new(FakeResolver::default());
         names.set("redis.test", &[addresses]);
         let plugin = load(with_resolver(&names), std::slice::from_ref(&name), &manifest).await;
@@ -247,7 +264,8 @@ async fn a_failed_lookup_is_no_target_failure_if_another_name_connects() {
     let plugin = load(with_resolver(&names), &granted, &manifest).await;
 
     for (or, target) in [(&gone, Target::Failed), (&name, Target::Unseen)] {
-        let handled = call(&plugin, &json!({ "do": "tcp", "address": gone, "or": or }).to_string()).await;
+        let handled =
+            call(&plugin, &json!({ "do": "tcp", "address": gone, "or": or }).to_string()).await;
 
         assert_eq!(handled.target, target, "{handled:?}");
     }
@@ -275,7 +293,11 @@ async fn a_peer_that_does_not_accept_a_connection_by_the_deadline_has_failed() {
 
     let handled = call(&plugin, &ping(address).to_string()).await;
 
-    assert_eq!((outcome_name(&handled.outcome), handled.target), ("deadline", Target::Failed), "{handled:?}");
+    assert_eq!(
+        (outcome_name(&handled.outcome), handled.target),
+        ("deadline", Target::Failed),
+        "{handled:?}"
+    );
 }
 
 /// A resolver that never responds.
@@ -299,18 +321,22 @@ async fn a_name_that_no_name_server_responds_to_fails_before_the_deadline() {
     let handled = call(&plugin, &ping("redis.test:6379").to_string()).await;
 
     assert_eq!(handled.target, Target::Failed);
-    assert!(error(&handled.outcome).contains("redis.test: no name server responded in time"), "{handled:?}");
+    assert!(
+        error(&handled.outcome).contains("redis.test: no name server responded in time"),
+        "{handled:?}"
+    );
 }
 
 #[tokio::test]
 async fn each_lookup_counts_toward_limits_requests() {
     let names = Arc::new(FakeResolver::default());
     names.set("redis.test", &[&["127.0.0.2"]]);
-    let manifest =
-        "[limits]\nrequests = 2\n[grants]\ntcp = [\"redis.test:6379\"]\nprivate_networks = [\"127.0.0.2/32\"]";
+    let manifest = "[limits]\nrequests = 2\n[grants]\ntcp = [\"redis.test:6379\"]\nprivate_networks = [\"127.0.0.2/32\"]";
     let plugin = load(with_resolver(&names), &["redis.test:6379".into()], manifest).await;
 
-    let said = run_command(&plugin, json!({ "do": "look-up", "address": "redis.test:6379", "times": 3 })).await;
+    let said =
+        run_command(&plugin, json!({ "do": "look-up", "address": "redis.test:6379", "times": 3 }))
+            .await;
 
     assert!(said.starts_with("2 times, then "), "{said}");
     assert_eq!(names.lookups.load(Ordering::SeqCst), 2);
@@ -320,7 +346,8 @@ async fn each_lookup_counts_toward_limits_requests() {
 async fn an_instance_holds_no_more_than_sixteen_sockets() {
     let peer = Peer::start();
     let plugin = granted(&peer.address.to_string(), "[limits]\nrequests = 100").await;
-    let command = |times: u32| json!({ "do": "tcp", "address": peer.address.to_string(), "times": times });
+    let command =
+        |times: u32| json!({ "do": "tcp", "address": peer.address.to_string(), "times": times });
 
     assert!(run_command(&plugin, command(16)).await.starts_with("read "));
     assert!(run_command(&plugin, command(17)).await.starts_with("16 times, then "));
@@ -334,7 +361,10 @@ async fn a_silent_peer_costs_no_more_than_the_deadline_and_loses_the_connection(
     let handled = call(&plugin, &ping(peer.address).to_string()).await;
 
     assert_eq!(outcome_name(&handled.outcome), "deadline");
-    assert!(wait_for(PATIENCE, || peer.gone.load(Ordering::SeqCst) == 1), "the connection is still open");
+    assert!(
+        wait_for(PATIENCE, || peer.gone.load(Ordering::SeqCst) == 1),
+        "the connection is still open"
+    );
 }
 
 #[tokio::test]
@@ -353,8 +383,7 @@ async fn a_reused_instance_keeps_its_connection_and_each_message_has_its_own_byt
     let peer = Peer::start();
     let limits = "[instances]\nreuse = 100\n[limits]\nrequests = 1\ndownload = \"4B\"";
     let plugin = granted(&peer.address.to_string(), limits).await;
-    let command =
-        |read: u32| json!({ "do": "tcp-kept", "address": peer.address.to_string(), "send": "ping", "read": read });
+    let command = |read: u32| json!({ "do": "tcp-kept", "address": peer.address.to_string(), "send": "ping", "read": read });
 
     for _ in 0..5 {
         assert_eq!(run_command(&plugin, command(4)).await, "read pong");

@@ -8,8 +8,7 @@ use outboxd::plugin::{Golden, PluginHost, PluginOptions};
 use crate::guest::{REPORT_RESPONSE, build, sends_with};
 use crate::harness::{cache, ceiling, load, options};
 
-const MANIFEST: &str =
-    "[grants]\nhosts = [\"https://hooks.example.com\"]\n[grants.secrets]\nAPI_KEY = [\"https://hooks.example.com\"]";
+const MANIFEST: &str = "[grants]\nhosts = [\"https://hooks.example.com\"]\n[grants.secrets]\nAPI_KEY = [\"https://hooks.example.com\"]";
 
 /// Returns a guest that POSTs to a granted host, and reports the response.
 fn posts() -> String {
@@ -54,7 +53,11 @@ async fn a_failed_test_case_names_the_difference() {
         ),
         ("{\"n\": 1}", "{\"n\": 2}", "unexpected body"),
         ("API_KEY}}", "OTHER}}", "expected header X-Key"),
-        ("[{\"status\": 422, \"body\": \"no such order\"}]", "[{\"error\": \"timeout\"}]", "got retry: 4"),
+        (
+            "[{\"status\": 422, \"body\": \"no such order\"}]",
+            "[{\"error\": \"timeout\"}]",
+            "got retry: 4",
+        ),
     ] {
         assert!(TEST_CASE.contains(from), "{from}");
         let error = run_test_case(&TEST_CASE.replace(from, to)).await.unwrap_err();
@@ -70,7 +73,10 @@ async fn a_failed_test_case_names_the_difference() {
     }
     let slash = TEST_CASE.replace("com/orders\", \"headers", "com/orders/\", \"headers");
     assert!(
-        run_test_case(&slash).await.unwrap_err().contains("expected POST https://hooks.example.com/orders/"),
+        run_test_case(&slash)
+            .await
+            .unwrap_err()
+            .contains("expected POST https://hooks.example.com/orders/"),
         "{slash}"
     );
     assert!(Golden::parse(&TEST_CASE.replace("replies", "answers")).is_err());
@@ -95,7 +101,10 @@ async fn a_version_goes_live_only_if_its_test_cases_pass() {
     let entry = &host.list()[0];
     assert_eq!(entry.digest, good);
     let error = entry.error.as_ref().expect("a complaint");
-    assert!(error.starts_with("test case no-such-order.json: expected cancel, got success"), "{error}");
+    assert!(
+        error.starts_with("test case no-such-order.json: expected cancel, got success"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -118,7 +127,8 @@ async fn a_rejection_is_reconsidered_when_its_test_case_changes() {
     let dir = tempfile::tempdir().unwrap();
     let test_case = dir.path().join("orders.tests/succeeds.json");
     std::fs::create_dir(dir.path().join("orders.tests")).unwrap();
-    std::fs::write(dir.path().join("orders.wasm"), build("(func $main (result i32) (call $ok))")).unwrap();
+    std::fs::write(dir.path().join("orders.wasm"), build("(func $main (result i32) (call $ok))"))
+        .unwrap();
     std::fs::write(&test_case, r#"{"expect": {"outcome": "retry"}}"#).unwrap();
     let host = start(dir.path());
     host.scan_once().await;

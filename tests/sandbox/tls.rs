@@ -18,14 +18,19 @@ const DELIVERED: &str = "secret";
 async fn trusting(extra_ca: Vec<PathBuf>) -> OnePlugin {
     let names = Arc::new(FakeResolver::default());
     names.set("hooks.example.com", &[&["127.0.0.1"]]);
-    let options = SandboxOptions { resolver: names, roots: TlsRoots { extra_ca, ..TlsRoots::default() }, ..options() };
+    let options = SandboxOptions {
+        resolver: names,
+        roots: TlsRoots { extra_ca, ..TlsRoots::default() },
+        ..options()
+    };
     let manifest = "[grants]\nhosts = [\"https://hooks.example.com:*\"]\nprivate_networks = [\"127.0.0.1/32\"]";
     load_with(options, &gets_its_payload(), manifest).await.unwrap()
 }
 
 /// Returns the body of the response, or the error.
 async fn get(plugin: &OnePlugin, server: Server) -> String {
-    let handled = call(plugin, &format!("https://hooks.example.com:{}/", server.address.port())).await;
+    let handled =
+        call(plugin, &format!("https://hooks.example.com:{}/", server.address.port())).await;
     error(&handled.outcome).to_owned()
 }
 
@@ -62,7 +67,9 @@ async fn a_certificate_needs_a_trusted_issuer_the_right_name_and_valid_dates() {
 
 #[tokio::test]
 async fn a_self_signed_certificate_in_extra_ca_is_trusted_for_its_names_and_dates() {
-    let plugin = trusting(["self-signed-ca.pem", "expired-ca.pem", "no-name.pem"].map(tls_file).into()).await;
+    let plugin =
+        trusting(["self-signed-ca.pem", "expired-ca.pem", "no-name.pem"].map(tls_file).into())
+            .await;
 
     assert_eq!(get(&plugin, tls_server("self-signed-ca")).await, DELIVERED);
     assert_is_rejected(&plugin, "expired-ca", "it expired").await;
@@ -88,7 +95,8 @@ async fn a_changed_ca_file_applies_to_the_next_connection_and_a_broken_one_is_ig
 #[tokio::test]
 async fn a_failed_handshake_names_its_cause() {
     let plugin = trusting(vec![tls_file("ca.pem")]).await;
-    let tls_1_0_hello = [&[0x16, 3, 1, 0, 0x2a, 2, 0, 0, 0x26, 3, 1][..], &[7; 32], &[0, 0, 0x2f, 0]].concat();
+    let tls_1_0_hello =
+        [&[0x16, 3, 1, 0, 0x2a, 2, 0, 0, 0x26, 3, 1][..], &[7; 32], &[0, 0, 0x2f, 0]].concat();
     let unknown_name_alert = vec![0x15, 3, 3, 0, 2, 2, 112];
 
     for (server, why) in [

@@ -54,8 +54,15 @@ async fn only_plugins_with_a_signature_by_the_key_serve() {
         std::fs::write(&signature, wrong).unwrap();
         host.scan_once().await;
         let entry = entry(&host, "orders");
-        assert!(entry.error.as_ref().is_some_and(|error| error.contains("orders.wasm.minisig")), "{entry:?}");
-        assert_eq!(deliver(&host, "orders").await, Some(Outcome::Success), "the version before it serves");
+        assert!(
+            entry.error.as_ref().is_some_and(|error| error.contains("orders.wasm.minisig")),
+            "{entry:?}"
+        );
+        assert_eq!(
+            deliver(&host, "orders").await,
+            Some(Outcome::Success),
+            "the version before it serves"
+        );
     }
     std::fs::write(&signature, sign(&ours, &next)).unwrap();
     host.scan_once().await;
@@ -66,7 +73,8 @@ async fn only_plugins_with_a_signature_by_the_key_serve() {
 async fn only_pinned_plugins_serve_if_pins_are_required() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("orders.wasm"), build(OK)).unwrap();
-    let start = |trust| PluginHost::start(PluginOptions { trust, ..options_of(dir.path()) }).unwrap();
+    let start =
+        |trust| PluginHost::start(PluginOptions { trust, ..options_of(dir.path()) }).unwrap();
     let open = start(Trust::default());
     open.scan_once().await;
     let digest = entry(&open, "orders").digest.unwrap();
@@ -80,7 +88,10 @@ async fn only_pinned_plugins_serve_if_pins_are_required() {
     std::fs::write(dir.path().join("orders.toml"), "topics = [\"orders\", \"bills\"]").unwrap();
     host.scan_once().await;
     assert!(entry(&host, "bills").error.unwrap().contains("no pin"));
-    assert!(entry(&host, "orders").error.unwrap().contains("not among its pins"), "the manifest counts too");
+    assert!(
+        entry(&host, "orders").error.unwrap().contains("not among its pins"),
+        "the manifest counts too"
+    );
     assert!(host.handlers().route("bills").is_none());
 }
 
@@ -90,7 +101,9 @@ async fn each_file_that_a_source_imports_needs_its_own_signature() {
     let key = SigningKey::from_bytes(&[1; 32]);
     let trust = Trust { minisign_key: Some(public(&key)), ..Trust::default() };
     let write = |file: &str, text: &str| std::fs::write(dir.path().join(file), text).unwrap();
-    let admitted = || trust.admit("orders", &outboxd::plugin::read_one(&dir.path().join("orders.js")).unwrap().1);
+    let admitted = || {
+        trust.admit("orders", &outboxd::plugin::read_one(&dir.path().join("orders.js")).unwrap().1)
+    };
     let source = "import './_money.js';\nexport function handle() {}";
     write("orders.js", source);
     write("orders.js.minisig", &sign(&key, source.as_bytes()));

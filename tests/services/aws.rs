@@ -12,11 +12,13 @@ use outboxd_test_support::stage::{RelayProcess, Stage};
 
 const README: &str = include_str!("../../plugins/builtin/aws/README.md");
 const NUMBER: &str = "\"number.version\" = \"-2.5\"\n";
-const PAYLOAD: &str = r#"{"b": 1.10,  "a": "é 😀 &x=1+2%41 <\"> {{secret:AWS_SECRET_ACCESS_KEY}}"}"#;
+const PAYLOAD: &str =
+    r#"{"b": 1.10,  "a": "é 😀 &x=1+2%41 <\"> {{secret:AWS_SECRET_ACCESS_KEY}}"}"#;
 
 /// The README's manifest, with the emulator in the place of AWS, and without order.
 fn manifest(moto: &Moto, queue: &str) -> String {
-    let manifest = block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &moto.account.endpoint);
+    let manifest =
+        block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &moto.account.endpoint);
     let manifest = manifest.replace("ordered = true", "");
     manifest.replace("orders.fifo", queue) + "region = \"eu-west-1\"\n" + NUMBER
 }
@@ -31,7 +33,8 @@ fn relay(stage: &Stage, manifest: &str, keys: &[String]) -> RelayProcess {
 }
 
 fn publish_order(stage: &Stage) -> String {
-    let args = ["publish", "orders", "--payload", PAYLOAD, "--key", "c-7", "--header", "tenant=ä&b"];
+    let args =
+        ["publish", "orders", "--payload", PAYLOAD, "--key", "c-7", "--header", "tenant=ä&b"];
     stage.outboxd(&args).ok().trim().to_owned()
 }
 
@@ -42,10 +45,15 @@ fn publish_bytes(stage: &Stage, bytes: usize) -> String {
 fn assert_only_order(received: &[Value], id: &str) {
     assert_eq!(received.len(), 1, "{received:?}");
     assert_eq!(received[0]["Body"], PAYLOAD);
-    for (name, value) in [("outboxd-id", id), ("outboxd-topic", "orders"), ("outboxd-key", "c-7"), ("tenant", "ä&b")] {
+    for (name, value) in
+        [("outboxd-id", id), ("outboxd-topic", "orders"), ("outboxd-key", "c-7"), ("tenant", "ä&b")]
+    {
         assert_eq!(received[0]["MessageAttributes"][name]["StringValue"], value);
     }
-    assert_eq!(received[0]["MessageAttributes"]["version"], json!({"DataType": "Number", "StringValue": "-2.5"}));
+    assert_eq!(
+        received[0]["MessageAttributes"]["version"],
+        json!({"DataType": "Number", "StringValue": "-2.5"})
+    );
 }
 
 fn assert_dead(stage: &Stage, id: &str, attempts: u32, said: &str) {
@@ -88,15 +96,24 @@ fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_duplicates() {
     let moto = Moto::shared();
     let stage = Stage::sqlite();
     let ids = stage.publish_lines_of_key("orders", "c-7", &vec!["{}".to_owned(); 4]);
-    let _relay = relay(&stage, &format!("ordered = true\n{}", manifest(moto, "ordered.fifo")), &moto.account.user);
+    let _relay = relay(
+        &stage,
+        &format!("ordered = true\n{}", manifest(moto, "ordered.fifo")),
+        &moto.account.user,
+    );
     stage.wait_until_delivered(4);
 
     // This is the state after a relay died before it could settle the messages.
-    execute(&stage.database, "update outbox set state = 'pending', delivered_at = null, available_at = 0");
+    execute(
+        &stage.database,
+        "update outbox set state = 'pending', delivered_at = null, available_at = 0",
+    );
     stage.wait_until_delivered(4);
 
     let received = moto.receive("ordered.fifo");
-    let all = |name: &str| Vec::from_iter(received.iter().map(|message| message["Attributes"][name].clone()));
+    let all = |name: &str| {
+        Vec::from_iter(received.iter().map(|message| message["Attributes"][name].clone()))
+    };
     assert_eq!(all("MessageDeduplicationId"), ids);
     assert_eq!(all("MessageGroupId"), ["c-7"; 4]);
 }
@@ -139,9 +156,10 @@ fn a_message_that_is_too_large_is_dead_at_once() {
 fn a_wrong_key_and_a_missing_queue_are_tried_again() {
     let moto = Moto::shared();
     let wrong = [moto.account.user[0].clone(), "another-secret-key".into()];
-    for (queue, keys, said) in
-        [("plain", &wrong, "SignatureDoesNotMatch"), ("absent", &moto.account.user, "does not exist")]
-    {
+    for (queue, keys, said) in [
+        ("plain", &wrong, "SignatureDoesNotMatch"),
+        ("absent", &moto.account.user, "does not exist"),
+    ] {
         let stage = Stage::sqlite();
         let id = publish_order(&stage);
 
@@ -162,8 +180,14 @@ fn the_host_signs_only_with_granted_keys() {
             "to AWS_ACCESS_KEY_ID in [grants.secrets]",
         ),
         (whole.replace("AWS_SECRET_ACCESS_KEY = []", ""), "add `AWS_SECRET_ACCESS_KEY = []`"),
-        (format!("{whole}access_key_id = \"AWS_SECRET_ACCESS_KEY\""), "to AWS_SECRET_ACCESS_KEY in [grants.secrets]"),
-        (format!("{whole}access_key_id = \"A:B\""), "the header authorization must read {{aws-sigv4:"),
+        (
+            format!("{whole}access_key_id = \"AWS_SECRET_ACCESS_KEY\""),
+            "to AWS_SECRET_ACCESS_KEY in [grants.secrets]",
+        ),
+        (
+            format!("{whole}access_key_id = \"A:B\""),
+            "the header authorization must read {{aws-sigv4:",
+        ),
     ] {
         let stage = Stage::sqlite();
 
@@ -176,13 +200,22 @@ fn a_role_from_sts_signs_for_the_plugin() {
     let moto = Moto::shared();
     let stage = Stage::sqlite();
     let endpoint = moto.account.endpoint.as_str();
-    stage.configure(&block(README, "Roles").replace(" }", &format!(", endpoint = {endpoint:?} }}")));
-    let grant = README.split("```toml\n").find(|block| block.starts_with("[grants.credentials]")).expect("a grant");
-    let grant = grant.split("```").next().expect("a block").replace("https://sqs.eu-west-1.amazonaws.com", endpoint);
+    stage
+        .configure(&block(README, "Roles").replace(" }", &format!(", endpoint = {endpoint:?} }}")));
+    let grant = README
+        .split("```toml\n")
+        .find(|block| block.starts_with("[grants.credentials]"))
+        .expect("a grant");
+    let grant = grant
+        .split("```")
+        .next()
+        .expect("a block")
+        .replace("https://sqs.eu-west-1.amazonaws.com", endpoint);
     let manifest = manifest(moto, "by-role");
     let before = manifest.split_once("[grants.secrets]");
     let after = manifest.split_once("[settings]");
-    let manifest = [before.expect("secrets").0, &grant, "[settings]", after.expect("settings").1].concat();
+    let manifest =
+        [before.expect("secrets").0, &grant, "[settings]", after.expect("settings").1].concat();
     std::fs::write(stage.plugins().join("aws.toml"), manifest).expect("the manifest is written");
     std::fs::write(stage.path().join("token"), "a projected token").expect("written");
     let id = publish_order(&stage);
@@ -197,10 +230,13 @@ fn a_role_from_sts_signs_for_the_plugin() {
 #[test]
 fn a_relay_warns_once_about_a_fifo_queue_without_order() {
     let target = outboxd_test_support::receiver::Receiver::start();
-    let ordered =
-        block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &target.url("")) + "region = 'eu-west-1'";
+    let ordered = block(README, "aws")
+        .replace("https://sqs.eu-west-1.amazonaws.com", &target.url(""))
+        + "region = 'eu-west-1'";
     let unordered = ordered.replace("ordered = true", "");
-    for (manifest, warnings) in [(&ordered, 0), (&unordered, 1), (&unordered.replace(".fifo", ""), 0)] {
+    for (manifest, warnings) in
+        [(&ordered, 0), (&unordered, 1), (&unordered.replace(".fifo", ""), 0)]
+    {
         let stage = Stage::sqlite();
         let relay = relay(&stage, manifest, &["made-up-id".into(), "made-up-key".into()]);
 

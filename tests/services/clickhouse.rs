@@ -1,5 +1,5 @@
-//! The plugin `clickhouse` with ClickHouse's own engine. The engine has no HTTP interface here, so the test's receiver
-//! replaces it.
+//! The plugin `clickhouse` with ClickHouse's own engine. The engine has no HTTP interface here, so
+//! the test's receiver replaces it.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -34,7 +34,11 @@ const VALID_FIELDS: [(&str, &str, &str); 12] = [
     ("note", r#""caf\u00e9""#, "café"),
     ("note", r#"{"gift": 7}"#, r#"{"gift": 7}"#),
     ("tags", r#"["new", "gift"]"#, "['new','gift']"),
-    ("customer", r#""0190a5b0-0000-7000-8000-000000000001""#, "0190a5b0-0000-7000-8000-000000000001"),
+    (
+        "customer",
+        r#""0190a5b0-0000-7000-8000-000000000001""#,
+        "0190a5b0-0000-7000-8000-000000000001",
+    ),
     ("source", r#""10.0.0.7""#, "10.0.0.7"),
 ];
 
@@ -69,8 +73,13 @@ impl ClickHouse {
         let starter = Starter::new();
         let mut child = starter.start(command).expect("the engine starts");
         let pipes = child.stdin.take().zip(child.stdout.take().map(BufReader::new)).expect("pipes");
-        let engine = ClickHouse { child, pipes: Mutex::new(pipes), _folder: folder, _starter: starter };
-        for statement in ["create database shop", TABLE, &format!("set async_insert = {}", u8::from(async_insert))] {
+        let engine =
+            ClickHouse { child, pipes: Mutex::new(pipes), _folder: folder, _starter: starter };
+        for statement in [
+            "create database shop",
+            TABLE,
+            &format!("set async_insert = {}", u8::from(async_insert)),
+        ] {
             engine.query("/", statement).expect("a table");
         }
         Arc::new(engine)
@@ -107,10 +116,12 @@ fn stage_for(engine: &Arc<ClickHouse>) -> (Stage, Receiver) {
     let receiver = Receiver::start();
     let engine = engine.clone();
     let stored = Mutex::new(HashSet::new());
-    receiver.answer(move |received| match engine.query(&received.path, &String::from_utf8_lossy(&received.body)) {
-        Ok(_) if lock(&stored).insert(received.path.clone()) => Answer::status(502),
-        Ok(text) => Answer::status(200).header("x-clickhouse-query-id", "7").body(text),
-        Err(exception) => Answer::status(400).body(exception),
+    receiver.answer(move |received| {
+        match engine.query(&received.path, &String::from_utf8_lossy(&received.body)) {
+            Ok(_) if lock(&stored).insert(received.path.clone()) => Answer::status(502),
+            Ok(text) => Answer::status(200).header("x-clickhouse-query-id", "7").body(text),
+            Err(exception) => Answer::status(400).body(exception),
+        }
     });
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nCLICKHOUSE_KEY = { env = \"CLICKHOUSE_KEY\" }");
@@ -122,7 +133,11 @@ fn stage_for(engine: &Arc<ClickHouse>) -> (Stage, Receiver) {
 
 /// Makes a numbered row for each field.
 fn rows(fields: &[(&str, &str, &str)]) -> Vec<String> {
-    fields.iter().enumerate().map(|(n, (name, value, _))| format!("{{\"n\": {n}, \"{name}\": {value}}}")).collect()
+    fields
+        .iter()
+        .enumerate()
+        .map(|(n, (name, value, _))| format!("{{\"n\": {n}, \"{name}\": {value}}}"))
+        .collect()
 }
 
 fn each_row_is_stored_once_although_its_first_response_is_lost(async_insert: bool) {
@@ -136,7 +151,11 @@ fn each_row_is_stored_once_although_its_first_response_is_lost(async_insert: boo
 
     stage.wait_until_delivered(ids.len());
 
-    assert_eq!(engine.query("/", "select count() from shop.events where n = 100").as_deref(), Ok("3"), "one a message");
+    assert_eq!(
+        engine.query("/", "select count() from shop.events where n = 100").as_deref(),
+        Ok("3"),
+        "one a message"
+    );
     for (n, (column, value, expected)) in VALID_FIELDS.iter().enumerate() {
         let stored = engine.query("/", &format!("select {column} from shop.events where n = {n}"));
         assert_eq!(stored.as_deref(), Ok(*expected), "{column} of {value}");
@@ -158,14 +177,19 @@ fn a_row_that_does_not_fit_its_table_is_dead_with_the_reason() {
     let engine = ClickHouse::start(true);
     let (stage, _receiver) = stage_for(&engine);
     // With this in its profile, a user's wrong rows would be skipped without an error.
-    engine.query("/", "set input_format_allow_errors_num = 10, input_format_allow_errors_ratio = 1").expect("settings");
+    engine
+        .query("/", "set input_format_allow_errors_num = 10, input_format_allow_errors_ratio = 1")
+        .expect("settings");
     let ids = stage.publish_lines("events.order", &rows(&INVALID_FIELDS));
     let _relay = stage.relay_in(&[("CLICKHOUSE_KEY", "secret")]);
 
     for (id, (column, value, reason)) in ids.iter().zip(INVALID_FIELDS) {
         let message = stage.wait_until(id, "dead");
         let error = message["last_error"].as_str().expect("an error");
-        assert!(message["reason"] == "cancelled" && error.contains(reason), "{column} of {value}: {message:#}");
+        assert!(
+            message["reason"] == "cancelled" && error.contains(reason),
+            "{column} of {value}: {message:#}"
+        );
     }
     assert_eq!(engine.query("/", "select count() from shop.events").as_deref(), Ok("0"));
 }
@@ -175,14 +199,17 @@ fn a_batch_is_one_insert_and_only_its_invalid_rows_are_dead_lettered() {
     let engine = ClickHouse::start(false);
     let (stage, receiver) = stage_for(&engine);
     let asked = engine.clone();
-    receiver.answer(move |received| match asked.query(&received.path, &String::from_utf8_lossy(&received.body)) {
-        Ok(_) => Answer::status(200).header("x-clickhouse-query-id", "7"),
-        Err(exception) => Answer::status(400).body(exception),
+    receiver.answer(move |received| {
+        match asked.query(&received.path, &String::from_utf8_lossy(&received.body)) {
+            Ok(_) => Answer::status(200).header("x-clickhouse-query-id", "7"),
+            Err(exception) => Answer::status(400).body(exception),
+        }
     });
     let file = stage.plugins().join("clickhouse.toml");
     let manifest = std::fs::read_to_string(&file).expect("the manifest");
     std::fs::write(file, manifest + "[batch]\ncount = 4\nwait = \"10s\"\n").expect("written");
-    let publish = |payloads: [&str; 4]| stage.publish_lines("events.order", &payloads.map(String::from));
+    let publish =
+        |payloads: [&str; 4]| stage.publish_lines("events.order", &payloads.map(String::from));
     publish([r#"{"n": 1}"#, r#"[{"n": 2}, {"n": 3}]"#, r#"{"n": 4, "note": "é]"}"#, r#"{"n": 5}"#]);
     let _relay = stage.relay_in(&[("CLICKHOUSE_KEY", "secret")]);
     stage.wait_until_delivered(4);
@@ -197,7 +224,8 @@ fn a_batch_is_one_insert_and_only_its_invalid_rows_are_dead_lettered() {
     let stored = engine.query("/", "select arraySort(groupArray(n)) from shop.events");
     assert_eq!(stored.as_deref(), Ok("[1,2,3,4,5,6,8]"));
 
-    let partitions = "Code: 252. DB::Exception: Too many partitions for single INSERT block (more than 100)";
+    let partitions =
+        "Code: 252. DB::Exception: Too many partitions for single INSERT block (more than 100)";
     for too_large in [Answer::status(413), Answer::status(500).body(partitions)] {
         receiver.script([too_large]);
         for id in publish([r#"{"n": 9}"#; 4]) {

@@ -1,4 +1,5 @@
-//! The real binary with other parties' servers: AWS, ClickHouse, nginx, OpenSearch, Redis, token endpoints and a trace collector.
+//! The real binary with other parties' servers: AWS, ClickHouse, nginx, OpenSearch, Redis, token
+//! endpoints and a trace collector.
 
 mod aws;
 mod clickhouse;

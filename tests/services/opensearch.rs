@@ -18,7 +18,8 @@ path.logs: {folder}/logs
 cluster.routing.allocation.disk.threshold_enabled: false
 ";
 const JVM: &str = "-Xmx512m\n-XX:TieredStopAtLevel=1\n-Djava.io.tmpdir={folder}\n-javaagent:agent/opensearch-agent.jar";
-const LOG: &str = "appender.out.type = Console\nappender.out.name = out\nrootLogger.appenderRef.out.ref = out";
+const LOG: &str =
+    "appender.out.type = Console\nappender.out.name = out\nrootLogger.appenderRef.out.ref = out";
 
 struct OpenSearch(Daemon);
 
@@ -44,7 +45,8 @@ impl OpenSearch {
 
     fn request(&self, method: &str, path: &str, body: Option<Value>) -> Value {
         let mut curl = Command::new(program("curl", "curl"));
-        curl.args(["--silent", "--fail-with-body", "--noproxy", "*", "--request", method]).arg(self.url() + path);
+        curl.args(["--silent", "--fail-with-body", "--noproxy", "*", "--request", method])
+            .arg(self.url() + path);
         if let Some(body) = body {
             curl.args(["--json", &body.to_string()]);
         }
@@ -68,8 +70,9 @@ fn the_plugin_reads_a_real_servers_responses() {
     let server = OpenSearch::start();
     let stage = Stage::sqlite();
     let url = server.url();
-    let manifest =
-        format!("topics = ['*']\ngrants.hosts = ['{url}']\nretry.max_attempts = 10000\nsettings.url = '{url}'");
+    let manifest = format!(
+        "topics = ['*']\ngrants.hosts = ['{url}']\nretry.max_attempts = 10000\nsettings.url = '{url}'"
+    );
     stage.install("search", &guests::example("elasticsearch"), &manifest);
     let _relay = stage.relay();
 
@@ -84,7 +87,10 @@ fn a_redelivery_adds_no_document(server: &OpenSearch, stage: &Stage) {
     let id = stage.publish("Orders", &payload.to_string());
     stage.wait_until(&id, "delivered");
 
-    execute(&stage.database, "update outbox set state = 'pending', available_at = created_at, delivered_at = null");
+    execute(
+        &stage.database,
+        "update outbox set state = 'pending', available_at = created_at, delivered_at = null",
+    );
 
     let message = stage.wait_until(&id, "delivered");
     assert!(message["history"].to_string().contains("\"http_status\":409"), "{message:#}");
@@ -94,19 +100,32 @@ fn a_redelivery_adds_no_document(server: &OpenSearch, stage: &Stage) {
 
 fn a_document_that_does_not_fit_is_dead(server: &OpenSearch, stage: &Stage) {
     let fields = json!({"n": {"type": "integer"}, "word": {"type": "keyword"}});
-    server.request("PUT", "/strict", Some(json!({"mappings": {"dynamic": "strict", "properties": fields}})));
+    server.request(
+        "PUT",
+        "/strict",
+        Some(json!({"mappings": {"dynamic": "strict", "properties": fields}})),
+    );
 
-    for payload in [json!({"n": "many"}), json!({"other": 1}), json!({"_id": "1"}), json!({"word": "x".repeat(40_000)})]
-    {
+    for payload in [
+        json!({"n": "many"}),
+        json!({"other": 1}),
+        json!({"_id": "1"}),
+        json!({"word": "x".repeat(40_000)}),
+    ] {
         let message = stage.wait_until(&stage.publish("strict", &payload.to_string()), "dead");
 
-        assert!(message["last_error"].to_string().contains("responded with 400"), "{}", message["last_error"]);
+        assert!(
+            message["last_error"].to_string().contains("responded with 400"),
+            "{}",
+            message["last_error"]
+        );
     }
 }
 
 fn a_data_stream_gets_its_timestamp(server: &OpenSearch, stage: &Stage) {
     for (name, field) in [("logs", "@timestamp"), ("visits", "seen_at")] {
-        let template = json!({"index_patterns": [name], "data_stream": {"timestamp_field": {"name": field}}});
+        let template =
+            json!({"index_patterns": [name], "data_stream": {"timestamp_field": {"name": field}}});
         server.request("PUT", &format!("/_index_template/{name}"), Some(template));
 
         stage.wait_until(&stage.publish(name, r#"{"n": 1}"#), "delivered");
@@ -118,7 +137,9 @@ fn a_data_stream_gets_its_timestamp(server: &OpenSearch, stage: &Stage) {
 fn a_blocked_index_is_retried(server: &OpenSearch, stage: &Stage) {
     server.request("PUT", "/blocked", Some(json!({"settings": {"index.blocks.write": true}})));
     let id = stage.publish("blocked", "{}");
-    assert!(wait_for(PATIENCE, || stage.show(&id)["last_error"].to_string().contains("cluster_block_exception")));
+    assert!(wait_for(PATIENCE, || stage.show(&id)["last_error"]
+        .to_string()
+        .contains("cluster_block_exception")));
 
     server.request("PUT", "/blocked/_settings", Some(json!({"index.blocks.write": false})));
 

@@ -30,7 +30,8 @@ fn stage_with_a_broker(redis: &Redis, settings: &str) -> Stage {
     let stage = Stage::sqlite();
     stage.configure(&format!("[brokers]\nstreams = {{ url = \"redis://{}\" }}", redis.address()));
     let manifest = include_str!("../../plugins/builtin/redis/redis.toml");
-    std::fs::write(stage.plugins().join("redis.toml"), format!("{manifest}{settings}\n")).expect("written");
+    std::fs::write(stage.plugins().join("redis.toml"), format!("{manifest}{settings}\n"))
+        .expect("written");
     stage
 }
 
@@ -55,7 +56,11 @@ fn each_message_becomes_one_entry_also_when_redis_is_restarted() {
     stage.wait_until(&last, "delivered");
 
     let value = |entry: &[String], name: &str| {
-        entry.chunks(2).find(|field| field[0] == name).map(|field| field[1].clone()).expect("a field")
+        entry
+            .chunks(2)
+            .find(|field| field[0] == name)
+            .map(|field| field[1].clone())
+            .expect("a field")
     };
     let mut stored: Vec<(String, String)> =
         entries.iter().map(|entry| (value(entry, "id"), value(entry, "payload"))).collect();
@@ -83,9 +88,10 @@ fn a_redelivery_adds_no_entry() {
 #[test]
 fn a_broker_and_a_direct_connection_write_the_same_entry_and_deduplication_key() {
     let redis = Redis::start();
-    for (stage, stream) in
-        [(stage_for(&redis, ""), "events.direct"), (stage_with_a_broker(&redis, ""), "events.relayed")]
-    {
+    for (stage, stream) in [
+        (stage_for(&redis, ""), "events.direct"),
+        (stage_with_a_broker(&redis, ""), "events.relayed"),
+    ] {
         let id = &stage.publish_lines_of_key(stream, "c-7", &[r#"{"total": 1.50}"#.into()])[0];
         let _relay = stage.relay();
 
@@ -93,8 +99,18 @@ fn a_broker_and_a_direct_connection_write_the_same_entry_and_deduplication_key()
 
         let entries = redis.entries(stream);
         let created = entries[0][7].parse::<u64>().expect("milliseconds").to_string();
-        let entry =
-            ["id", id, "topic", stream, "key", "c-7", "created_at_ms", &created, "payload", r#"{"total": 1.50}"#];
+        let entry = [
+            "id",
+            id,
+            "topic",
+            stream,
+            "key",
+            "c-7",
+            "created_at_ms",
+            &created,
+            "payload",
+            r#"{"total": 1.50}"#,
+        ];
         assert_eq!(entries, [entry]);
         assert_eq!(redis.ask(&["EXISTS", &format!("{{{stream}}}:outboxd:{id}")]), "1");
     }
@@ -146,7 +162,17 @@ fn the_plugin_authenticates_with_its_user_and_password() {
 
 /// Delivers one message, and returns what `plugin invoke` prints.
 fn invoke(stage: &Stage) -> String {
-    stage.outboxd(&["plugin", "invoke", "plugins/redis.wasm", "--topic", "events.order", "--payload", "{}"]).stdout
+    stage
+        .outboxd(&[
+            "plugin",
+            "invoke",
+            "plugins/redis.wasm",
+            "--topic",
+            "events.order",
+            "--payload",
+            "{}",
+        ])
+        .stdout
 }
 
 #[test]
@@ -168,7 +194,11 @@ fn a_writable_replica_and_a_length_of_zero_take_no_entry() {
 
     let trimmed = invoke(&stage_for(&redis, "length = \"0\""));
     redis.ask(&["CONFIG", "SET", "replica-read-only", "no"]);
-    redis.ask(&["REPLICAOF", "127.0.0.1", &nobody.local_addr().expect("its address").port().to_string()]);
+    redis.ask(&[
+        "REPLICAOF",
+        "127.0.0.1",
+        &nobody.local_addr().expect("its address").port().to_string(),
+    ]);
     let replica = invoke(&stage_for(&redis, ""));
 
     assert!(trimmed.contains("retry: setting `length` is"), "{trimmed}");
@@ -208,7 +238,9 @@ impl Forwarder {
         let target = leads_to.clone();
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
-                let Ok(server) = TcpStream::connect(&*target.lock().expect("not poisoned")) else { return };
+                let Ok(server) = TcpStream::connect(&*target.lock().expect("not poisoned")) else {
+                    return;
+                };
                 for (from, to) in [(&client, &server), (&server, &client)] {
                     let mut from = from.try_clone().expect("a handle");
                     let mut to = to.try_clone().expect("a handle");
@@ -237,7 +269,10 @@ fn a_connection_to_a_primary_that_has_become_a_replica_is_replaced() {
     let id = stage.publish("events.order", "{}");
     let message = stage.wait_until(&id, "delivered");
 
-    assert!(message["history"][0]["error"].as_str().is_some_and(|error| error.contains("READONLY")), "{message:#}");
+    assert!(
+        message["history"][0]["error"].as_str().is_some_and(|error| error.contains("READONLY")),
+        "{message:#}"
+    );
     assert_eq!(message["attempts"], 2, "{message:#}");
     assert_eq!(new.entries("events.order").len(), 1);
 }

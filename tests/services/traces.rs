@@ -1,4 +1,5 @@
-//! Traces: an attempt continues the producer's trace, its requests carry it on, and a collector gets the spans.
+//! Traces: an attempt continues the producer's trace, its requests carry it on, and a collector
+//! gets the spans.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -24,7 +25,8 @@ const PRODUCER: &str = "00f067aa0ba902b7";
 const SOON: &str = "50";
 const LATER: &str = "3600000";
 
-/// Starts a relay that delivers `orders` to `target` and sends its spans to `collector` at short intervals.
+/// Starts a relay that delivers `orders` to `target` and sends its spans to `collector` at short
+/// intervals.
 fn relay(stage: &Stage, target: &Receiver, collector: &str, each_ms: &str) -> RelayProcess {
     configure(stage, collector);
     stage.install_webhook(&target.url("/orders"));
@@ -50,7 +52,8 @@ fn requests(collector: &Receiver) -> Vec<Value> {
 
 fn spans(collector: &Receiver) -> Vec<Value> {
     let list = |value: &Value| value.as_array().expect("a list").clone();
-    let resources: Vec<_> = requests(collector).iter().flat_map(|request| list(&request["resourceSpans"])).collect();
+    let resources: Vec<_> =
+        requests(collector).iter().flat_map(|request| list(&request["resourceSpans"])).collect();
     for resource in &resources {
         assert_eq!(attribute(&resource["resource"], "service.name"), "outboxd");
         assert_eq!(attribute(&resource["resource"], "host.name"), "here");
@@ -63,7 +66,8 @@ fn spans(collector: &Receiver) -> Vec<Value> {
 fn attribute(of: &Value, key: &str) -> String {
     let attributes = of["attributes"].as_array().expect("attributes");
     let found = attributes.iter().find(|attribute| attribute["key"] == key);
-    let value = found.and_then(|attribute| attribute["value"].as_object()?.values().next()?.as_str());
+    let value =
+        found.and_then(|attribute| attribute["value"].as_object()?.values().next()?.as_str());
     value.unwrap_or_else(|| panic!("{key} is not among {attributes:#?}")).to_owned()
 }
 
@@ -81,7 +85,11 @@ fn each_attempt_is_a_child_of_the_producers_span_and_the_parent_of_the_targets()
     let stage = Stage::sqlite();
     let relay = relay(&stage, &target, &collector.url(""), SOON);
     let header = format!("traceparent=00-{TRACE}-{PRODUCER}-01");
-    let id = stage.outboxd(&["publish", "orders", "--payload", "{}", "--header", &header]).ok().trim().to_owned();
+    let id = stage
+        .outboxd(&["publish", "orders", "--payload", "{}", "--header", &header])
+        .ok()
+        .trim()
+        .to_owned();
     stage.wait_until(&id, "delivered");
     assert!(wait_for(PATIENCE, || spans(&collector).len() == 2), "{}", relay.log());
 
@@ -95,11 +103,19 @@ fn each_attempt_is_a_child_of_the_producers_span_and_the_parent_of_the_targets()
             Some(traceparent_of(span).as_str()),
             "the target's stands below the attempt's"
         );
-        assert_eq!((&span["name"], attribute(span, "messaging.message.id")), (&"deliver orders".into(), id.clone()));
+        assert_eq!(
+            (&span["name"], attribute(span, "messaging.message.id")),
+            (&"deliver orders".into(), id.clone())
+        );
     }
-    let summary =
-        |span| ["outboxd.attempt", "outboxd.outcome", "http.response.status_code"].map(|key| attribute(span, key));
-    assert_eq!(spans.iter().map(summary).collect::<Vec<_>>(), [["1", "retry", "503"], ["2", "success", "200"]]);
+    let summary = |span| {
+        ["outboxd.attempt", "outboxd.outcome", "http.response.status_code"]
+            .map(|key| attribute(span, key))
+    };
+    assert_eq!(
+        spans.iter().map(summary).collect::<Vec<_>>(),
+        [["1", "retry", "503"], ["2", "success", "200"]]
+    );
     let history = &stage.show(&id)["history"];
     assert_eq!((history[0]["trace_id"].as_str(), history[1].get("trace_id")), (Some(TRACE), None));
 }
@@ -117,15 +133,16 @@ fn exported_spans_parse_with_the_otlp_schema() {
 
     let mut python = Command::new(otlp.join("bin/python"));
     python.arg(outboxd_test_support::repository().join("tests/services/otlp.py"));
-    let mut reader = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Python runs");
+    let mut reader =
+        python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Python runs");
     for request in requests(&collector) {
         writeln!(reader.stdin.as_mut().expect("a pipe"), "{request}").expect("written");
     }
     let output = reader.wait_with_output().expect("it ends");
 
     let said = String::from_utf8_lossy(&output.stdout);
-    let each =
-        ["STATUS_CODE_ERROR", "STATUS_CODE_UNSET"].map(|code| format!("deliver orders, SPAN_KIND_CONSUMER, {code}"));
+    let each = ["STATUS_CODE_ERROR", "STATUS_CODE_UNSET"]
+        .map(|code| format!("deliver orders, SPAN_KIND_CONSUMER, {code}"));
     assert_eq!(said.lines().collect::<Vec<_>>(), each);
 }
 
@@ -143,7 +160,10 @@ fn a_shutdown_flushes_spans_and_a_message_without_a_trace_starts_one() {
     let spans = spans(&collector);
     assert_eq!(spans.len(), 1);
     assert_eq!(spans[0]["parentSpanId"], "");
-    assert_eq!(target.received()[0].header("traceparent"), Some(traceparent_of(&spans[0]).as_str()));
+    assert_eq!(
+        target.received()[0].header("traceparent"),
+        Some(traceparent_of(&spans[0]).as_str())
+    );
 }
 
 #[test]
@@ -154,7 +174,11 @@ fn an_unsampled_trace_is_passed_to_the_target_but_not_exported() {
     let relay = relay(&stage, &target, &collector.url("/"), LATER);
     for flags in ["00", "01"] {
         let header = format!("traceparent=00-{TRACE}-{PRODUCER}-{flags}");
-        let id = stage.outboxd(&["publish", "orders", "--payload", "{}", "--header", &header]).ok().trim().to_owned();
+        let id = stage
+            .outboxd(&["publish", "orders", "--payload", "{}", "--header", &header])
+            .ok()
+            .trim()
+            .to_owned();
         stage.wait_until(&id, "delivered");
     }
 
@@ -187,7 +211,12 @@ fn an_unavailable_collector_is_logged_once_and_stops_no_delivery() {
 fn an_invalid_collector_address_is_rejected() {
     let stage = Stage::sqlite();
 
-    for wrong in ["127.0.0.1:4318", "grpc://collector.example", "http://", "http://user:hunter2@collector.example"] {
+    for wrong in [
+        "127.0.0.1:4318",
+        "grpc://collector.example",
+        "http://",
+        "http://user:hunter2@collector.example",
+    ] {
         configure(&stage, wrong);
 
         let said = stage.outboxd(&["run", "--check"]).fails(2);
@@ -199,14 +228,21 @@ fn tls_file(name: &str) -> PathBuf {
     outboxd_test_support::repository().join("tests/sandbox/tls").join(name)
 }
 
-/// Puts TLS in front of `collector`, with a self-signed certificate. Returns the URL, and the runtime that serves it.
-#[expect(deprecated, reason = "it lacks post-quantum keys, and the other provider compiles C for minutes")]
+/// Puts TLS in front of `collector`, with a self-signed certificate. Returns the URL, and the
+/// runtime that serves it.
+#[expect(
+    deprecated,
+    reason = "it lacks post-quantum keys, and the other provider compiles C for minutes"
+)]
 fn behind_tls(collector: &Receiver) -> (String, Runtime) {
     let chain = vec![CertificateDer::from_pem_file(tls_file("loopback.pem")).unwrap()];
     let key = PrivateKeyDer::from_pem_file(tls_file("loopback.key")).unwrap();
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(
+        rustls::crypto::ring::default_provider(),
+    ));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap()));
+    let acceptor =
+        tokio_rustls::TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap()));
     let runtime = Runtime::new().unwrap();
     let collector = collector.address();
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
@@ -215,7 +251,11 @@ fn behind_tls(collector: &Receiver) -> (String, Runtime) {
         while let Ok((tcp, _)) = listener.accept().await {
             let tls = acceptor.accept(tcp);
             tokio::spawn(async move {
-                tokio::io::copy_bidirectional(&mut tls.await?, &mut TcpStream::connect(collector).await?).await
+                tokio::io::copy_bidirectional(
+                    &mut tls.await?,
+                    &mut TcpStream::connect(collector).await?,
+                )
+                .await
             });
         }
     });
@@ -232,7 +272,8 @@ fn a_hosted_collector_gets_spans_over_tls_with_headers_that_stay_secret() {
     let stage = Stage::sqlite();
     configure(&stage, &format!("{url}/v1/traces"));
     let config = std::fs::read_to_string(stage.config()).unwrap();
-    std::fs::write(stage.config(), format!("{config}extra_ca = [{:?}]", tls_file("loopback.pem"))).unwrap();
+    std::fs::write(stage.config(), format!("{config}extra_ca = [{:?}]", tls_file("loopback.pem")))
+        .unwrap();
     stage.install_webhook(&target.url("/orders"));
     let headers = "Authorization=Basic%20canary-7f3a9c==, x-team=shop,Bearer canary-without-name";
     let relay = stage.relay_in(&[
@@ -244,7 +285,9 @@ fn a_hosted_collector_gets_spans_over_tls_with_headers_that_stay_secret() {
     ]);
 
     let id = stage.publish("orders", "{}");
-    relay.wait_for_log("it responded 401 Unauthorized (check the credentials in OTEL_EXPORTER_OTLP_HEADERS)");
+    relay.wait_for_log(
+        "it responded 401 Unauthorized (check the credentials in OTEL_EXPORTER_OTLP_HEADERS)",
+    );
     stage.publish("orders", "{}");
     relay.wait_for_log("sending spans to the collector works again");
 
@@ -297,5 +340,8 @@ fn variables_name_the_service_and_the_collector_and_every_lost_span_is_counted()
     assert!(wait_for(PATIENCE, || dropped() == 30), "{}", dropped());
     let request = collector.received().remove(0);
     assert_eq!(request.path, "/spans");
-    assert_eq!(attribute(&request.json()["resourceSpans"][0]["resource"], "service.name"), "shop-relay");
+    assert_eq!(
+        attribute(&request.json()["resourceSpans"][0]["resource"], "service.name"),
+        "shop-relay"
+    );
 }

@@ -26,7 +26,11 @@ pub fn new_project() -> RelayOptions {
     RelayOptions { concurrency: RelayOptions::AUTOMATIC, ..RelayOptions::default() }
 }
 
-pub fn dispatcher(plugins: Arc<dyn Plugins>, options: &RelayOptions, random: &Random) -> Arc<Dispatcher> {
+pub fn dispatcher(
+    plugins: Arc<dyn Plugins>,
+    options: &RelayOptions,
+    random: &Random,
+) -> Arc<Dispatcher> {
     let random = random.clone();
     Dispatcher::new(
         plugins,

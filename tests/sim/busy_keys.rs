@@ -77,13 +77,18 @@ impl Outbox {
     }
 
     fn publish(&mut self, key: &str) {
-        let message = MemoryMessage { topic: TOPIC.into(), key: Some(key.into()), ..MemoryMessage::default() };
+        let message = MemoryMessage {
+            topic: TOPIC.into(),
+            key: Some(key.into()),
+            ..MemoryMessage::default()
+        };
         let id = self.database.store.put(MemoryMessage { payload: b"{}".to_vec(), ..message });
         self.published.entry(key.into()).or_default().push(id);
     }
 
     fn relay(&self, options: &RelayOptions) -> Relay {
-        dispatcher(adapt(Arc::new(self.plugin.clone())), options, &Random::new(1)).relay(self.database.clone(), None)
+        dispatcher(adapt(Arc::new(self.plugin.clone())), options, &Random::new(1))
+            .relay(self.database.clone(), None)
     }
 
     fn start_relay(&self) {
@@ -97,7 +102,9 @@ impl Outbox {
 
     async fn assert_each_arrives_once_in_order(&self, within: Duration) {
         let deadline = Instant::now() + within;
-        while self.calls() < self.published.values().map(Vec::len).sum() && Instant::now() < deadline {
+        while self.calls() < self.published.values().map(Vec::len).sum()
+            && Instant::now() < deadline
+        {
             sleep(MS).await;
         }
         let mut called: HashMap<String, Vec<MessageId>> = HashMap::new();
@@ -120,7 +127,9 @@ async fn a_busy_key_takes_about_one_statement_per_message() {
         outbox.assert_each_arrives_once_in_order(200 * (call + 4 * MS)).await;
 
         let per_message = outbox.database.statements.load(Relaxed) as f64 / outbox.calls() as f64;
-        println!("{keys} keys, {relays} relays, calls of {call:?}: {per_message} statements per message");
+        println!(
+            "{keys} keys, {relays} relays, calls of {call:?}: {per_message} statements per message"
+        );
         assert!(per_message <= statements_max);
     }
 }
@@ -139,7 +148,10 @@ async fn busy_keys_do_not_starve_a_new_key() {
 
         let calls = outbox.plugin.calls.lock().unwrap();
         assert!(calls.iter().any(|(key, ..)| key == "new"), "{slots} slots");
-        assert!(calls.iter().any(|(key, _, at)| key != "new" && *at > published_at), "the backlog has ended");
+        assert!(
+            calls.iter().any(|(key, _, at)| key != "new" && *at > published_at),
+            "the backlog has ended"
+        );
     }
 }
 

@@ -104,7 +104,12 @@ async fn run(kind: Kind, concurrency: usize, instance_bytes: u64, seconds: u32) 
         counts.push(target.accepted.load(Relaxed));
         while published < BACKLOG + target.accepted.load(Relaxed) * 10 / 9 {
             let key = (published % 10 == 0).then(|| "bad".into());
-            store.put(MemoryMessage { topic: "orders".into(), key, payload: b"{}".to_vec(), ..Default::default() });
+            store.put(MemoryMessage {
+                topic: "orders".into(),
+                key,
+                payload: b"{}".to_vec(),
+                ..Default::default()
+            });
             published += 1;
         }
         sleep(CALL).await;
@@ -146,7 +151,9 @@ async fn a_target_that_queues_requests_gets_few_more_than_it_works_on() {
 
 #[tokio::test(start_paused = true)]
 async fn large_instances_limit_the_growth_but_not_the_initial_concurrency() {
-    for (instance_bytes, limit) in [(MEMORY_BUDGET / 40, 40), (2 * MEMORY_BUDGET, CONCURRENCY_START)] {
+    for (instance_bytes, limit) in
+        [(MEMORY_BUDGET / 40, 40), (2 * MEMORY_BUDGET, CONCURRENCY_START)]
+    {
         let seen = run(Kind::Slow, RelayOptions::AUTOMATIC, instance_bytes, 6).await;
 
         assert_eq!((seen.limit, seen.restraint), (limit, Restraint::Memory));
@@ -170,12 +177,21 @@ mod released_controller {
 
     use super::*;
 
-    const HEADROOM: Headroom = Headroom { slots: 1000, instances: 1000, deadline: Duration::from_secs(15) };
+    const HEADROOM: Headroom =
+        Headroom { slots: 1000, instances: 1000, deadline: Duration::from_secs(15) };
 
     /// Fills every slot with a call that ends with `end`, and returns the time afterwards.
-    fn round(concurrency: &mut Concurrency, now: Instant, takes: Duration, end: CallEnd) -> Instant {
-        let calls = Vec::from_iter((0..concurrency.limit(now)).map(|_| concurrency.start(now, false, false)));
-        let is_time = Vec::from_iter(calls.into_iter().map(|call| concurrency.end(now + takes, call, end)));
+    fn round(
+        concurrency: &mut Concurrency,
+        now: Instant,
+        takes: Duration,
+        end: CallEnd,
+    ) -> Instant {
+        let calls = Vec::from_iter(
+            (0..concurrency.limit(now)).map(|_| concurrency.start(now, false, false)),
+        );
+        let is_time =
+            Vec::from_iter(calls.into_iter().map(|call| concurrency.end(now + takes, call, end)));
         if is_time.contains(&true) {
             concurrency.adjust(now + takes, HEADROOM);
         }
@@ -201,7 +217,10 @@ mod released_controller {
         let start = Instant::now();
         let mut braked = Concurrency::new(Instant::now());
         let now = round(&mut braked, start, Duration::from_millis(5), CallEnd::Refused);
-        assert_eq!((braked.limit(now), braked.clone().limit(now + Duration::from_secs(10))), (1, CONCURRENCY_START));
+        assert_eq!(
+            (braked.limit(now), braked.clone().limit(now + Duration::from_secs(10))),
+            (1, CONCURRENCY_START)
+        );
 
         let now = round(&mut braked, now, Duration::from_secs(2), CallEnd::Other);
 

@@ -11,12 +11,16 @@ use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
 use outboxd_core::failure::Position;
 use outboxd_core::{
-    Admission, Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Order, Outcome, RetryPolicy, Settlement,
+    Admission, Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Order, Outcome, RetryPolicy,
+    Settlement,
 };
 use outboxd_relay::delivery::RelayOptions;
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
 use outboxd_store::{
-    ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxAdmin, OutboxEndpoints, SleeperPage, StoreError, Wake,
+    ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxAdmin, OutboxEndpoints, SleeperPage,
+    StoreError, Wake,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -77,7 +81,10 @@ impl ObservedStore {
     }
 
     /// Fails with a lock timeout if one of these rows is locked.
-    async fn fail_if_locked(&self, mut ids: impl Iterator<Item = MessageId>) -> Result<(), StoreError> {
+    async fn fail_if_locked(
+        &self,
+        mut ids: impl Iterator<Item = MessageId>,
+    ) -> Result<(), StoreError> {
         let locked = self.locked.lock().expect("not poisoned").clone();
         if ids.any(|id| locked.contains(&id)) {
             sleep(LOCK_TIMEOUT).await;
@@ -100,7 +107,8 @@ impl DeliveryStore for ObservedStore {
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         self.observed().statements += 1;
         sleep(STATEMENT).await;
-        let free: Vec<Lane> = lanes.iter().filter(|lane| *lane.topic != *LOCKED_TOPIC).cloned().collect();
+        let free: Vec<Lane> =
+            lanes.iter().filter(|lane| *lane.topic != *LOCKED_TOPIC).cloned().collect();
         let claimed = self.store.claim(&free, terms).await?;
         self.observed().empty_statements += usize::from(claimed.claims.is_empty());
         Ok(claimed)
@@ -125,7 +133,11 @@ impl DeliveryStore for ObservedStore {
         self.store.settle(settlements, notes, successors).await
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         self.store.release(released, notes).await
     }
 
@@ -141,7 +153,11 @@ impl DeliveryStore for ObservedStore {
         self.store.live_topics(scan).await
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         self.store.waiting(kind, page).await
     }
 
@@ -209,7 +225,10 @@ impl Handler for Plugin {
             _ => self.0.observed().quick_calls.push(Instant::now()),
         }
         if &*claim.message.topic == "again" {
-            return Handled::new(Outcome::Retry { error: "not yet".into(), after: Some(RETRY_AFTER) });
+            return Handled::new(Outcome::Retry {
+                error: "not yet".into(),
+                after: Some(RETRY_AFTER),
+            });
         }
         Handled::new(Outcome::Success)
     }
@@ -228,9 +247,13 @@ async fn relay_with_saturated_plugin() -> Arc<ObservedStore> {
 }
 
 fn start_relay(store: &Arc<ObservedStore>) {
-    let options = RelayOptions { concurrency: 4 * CONCURRENCY, poll_interval: POLL, ..RelayOptions::default() };
-    let relay =
-        dispatcher(adapt(Arc::new(TopicPlugins(store.clone()))), &options, &Random::new(1)).relay(store.clone(), None);
+    let options = RelayOptions {
+        concurrency: 4 * CONCURRENCY,
+        poll_interval: POLL,
+        ..RelayOptions::default()
+    };
+    let relay = dispatcher(adapt(Arc::new(TopicPlugins(store.clone()))), &options, &Random::new(1))
+        .relay(store.clone(), None);
     tokio::spawn(async move { relay.run(CancellationToken::new()).await });
 }
 
@@ -263,7 +286,8 @@ async fn a_saturated_plugin_does_not_delay_a_new_message_of_another_plugin() {
     store.publish("quick", Duration::ZERO);
     sleep(POLL / 2).await;
 
-    let called = store.observed().quick_calls[..].first().map(|called| called.duration_since(published));
+    let called =
+        store.observed().quick_calls[..].first().map(|called| called.duration_since(published));
     assert!(called.is_some_and(|after| after < Duration::from_millis(5)), "{called:?}");
 }
 
@@ -276,7 +300,8 @@ async fn a_delayed_message_starts_within_one_poll_while_another_plugin_is_satura
     store.publish("quick", delay);
     sleep(delay + POLL_MAX * 2).await;
 
-    let called = store.observed().quick_calls[..].first().map(|called| called.duration_since(published));
+    let called =
+        store.observed().quick_calls[..].first().map(|called| called.duration_since(published));
     assert!(called.is_some_and(|after| (delay..=delay + POLL_MAX).contains(&after)), "{called:?}");
 }
 
@@ -333,8 +358,10 @@ async fn frequent_retries_cause_few_statements_that_find_nothing() {
 async fn locked_rows_do_not_delay_the_results_of_other_messages() {
     let store = Arc::new(ObservedStore::default());
     let ids: Vec<MessageId> = (0..200).map(|_| store.publish("quick", Duration::ZERO)).collect();
-    let (locked, free): (Vec<_>, Vec<_>) = ids.iter().enumerate().partition(|(place, _)| place % 25 == 0);
-    let [locked, free] = [locked, free].map(|ids| ids.into_iter().map(|(_, id)| *id).collect::<Vec<_>>());
+    let (locked, free): (Vec<_>, Vec<_>) =
+        ids.iter().enumerate().partition(|(place, _)| place % 25 == 0);
+    let [locked, free] =
+        [locked, free].map(|ids| ids.into_iter().map(|(_, id)| *id).collect::<Vec<_>>());
     store.locked.lock().unwrap().clone_from(&locked);
     start_relay(&store);
 

@@ -22,8 +22,10 @@ macro_rules! counters {
 impl Counters {
     /// Counts a message that was released before its call, by the reason in its error.
     pub fn count_release_before_call(&mut self, error: &str) {
-        self.released_after_waiting += u64::from(error.starts_with("released because it waited too long"));
-        self.released_at_shutdown += u64::from(error.starts_with("the relay stopped before the attempt"));
+        self.released_after_waiting +=
+            u64::from(error.starts_with("released because it waited too long"));
+        self.released_at_shutdown +=
+            u64::from(error.starts_with("the relay stopped before the attempt"));
     }
 }
 

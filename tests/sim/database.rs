@@ -6,8 +6,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
-use outboxd_store::{ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
+use outboxd_store::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
+use outboxd_store::{
+    ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake,
+};
 use tokio::time::sleep;
 
 #[derive(Default)]
@@ -29,7 +33,11 @@ pub struct Database {
 impl Database {
     pub fn publish(&self, topic: &str, count: usize) {
         for _ in 0..count {
-            self.store.put(MemoryMessage { topic: topic.into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+            self.store.put(MemoryMessage {
+                topic: topic.into(),
+                payload: b"{}".to_vec(),
+                ..MemoryMessage::default()
+            });
         }
     }
 
@@ -71,8 +79,11 @@ impl DeliveryStore for Database {
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
         let publishes = settlements.iter().any(|settlement| !settlement.published().is_empty());
-        let hangs =
-            if publishes && self.publishing_hangs.load(Relaxed) { &self.publishing_hangs } else { &self.settles_hang };
+        let hangs = if publishes && self.publishing_hangs.load(Relaxed) {
+            &self.publishing_hangs
+        } else {
+            &self.settles_hang
+        };
         self.statement(Some(hangs)).await;
         let settled = self.store.settle(settlements, notes, successors).await?;
         match !settled.successors.is_empty() && self.loses_successors.swap(false, Relaxed) {
@@ -81,7 +92,11 @@ impl DeliveryStore for Database {
         }
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         self.released.fetch_add(released.len() as u64, Relaxed);
         self.statement(Some(&self.settles_hang)).await;
         self.store.release(released, notes).await
@@ -100,7 +115,11 @@ impl DeliveryStore for Database {
         self.store.live_topics(scan).await
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         self.statement(None).await;
         self.store.waiting(kind, page).await
     }

@@ -35,8 +35,10 @@ fn draw(rng: &mut fastrand::Rng, now: Duration) -> (Position, Row) {
         2 => (Duration::ZERO, SECOND * rng.u32(1..60), SWEEP_EVERY_MAX),
         _ => (STEP * rng.u32(..10), Duration::ZERO, Duration::ZERO),
     };
-    let position =
-        Position { due_us: micros(now) - age.as_micros() as i64, id: MessageId(Uuid::from_u128(rng.u128(..))) };
+    let position = Position {
+        due_us: micros(now) - age.as_micros() as i64,
+        id: MessageId(Uuid::from_u128(rng.u128(..))),
+    };
     (position, Row { free_at: now + locked_for, within })
 }
 
@@ -59,11 +61,19 @@ fn run(seed: u64, sweep_takes: Duration) -> f64 {
         rows.extend((0..count).map(|_| draw(&mut rng, now)));
 
         let poll = bounds.plan(began + now);
-        let oldest = rows.range(poll.starts.of(&topic)..).next().map(|(position, _)| (topic.clone(), *position));
+        let oldest = rows
+            .range(poll.starts.of(&topic)..)
+            .next()
+            .map(|(position, _)| (topic.clone(), *position));
         let took = if poll.is_sweep() { sweep_takes } else { Duration::from_micros(300) };
         bounds.polled(
             &poll,
-            Polled { oldest: &Starts(oldest.into_iter().collect()), now_us: micros(now), began: began + now, took },
+            Polled {
+                oldest: &Starts(oldest.into_iter().collect()),
+                now_us: micros(now),
+                began: began + now,
+                took,
+            },
         );
         sweeps += u32::from(poll.is_sweep());
 
@@ -97,10 +107,16 @@ fn a_new_relay_soon_starts_its_claims_after_the_dead_entries() {
     let mut bounds = DueBounds::default();
     let topic: Arc<str> = "orders".into();
     let began = Instant::now();
-    let oldest = Starts([(topic.clone(), Position { due_us: EPOCH_US, id: MessageId(Uuid::nil()) })].into());
+    let oldest =
+        Starts([(topic.clone(), Position { due_us: EPOCH_US, id: MessageId(Uuid::nil()) })].into());
 
     for _ in 0..4 {
-        let polled = Polled { oldest: &oldest, now_us: micros(SECOND), began, took: Duration::from_millis(40) };
+        let polled = Polled {
+            oldest: &oldest,
+            now_us: micros(SECOND),
+            began,
+            took: Duration::from_millis(40),
+        };
         bounds.polled(&bounds.plan(began), polled);
         bounds.claimed(&topic, 16, false);
     }
@@ -119,7 +135,10 @@ fn a_relay_that_never_gets_a_message_skips_the_dead_entries_of_the_others() {
         let poll = bounds.plan(began + now);
         let oldest = Starts([("busy".into(), at(now)), ("idle".into(), at(3600 * SECOND))].into());
         let took = if poll.is_sweep() { SECOND } else { Duration::from_micros(300) };
-        bounds.polled(&poll, Polled { oldest: &oldest, now_us: micros(now), began: began + now, took });
+        bounds.polled(
+            &poll,
+            Polled { oldest: &oldest, now_us: micros(now), began: began + now, took },
+        );
         sweeps += u32::from(poll.is_sweep());
     }
 
@@ -142,10 +161,14 @@ fn slow_sweeps_hold_up_claims_only_if_no_other_task_starts_them() {
         }
         let poll = bounds.plan(now);
         let took = if poll.is_sweep() { SECOND } else { Duration::from_micros(300) };
-        bounds.polled(&poll, Polled { oldest: &Starts::default(), now_us: micros(now - began), began: now, took });
+        bounds.polled(
+            &poll,
+            Polled { oldest: &Starts::default(), now_us: micros(now - began), began: now, took },
+        );
         planned_sweeps.extend(poll.is_sweep().then_some(second));
     }
 
-    // The first three measure a sweep. The other task gets 45 seconds after the end of its last one.
+    // The first three measure a sweep. The other task gets 45 seconds after the end of its last
+    // one.
     assert_eq!(planned_sweeps, [0, 1, 2, 151, 181]);
 }

@@ -9,9 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, CheckpointError, Checkpoints, Handled, Handler, Handlers, Route};
+use outboxd_base::handler::{
+    CallControl, CheckpointError, Checkpoints, Handled, Handler, Handlers, Route,
+};
 use outboxd_core::{
-    Admission, Blame, Checkpoint, Claim, Draft, FollowUp, MessageId, OnDead, Order, Outcome, Reason, Spreading,
+    Admission, Blame, Checkpoint, Claim, Draft, FollowUp, MessageId, OnDead, Order, Outcome,
+    Reason, Spreading,
 };
 use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin};
 use tokio::time::{Instant, sleep};
@@ -45,7 +48,12 @@ impl Shop {
     pub fn publish_orders(&self, store: &MemoryStore) {
         for _ in 0..self.random.draw(|rng| rng.usize(0..3)) {
             let topic = if self.random.chance(0.1) { "loop" } else { "order" }.into();
-            store.put(MemoryMessage { topic, key: Some("a".into()), payload: b"{}".to_vec(), ..Default::default() });
+            store.put(MemoryMessage {
+                topic,
+                key: Some("a".into()),
+                payload: b"{}".to_vec(),
+                ..Default::default()
+            });
         }
     }
 
@@ -62,8 +70,11 @@ impl Shop {
         let mut follow_ups = BTreeMap::<String, Vec<&str>>::new();
         let mut in_the_lake = vec![];
         for message in &all {
-            let headers = store.show(MessageId(message.id.parse().unwrap())).await.unwrap().unwrap().headers;
-            let Some(cause) = headers["outboxd-original"].as_str().or(headers["outboxd-cause"].as_str()) else {
+            let headers =
+                store.show(MessageId(message.id.parse().unwrap())).await.unwrap().unwrap().headers;
+            let Some(cause) =
+                headers["outboxd-original"].as_str().or(headers["outboxd-cause"].as_str())
+            else {
                 continue;
             };
             follow_ups.entry(cause.into()).or_default().push(&message.topic);
@@ -77,7 +88,11 @@ impl Shop {
                 _ => &[],
             };
             let found = follow_ups.remove(&message.id).unwrap_or_default();
-            assert_eq!(found, expected, "the follow-ups of {} are not those of its end", message.id);
+            assert_eq!(
+                found, expected,
+                "the follow-ups of {} are not those of its end",
+                message.id
+            );
             self.ledger.count(|counters| counters.follow_ups += found.len() as u64);
         }
         assert!(in_the_lake.is_sorted(), "copies are not in the order of their originals");
@@ -128,9 +143,16 @@ impl Handler for Plugins {
         let checkpoints = call.checkpoints.expect("a relay keeps checkpoints");
         let worked = call.stop.run_until_cancelled(self.work(claim, &*checkpoints)).await;
         self.link.wait_until_running().await;
-        let handled = worked.and_then(Result::ok).filter(|_| !call.stop.is_cancelled()).unwrap_or_else(|| {
-            Handled::new(Outcome::Fault { reason: Reason::Interrupted, error: "stopped".into(), blame: Blame::Host })
-        });
+        let handled = worked
+            .and_then(Result::ok)
+            .filter(|_| !call.stop.is_cancelled())
+            .unwrap_or_else(|| {
+                Handled::new(Outcome::Fault {
+                    reason: Reason::Interrupted,
+                    error: "stopped".into(),
+                    blame: Blame::Host,
+                })
+            });
         self.shop.ledger.returned(claim, &handled.outcome, &self.link);
         handled
     }
@@ -139,7 +161,11 @@ impl Handler for Plugins {
 impl Plugins {
     /// Collects the follow-ups first, and then picks a random outcome, so that failed attempts have
     /// follow-ups too.
-    async fn work(&self, claim: &Claim, checkpoints: &dyn Checkpoints) -> Result<Handled, CheckpointError> {
+    async fn work(
+        &self,
+        claim: &Claim,
+        checkpoints: &dyn Checkpoints,
+    ) -> Result<Handled, CheckpointError> {
         let Shop { random, ledger, .. } = &self.shop;
         let publish = |topic: &str| {
             let draft = Draft { topic: topic.into(), payload: "{}".into(), ..Draft::default() };
@@ -147,7 +173,9 @@ impl Plugins {
         };
         let follow_ups = match &*claim.message.topic {
             "order" => Ok(spreading().copies),
-            "pay/order" => self.pay(claim.message.id, checkpoints).await.map(|()| publish("receipt"))?,
+            "pay/order" => {
+                self.pay(claim.message.id, checkpoints).await.map(|()| publish("receipt"))?
+            }
             "loop" => publish("loop"),
             _ => Ok(vec![]),
         };
@@ -155,13 +183,23 @@ impl Plugins {
         let outcome = match &follow_ups {
             Err(error) => Outcome::Cancel { error: error.clone() },
             _ if random.chance(0.05) => Outcome::Cancel { error: "the dice said so".into() },
-            _ if random.chance(0.1) => Outcome::Retry { error: "the dice said so".into(), after: None },
+            _ if random.chance(0.1) => {
+                Outcome::Retry { error: "the dice said so".into(), after: None }
+            }
             _ => Outcome::Success,
         };
-        Ok(Handled { follow_ups: follow_ups.unwrap_or_default(), has_checkpoint: true, ..Handled::new(outcome) })
+        Ok(Handled {
+            follow_ups: follow_ups.unwrap_or_default(),
+            has_checkpoint: true,
+            ..Handled::new(outcome)
+        })
     }
 
-    async fn pay(&self, id: MessageId, checkpoints: &dyn Checkpoints) -> Result<(), CheckpointError> {
+    async fn pay(
+        &self,
+        id: MessageId,
+        checkpoints: &dyn Checkpoints,
+    ) -> Result<(), CheckpointError> {
         let Shop { random, ledger, saved } = &self.shop;
         let confirmed = saved.lock().unwrap().get(&id).copied().unwrap_or(0);
         let done = checkpoints.read().await?.map_or(0, |checkpoint| checkpoint.step);

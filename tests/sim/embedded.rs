@@ -1,5 +1,5 @@
-//! A program written against be50e690, which embeds a relay with its own handler and store wrapper. It catches the changed
-//! types that `tests/scripts/semver` misses, so never adapt it to a change.
+//! A program written against be50e690, which embeds a relay with its own handler and store wrapper.
+//! It catches the changed types that `tests/scripts/semver` misses, so never adapt it to a change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -8,7 +8,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_base::handler::*;
 use outboxd_core::{
-    Admission, Checkpoint, Claim, Held, Jitter, Lane, LeaseStatus, Order, Outcome, RetryPolicy, Settlement,
+    Admission, Checkpoint, Claim, Held, Jitter, Lane, LeaseStatus, Order, Outcome, RetryPolicy,
+    Settlement,
 };
 use outboxd_relay::concurrency::ObservedHandlers;
 use outboxd_relay::delivery::*;
@@ -28,7 +29,12 @@ impl OutboxStore for Wrapper {
         self.inner.due_topics().await
     }
 
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
+    async fn claim(
+        &self,
+        lanes: &[Lane],
+        lease: Duration,
+        lapses_max: u32,
+    ) -> Result<Claimed, StoreError> {
         let Claimed { claims, more } = self.inner.claim(lanes, lease, lapses_max).await?;
         Ok(Claimed { claims: claims.into_iter().collect::<Vec<Claim>>(), more })
     }
@@ -73,7 +79,8 @@ struct Shop;
 #[async_trait]
 impl Handler for Shop {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        let CallControl { stop: _, checkpoints, outbox, endpoints: _, recipient: _, batch_wait: _ } = call;
+        let CallControl { stop: _, checkpoints, outbox, endpoints: _, recipient: _, batch_wait: _ } =
+            call;
         assert!(checkpoints.is_some() && outbox.as_deref() == Some("main"));
         Handled::new(if claim.attempt.0 == 2 {
             Outcome::Success
@@ -111,10 +118,16 @@ impl Handlers for Shop {
 async fn it_still_compiles_and_delivers() {
     for offers_retries in [false, true] {
         let inner = Arc::new(MemoryStore::default());
-        let id =
-            inner.put(MemoryMessage { topic: "orders".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        let id = inner.put(MemoryMessage {
+            topic: "orders".into(),
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        });
         let wrapper = Arc::new(Wrapper { inner: inner.clone(), offers_retries, settled: 0.into() });
-        let store = Store { outbox: Arc::new(Metered::new(wrapper.clone(), Arc::default())), ..Store::memory(inner) };
+        let store = Store {
+            outbox: Arc::new(Metered::new(wrapper.clone(), Arc::default())),
+            ..Store::memory(inner)
+        };
         let second = Duration::from_secs(1);
         let options = RelayOptions {
             concurrency: 0,
@@ -124,11 +137,15 @@ async fn it_still_compiles_and_delivers() {
             max_lapses: 3,
             places_per_call: 16,
         };
-        let handlers =
-            Arc::new(MeteredHandlers::new(Arc::new(ObservedHandlers::new(Arc::new(Shop), &options, 1 << 30))));
+        let handlers = Arc::new(MeteredHandlers::new(Arc::new(ObservedHandlers::new(
+            Arc::new(Shop),
+            &options,
+            1 << 30,
+        ))));
         let slots = Slots::new(options.calls_max());
-        let relay = Relay::new(store.outbox, handlers.clone(), Arc::new(|| Jitter::new(0.5)), options)
-            .sharing(&slots, "main".into());
+        let relay =
+            Relay::new(store.outbox, handlers.clone(), Arc::new(|| Jitter::new(0.5)), options)
+                .sharing(&slots, "main".into());
 
         assert_eq!(
             relay.run_once(CancellationToken::new()).await.unwrap(),

@@ -12,7 +12,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
 use outboxd_store::{ClaimTerms, Due, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::time::{Instant, sleep};
 
@@ -203,12 +205,15 @@ impl FaultyStore {
 
     /// Simulates the way back: returns `value` after a delay, or fails if the response is lost.
     async fn respond<T>(&self, response: Response, value: T) -> Result<T, StoreError> {
-        let late_ms = if self.link.has_fault(LinkFault::Late) { LATE_MAX.as_millis() as u64 } else { 4 };
+        let late_ms =
+            if self.link.has_fault(LinkFault::Late) { LATE_MAX.as_millis() as u64 } else { 4 };
         sleep(self.random.millis(0..late_ms)).await;
         self.link.wait_until_running().await;
         match response {
             Response::Arrives => Ok(value),
-            Response::Lost => Err(StoreError::Unavailable("the connection was lost before the answer came".into())),
+            Response::Lost => Err(StoreError::Unavailable(
+                "the connection was lost before the answer came".into(),
+            )),
         }
     }
 
@@ -222,7 +227,9 @@ impl FaultyStore {
             self.ledger.count(|counters| counters.requests_lost += 1);
         })?;
         let settled = match statement {
-            WriteStatement::Settle(successors) => self.inner.settle(settlements, notes, successors).await?,
+            WriteStatement::Settle(successors) => {
+                self.inner.settle(settlements, notes, successors).await?
+            }
             WriteStatement::Release => self.inner.release(settlements, notes).await?.into(),
         };
         for (settlement, status) in settlements.iter().zip(&settled.statuses) {
@@ -231,7 +238,12 @@ impl FaultyStore {
         }
         if let WriteStatement::Settle(Some(successors)) = statement {
             let claims = Vec::from_iter(settled.successors.iter().map(|(claim, _)| claim.clone()));
-            self.ledger.claimed(&claims, successors.lease, &self.link, response == Response::Arrives);
+            self.ledger.claimed(
+                &claims,
+                successors.lease,
+                &self.link,
+                response == Response::Arrives,
+            );
             self.ledger.successors_claimed(successors.lease_id, &claims);
         }
         if response == Response::Lost {
@@ -276,8 +288,12 @@ impl DeliveryStore for FaultyStore {
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let response = self.send(StatementKind::Write).await?;
         let status = self.inner.save(held, checkpoint).await?;
-        assert!(status == LeaseStatus::Lost || self.ledger.is_held(held), "a checkpoint was saved without its lease");
-        self.ledger.count(|counters| counters.saves_fenced += u64::from(status == LeaseStatus::Lost));
+        assert!(
+            status == LeaseStatus::Lost || self.ledger.is_held(held),
+            "a checkpoint was saved without its lease"
+        );
+        self.ledger
+            .count(|counters| counters.saves_fenced += u64::from(status == LeaseStatus::Lost));
         self.respond(response, status).await
     }
 
@@ -346,7 +362,11 @@ impl DeliveryStore for FaultyStore {
         self.write(settlements, notes, WriteStatement::Settle(successors)).await
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         Ok(self.write(released, notes, WriteStatement::Release).await?.statuses)
     }
 
@@ -355,7 +375,11 @@ impl DeliveryStore for FaultyStore {
         self.respond(response, self.inner.live_topics(scan).await?).await
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         let response = self.send(StatementKind::Read).await?;
         self.respond(response, self.inner.waiting(kind, page).await?).await
     }

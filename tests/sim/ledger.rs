@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use outboxd_core::failure::Wait;
 use outboxd_core::{
-    Claim, Held, KEY_FAILURES_MAX, KeyPauseCause, LeaseId, LeaseStatus, MessageId, Order, Outcome, Reason, Settlement,
-    Transition,
+    Claim, Held, KEY_FAILURES_MAX, KeyPauseCause, LeaseId, LeaseStatus, MessageId, Order, Outcome,
+    Reason, Settlement, Transition,
 };
 use tokio::time::Instant;
 
@@ -138,7 +138,11 @@ impl Ledger {
             assert_eq!(entry.finished, None, "{} was claimed after it had ended", claim.message.id);
             let lapsed = entry.lease.as_ref();
             if let Some(lapsed) = lapsed {
-                assert!(now >= lapsed.until, "{} was claimed while another lease was live", claim.message.id);
+                assert!(
+                    now >= lapsed.until,
+                    "{} was claimed while another lease was live",
+                    claim.message.id
+                );
                 assert!(
                     !lapsed.is_known || lapsed.holder.explains_lease_expiry(lapsed.until),
                     "the lease of {} lapsed at {:?} without a cause: {:?}",
@@ -149,18 +153,24 @@ impl Ledger {
             }
             let taken_over = lapsed.map(|lapsed| lapsed.id);
             let earlier = lapsed.filter(|lapsed| Arc::ptr_eq(&lapsed.holder, holder));
-            let earlier = earlier.map(|lapsed| [&lapsed.earlier[..], &[lapsed.id]].concat()).unwrap_or_default();
+            let earlier = earlier
+                .map(|lapsed| [&lapsed.earlier[..], &[lapsed.id]].concat())
+                .unwrap_or_default();
             let lapsed = lapsed.is_some();
             // If its topic has become ordered or its key was paused, the message may have been held
             // in between, and the claim then does not report the expired lease.
             let may_be_held = !self.ordered || matches!(claim.order, Order::Limited { .. });
             let is_reported_correctly = claim.lapsed == lapsed || (may_be_held && lapsed);
-            assert!(is_reported_correctly, "a claim says of itself whether it took over a lost lease");
+            assert!(
+                is_reported_correctly,
+                "a claim says of itself whether it took over a lost lease"
+            );
             assert_eq!(claim.attempt.0, entry.attempts + 1, "attempts rise by one at each claim");
             entry.attempts = claim.attempt.0;
             let holder = holder.clone();
             let until = now + lease;
-            entry.lease = Some(Lease { id: claim.lease_id, until, holder, is_known, may_be_held, earlier });
+            entry.lease =
+                Some(Lease { id: claim.lease_id, until, holder, is_known, may_be_held, earlier });
             entry.may_be_duplicated |= lapsed;
             inner.taken_over.extend(taken_over);
             inner.granted.insert(claim.lease_id, now);
@@ -174,7 +184,10 @@ impl Ledger {
         inner.counters.successors += claims.len() as u64;
         inner.successors.insert(
             lease_id,
-            claims.iter().map(|claim| Held { id: claim.message.id, lease_id: claim.lease_id }).collect(),
+            claims
+                .iter()
+                .map(|claim| Held { id: claim.message.id, lease_id: claim.lease_id })
+                .collect(),
         );
     }
 
@@ -208,7 +221,10 @@ impl Ledger {
             (None, LeaseStatus::Held) => panic!("a lease was renewed that nobody has"),
             (current, LeaseStatus::Lost) => {
                 let current = current.as_ref().filter(|current| current.id == lease_id);
-                assert!(current.is_none_or(|lease| lease.may_be_held(now)), "a live lease was called lost");
+                assert!(
+                    current.is_none_or(|lease| lease.may_be_held(now)),
+                    "a live lease was called lost"
+                );
                 inner.counters.lost_by_renewal += 1;
             }
         }
@@ -217,7 +233,9 @@ impl Ledger {
     /// Records that the response to a renewal has reached its relay.
     pub fn renewal_returned(&self, held: &[Held], statuses: &[LeaseStatus]) {
         let mut inner = self.inner();
-        for (held, _) in held.iter().zip(statuses).filter(|(_, status)| **status == LeaseStatus::Lost) {
+        for (held, _) in
+            held.iter().zip(statuses).filter(|(_, status)| **status == LeaseStatus::Lost)
+        {
             inner.reported_lost.insert(held.lease_id, Instant::now());
         }
     }
@@ -265,7 +283,8 @@ impl Ledger {
                 released_leases.insert(settlement.lease_id);
                 counters.count_release_before_call(error);
                 // Without an outcome, the message was released before any call started.
-                counters.interrupted += u64::from(outcome.is_some() && *reason == Reason::Interrupted);
+                counters.interrupted +=
+                    u64::from(outcome.is_some() && *reason == Reason::Interrupted);
             }
             Transition::Pending { .. } => {}
         }
@@ -275,7 +294,8 @@ impl Ledger {
             // A recovery may wake an ordered key's head, which is its probe.
             let is_probed = matches!(settlement.order, Order::ByKey { .. })
                 && settlement.rest.cause == Some(KeyPauseCause::Failures);
-            *until = (now + if is_probed { Duration::ZERO } else { settlement.rest.time }).max(*until);
+            *until =
+                (now + if is_probed { Duration::ZERO } else { settlement.rest.time }).max(*until);
             match settlement.rest.cause {
                 Some(KeyPauseCause::Plugin) => counters.pauses_by_plugin += 1,
                 Some(KeyPauseCause::RetryAfter) => counters.pauses_by_retry_after += 1,
@@ -295,16 +315,22 @@ impl Ledger {
         inner.assert_has_lease(claim, by);
         // A frozen relay may start a call long after it has lost the lease. And no relay learns at
         // once that an operator has ended a lease.
-        let may_be_late =
-            by.was_frozen_since(inner.granted[&claim.lease_id]) || inner.was_lost(claim.message.id, claim.lease_id);
-        if let Some(key) =
-            claim.message.key.clone().filter(|_| claim.message.topic.starts_with(RATE_LIMITED) && !may_be_late)
+        let may_be_late = by.was_frozen_since(inner.granted[&claim.lease_id])
+            || inner.was_lost(claim.message.id, claim.lease_id);
+        if let Some(key) = claim
+            .message
+            .key
+            .clone()
+            .filter(|_| claim.message.topic.starts_with(RATE_LIMITED) && !may_be_late)
         {
             let now = Instant::now();
-            let last = inner
-                .last_calls
-                .insert((claim.message.topic.to_string(), key), (now, claim.message.id, claim.lease_id));
-            if let Some((last, message, lease)) = last.filter(|(last, ..)| now - *last < KEY_CALL_INTERVAL) {
+            let last = inner.last_calls.insert(
+                (claim.message.topic.to_string(), key),
+                (now, claim.message.id, claim.lease_id),
+            );
+            if let Some((last, message, lease)) =
+                last.filter(|(last, ..)| now - *last < KEY_CALL_INTERVAL)
+            {
                 // The key is only paused when a result is settled. That doesn't happen if the
                 // earlier call lost its lease or was interrupted.
                 assert!(
@@ -324,8 +350,11 @@ impl Ledger {
         let mut inner = self.inner();
         inner.outcomes.insert(claim.lease_id, outcome.clone());
         let waiting = inner.messages.values().filter_map(|entry| entry.lease.as_ref());
-        let waiting =
-            waiting.filter(|lease| Arc::ptr_eq(&lease.holder, by) && inner.outcomes.contains_key(&lease.id)).count();
+        let waiting = waiting
+            .filter(|lease| {
+                Arc::ptr_eq(&lease.holder, by) && inner.outcomes.contains_key(&lease.id)
+            })
+            .count();
         inner.counters.results_waiting_max = inner.counters.results_waiting_max.max(waiting);
         if *outcome != Outcome::Success {
             return;
@@ -333,8 +362,13 @@ impl Ledger {
         inner.assert_has_lease(claim, by);
         let lease = inner.messages.get(&claim.message.id).and_then(|entry| entry.lease.as_ref());
         let has_newer_lease = lease.is_some_and(|lease| lease.earlier.contains(&claim.lease_id));
-        if let Some(reported_at) = inner.reported_lost.get(&claim.lease_id).filter(|_| !has_newer_lease) {
-            assert!(*reported_at >= Instant::now(), "a call went on after its relay was told that the lease is lost");
+        if let Some(reported_at) =
+            inner.reported_lost.get(&claim.lease_id).filter(|_| !has_newer_lease)
+        {
+            assert!(
+                *reported_at >= Instant::now(),
+                "a call went on after its relay was told that the lease is lost"
+            );
         }
         let entry = inner.messages.entry(claim.message.id).or_default();
         entry.successes += 1;
@@ -385,7 +419,10 @@ impl Ledger {
     }
 
     pub fn is_held(&self, held: Held) -> bool {
-        self.inner().messages[&held.id].lease.as_ref().is_some_and(|lease| lease.id == held.lease_id)
+        self.inner().messages[&held.id]
+            .lease
+            .as_ref()
+            .is_some_and(|lease| lease.id == held.lease_id)
     }
 
     /// Returns whether each of these messages is delivered or dead.
@@ -396,7 +433,8 @@ impl Ledger {
 
     pub fn unfinished(&self, ids: &[MessageId]) -> Vec<MessageId> {
         let inner = self.inner();
-        let finished = |id: &&MessageId| inner.messages.get(id).is_some_and(|entry| entry.finished.is_some());
+        let finished =
+            |id: &&MessageId| inner.messages.get(id).is_some_and(|entry| entry.finished.is_some());
         ids.iter().filter(|id| !finished(id)).copied().collect()
     }
 }
@@ -414,13 +452,19 @@ impl Inner {
         let (id, Some(key)) = (claim.message.id, &claim.message.key) else { return };
         let key = (claim.message.topic.to_string(), key.clone());
         let now = Instant::now();
-        assert!(self.paused_until.get(&key).is_none_or(|until| now >= *until), "{id} was claimed while its key rests");
+        assert!(
+            self.paused_until.get(&key).is_none_or(|until| now >= *until),
+            "{id} was claimed while its key rests"
+        );
         let lease = |id| self.messages.get(id).and_then(|entry: &Entry| entry.lease.as_ref());
         let others = self.keys[&key].iter().filter(|other| **other != id);
         let in_flight = others.filter_map(lease).filter(|lease| now < lease.until).count();
         let is_probe = claim.key_failures >= KEY_FAILURES_MAX;
         let most = if is_probe { 1 } else { per_key as usize };
-        assert!(in_flight < most, "{id} was claimed beside {in_flight} others of its key, {most} may be under way");
+        assert!(
+            in_flight < most,
+            "{id} was claimed beside {in_flight} others of its key, {most} may be under way"
+        );
         self.counters.limit_reached += u64::from(in_flight + 1 == most && most > 1);
         self.counters.probes += u64::from(is_probe);
     }
@@ -437,10 +481,15 @@ impl Inner {
         let now = Instant::now();
         for (index, other) in of_key.iter().enumerate().filter(|(_, other)| **other != id) {
             let entry = self.messages.get(other);
-            let live = entry.and_then(|entry| entry.lease.as_ref()).is_some_and(|lease| now < lease.until);
+            let live =
+                entry.and_then(|entry| entry.lease.as_ref()).is_some_and(|lease| now < lease.until);
             assert!(!live, "{id} and {other} of one key are under way at once");
-            let ended = entry.is_some_and(|entry| entry.finished == Some("delivered") || entry.is_skipped);
-            assert!(index > place || ended, "{id} was claimed before {other}, which is the earlier of its key");
+            let ended =
+                entry.is_some_and(|entry| entry.finished == Some("delivered") || entry.is_skipped);
+            assert!(
+                index > place || ended,
+                "{id} was claimed before {other}, which is the earlier of its key"
+            );
         }
         self.counters.in_order += u64::from(place > 0);
     }
@@ -459,8 +508,10 @@ impl Inner {
     fn assert_has_lease(&self, claim: &Claim, by: &Link) {
         let lease = self.messages.get(&claim.message.id).and_then(|entry| entry.lease.as_ref());
         // If the relay has claimed the message again, the call runs under the new lease.
-        let is_own =
-            |lease: &&Lease| lease.id == claim.lease_id || (lease.is_known && lease.earlier.contains(&claim.lease_id));
+        let is_own = |lease: &&Lease| {
+            lease.id == claim.lease_id
+                || (lease.is_known && lease.earlier.contains(&claim.lease_id))
+        };
         let is_live = lease.filter(is_own).is_some_and(|lease| Instant::now() < lease.until);
         assert!(
             is_live

@@ -40,7 +40,9 @@ const REPEATED: u64 = 2;
 
 fn run(seed: u64, scenario: world::Scenario) -> Counters {
     let outcome = std::panic::catch_unwind(|| world::run(seed, scenario));
-    outcome.unwrap_or_else(|_| panic!("seed {seed} ({scenario:?}) failed; replay it with OUTBOXD_SIM_SEED={seed}"))
+    outcome.unwrap_or_else(|_| {
+        panic!("seed {seed} ({scenario:?}) failed; replay it with OUTBOXD_SIM_SEED={seed}")
+    })
 }
 
 /// Calls `run` with each seed. By default, these are the first `seeds_min / 4` seeds. With
@@ -80,14 +82,18 @@ fn run_many(scenario: world::Scenario) -> Counters {
 /// Returns whether enough seeds run to reach every rare path. The invariants are checked either
 /// way.
 fn runs_all_seeds() -> bool {
-    std::env::var_os("OUTBOXD_SIM_SECONDS").is_some() && std::env::var_os("OUTBOXD_SIM_SEED").is_none()
+    std::env::var_os("OUTBOXD_SIM_SECONDS").is_some()
+        && std::env::var_os("OUTBOXD_SIM_SEED").is_none()
 }
 
 #[test]
 fn two_runs_of_one_seed_are_identical() {
-    for scenario in
-        [world::Scenario::NoFaults, world::Scenario::Chaos, world::Scenario::Poison, world::Scenario::Effects]
-    {
+    for scenario in [
+        world::Scenario::NoFaults,
+        world::Scenario::Chaos,
+        world::Scenario::Poison,
+        world::Scenario::Effects,
+    ] {
         for seed in 0..REPEATED {
             assert_eq!(run(seed, scenario), run(seed, scenario), "seed {seed} ({scenario:?})");
         }
@@ -99,7 +105,10 @@ fn without_faults_every_message_ends_and_none_is_duplicated() {
     let counters = run_many(world::Scenario::NoFaults);
 
     assert!(!runs_all_seeds() || counters.exhausted > 0, "no message spent its attempts");
-    assert_eq!((counters.fenced, counters.responses_lost, counters.lease_expiries, counters.duplicates), (0, 0, 0, 0));
+    assert_eq!(
+        (counters.fenced, counters.responses_lost, counters.lease_expiries, counters.duplicates),
+        (0, 0, 0, 0)
+    );
 }
 
 #[test]
@@ -120,7 +129,10 @@ fn under_faults_every_message_ends_and_every_duplicate_is_explained() {
     assert!(counters.parked > 0 && counters.resumed > 0, "no plugin was parked and resumed");
     assert!(counters.woken > 0, "no retry was woken");
     assert!(counters.interrupted > 0, "no call was interrupted by a stop");
-    assert!(counters.discarded_in_flight > 0 && counters.redriven > 0, "nobody discarded or redrove anything");
+    assert!(
+        counters.discarded_in_flight > 0 && counters.redriven > 0,
+        "nobody discarded or redrove anything"
+    );
     assert!(counters.in_order > 0, "no key had a second message");
     assert!(counters.successors > 0, "no settle claimed a key's next message");
     assert!(counters.skipped > 0, "no key was blocked");
@@ -134,7 +146,10 @@ fn under_faults_every_message_ends_and_every_duplicate_is_explained() {
         "no limit of a key was reached"
     );
     assert!(counters.reordered > 0, "no topic ceased to be ordered");
-    assert!(counters.results_waiting_max >= world::RESULTS_MAX, "results never took all their places");
+    assert!(
+        counters.results_waiting_max >= world::RESULTS_MAX,
+        "results never took all their places"
+    );
     assert!(counters.stopped_in_a_claim > 0, "no stop came while a claim was under way");
     assert!(counters.prefetches > 0, "nothing was claimed ahead of its turn");
     assert!(counters.released_after_waiting > 0, "no turn took too long to come");
@@ -157,8 +172,15 @@ fn under_faults_every_message_of_outboxes_that_share_their_relays_ends() {
         "no outbox was removed during a call or a claim"
     );
     assert!(counters.in_order > 0 && counters.limit_reached > 0, "no key was ordered or limited");
-    assert!(counters.results_waiting_max >= world::RESULTS_MAX, "no outbox filled its result buffer");
-    assert_eq!(run(0, world::Scenario::Fleet), run(0, world::Scenario::Fleet), "a seed does not repeat");
+    assert!(
+        counters.results_waiting_max >= world::RESULTS_MAX,
+        "no outbox filled its result buffer"
+    );
+    assert_eq!(
+        run(0, world::Scenario::Fleet),
+        run(0, world::Scenario::Fleet),
+        "a seed does not repeat"
+    );
 }
 
 #[test]
@@ -176,8 +198,14 @@ fn under_faults_each_follow_up_is_published_once_and_no_checkpoint_is_lost() {
     if !runs_all_seeds() {
         return;
     }
-    assert!(counters.follow_ups > 0 && counters.loops_ended > 0, "nothing was published, or no loop was ended");
-    assert!(counters.fenced > 0 && counters.responses_lost > 0, "no settle was fenced, or none was tried again");
+    assert!(
+        counters.follow_ups > 0 && counters.loops_ended > 0,
+        "nothing was published, or no loop was ended"
+    );
+    assert!(
+        counters.fenced > 0 && counters.responses_lost > 0,
+        "no settle was fenced, or none was tried again"
+    );
     assert!(
         counters.resumed_at_a_checkpoint > 0 && counters.saves_fenced > 0,
         "no checkpoint was read, or none was fenced"

@@ -1,5 +1,5 @@
-//! Several outboxes in one relay, in virtual time: they get fair shares, keep the plugins' limits together, and don't
-//! wait for each other's databases.
+//! Several outboxes in one relay, in virtual time: they get fair shares, keep the plugins' limits
+//! together, and don't wait for each other's databases.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -83,8 +83,8 @@ impl Handler for Calls {
             let mut log = self.log();
             log.calls.push((call.outbox.expect("a named outbox"), plugin.clone(), Instant::now()));
             *log.running.entry(plugin.clone()).or_default() += 1;
-            let exceeds =
-                log.running[&plugin] > PLUGIN_CONCURRENCY || log.running.values().sum::<usize>() > RELAY_CONCURRENCY;
+            let exceeds = log.running[&plugin] > PLUGIN_CONCURRENCY
+                || log.running.values().sum::<usize>() > RELAY_CONCURRENCY;
             log.exceeded_a_limit |= exceeds;
         }
         sleep(match topic {
@@ -94,7 +94,8 @@ impl Handler for Calls {
         })
         .await;
         *self.log().running.entry(plugin).or_default() -= 1;
-        let large = || Draft { topic: "unrouted".into(), payload: "1".repeat(1 << 20), ..Draft::default() };
+        let large =
+            || Draft { topic: "unrouted".into(), payload: "1".repeat(1 << 20), ..Draft::default() };
         let follow_ups = match topic {
             "fast.publishes" => vec![FollowUp::New(large())],
             "routing" => vec![FollowUp::Copy { topic: "unrouted".into() }],
@@ -117,10 +118,9 @@ impl Fleet {
         let options = RelayOptions { concurrency: RELAY_CONCURRENCY, ..RelayOptions::default() };
         let dispatcher = dispatcher(adapt(Arc::new(calls.clone())), &options, &Random::new(1));
         let databases: Vec<Arc<Database>> = (0..outboxes).map(|_| Arc::default()).collect();
-        let relays = databases
-            .iter()
-            .enumerate()
-            .map(|(name, database)| Arc::new(dispatcher.relay(database.clone(), Some(name.to_string().into()))));
+        let relays = databases.iter().enumerate().map(|(name, database)| {
+            Arc::new(dispatcher.relay(database.clone(), Some(name.to_string().into())))
+        });
         Fleet { relays: relays.collect(), databases, calls }
     }
 
@@ -132,7 +132,8 @@ impl Fleet {
         fleet
     }
 
-    /// Publishes ten messages one after another in an outbox, and returns the longest wait for a call.
+    /// Publishes ten messages one after another in an outbox, and returns the longest wait for a
+    /// call.
     async fn latency_max(&self, outbox: usize, topic: &str, apart: Duration) -> Duration {
         let mut longest = Duration::ZERO;
         for _ in 0..10 {
@@ -140,7 +141,8 @@ impl Fleet {
             let published = Instant::now();
             self.databases[outbox].publish(topic, 1);
             sleep(apart).await;
-            longest = longest.max(self.calls.of(outbox).get(before).map_or(Duration::MAX, |at| *at - published));
+            longest = longest
+                .max(self.calls.of(outbox).get(before).map_or(Duration::MAX, |at| *at - published));
         }
         longest
     }
@@ -148,7 +150,11 @@ impl Fleet {
     async fn wait_for_calls(&self, count: usize) -> Duration {
         let started = Instant::now();
         while self.calls.log().calls.len() < count {
-            assert!(started.elapsed() < 600 * SECOND, "only {} of {count} calls", self.calls.log().calls.len());
+            assert!(
+                started.elapsed() < 600 * SECOND,
+                "only {} of {count} calls",
+                self.calls.log().calls.len()
+            );
             sleep(10 * MS).await;
         }
         assert!(!self.calls.log().exceeded_a_limit, "more calls ran at once than a limit allows");
@@ -212,7 +218,10 @@ async fn settles_that_hang_do_not_block_workers() {
 
         let waited = fleet.latency_max(0, "fast", 100 * MS).await;
 
-        assert!(fleet.calls.of(1).len() < backlog, "{topic}: calls must stop while results are unwritten");
+        assert!(
+            fleet.calls.of(1).len() < backlog,
+            "{topic}: calls must stop while results are unwritten"
+        );
         assert!(waited <= 15 * MS, "{topic}: {waited:?}");
         fleet.databases[1].settles_hang.store(false, Relaxed);
         fleet.wait_for_calls(10 + backlog).await;
@@ -234,14 +243,19 @@ async fn stalled_fan_out_stops_claiming_and_does_not_delay_other_deliveries() {
     let stats = outboxd_store::OutboxAdmin::stats(&database.store).await.unwrap();
     let topic = |name: &str| stats.iter().find(|topic| topic.topic == name);
     assert!(topic("routing").unwrap().pending > 0, "the whole backlog was claimed");
-    assert!(topic("fast").is_none_or(|topic| topic.processing == 0), "their results were not written");
+    assert!(
+        topic("fast").is_none_or(|topic| topic.processing == 0),
+        "their results were not written"
+    );
     database.publishing_hangs.store(false, Relaxed);
     fleet.wait_for_calls(10 + backlog).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn backlogs_advance_evenly_even_if_some_databases_are_slow() {
-    for (topic, backlog, latency_ms) in [("slow", 60, 0), ("slow", 60, 40), ("rated", 40, 0), ("fast", 1500, 0)] {
+    for (topic, backlog, latency_ms) in
+        [("slow", 60, 0), ("slow", 60, 40), ("rated", 40, 0), ("fast", 1500, 0)]
+    {
         let fleet = Fleet::running(4);
         for (index, database) in fleet.databases.iter().enumerate() {
             database.latency_ms.store(latency_ms * (index as u64 % 2), Relaxed);
@@ -251,7 +265,10 @@ async fn backlogs_advance_evenly_even_if_some_databases_are_slow() {
         fleet.wait_for_calls(2 * backlog).await;
 
         let calls = [0, 1, 2, 3].map(|outbox| fleet.calls.of(outbox).len());
-        assert!(calls.iter().all(|calls| *calls >= backlog * 3 / 10), "{topic} at {latency_ms} ms: {calls:?}");
+        assert!(
+            calls.iter().all(|calls| *calls >= backlog * 3 / 10),
+            "{topic} at {latency_ms} ms: {calls:?}"
+        );
         assert_eq!(fleet.total(|database| &database.released), 0, "{topic} at {latency_ms} ms");
     }
 }
@@ -310,7 +327,10 @@ async fn a_removed_outbox_stops_renewing_leases_although_its_results_are_unwritt
     let before = fleet.total(|database| &database.statements);
     sleep(60 * SECOND).await;
 
-    assert_eq!((stopped, fleet.total(|database| &database.statements)), (Stopped::Unsettled, before));
+    assert_eq!(
+        (stopped, fleet.total(|database| &database.statements)),
+        (Stopped::Unsettled, before)
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -331,7 +351,12 @@ async fn run_once_delivers_every_outbox_although_they_compete_for_slots() {
 fn the_limits_hold_for_all_outboxes_together_however_slow_their_claims_are() {
     for seed in 0..10 {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        runtime.enable_time().start_paused(true).build().expect("a runtime").block_on(slow_claims(seed));
+        runtime
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .expect("a runtime")
+            .block_on(slow_claims(seed));
     }
 }
 
@@ -341,7 +366,8 @@ async fn slow_claims(seed: u64) {
     let mut published = 0;
     for _ in 0..60 {
         let database = &fleet.databases[random.draw(|rng| rng.usize(..6))];
-        let (topic, count) = random.draw(|rng| (["fast", "slow", "other", "rated"][rng.usize(..4)], rng.usize(..20)));
+        let (topic, count) = random
+            .draw(|rng| (["fast", "slow", "other", "rated"][rng.usize(..4)], rng.usize(..20)));
         database.latency_ms.store(random.draw(|rng| [0, 0, 30, 400][rng.usize(..4)]), Relaxed);
         database.publish(topic, count);
         published += count;
@@ -353,8 +379,12 @@ async fn slow_claims(seed: u64) {
 
     let log = fleet.calls.log();
     assert_eq!(log.calls.len(), published, "seed {seed}");
-    let rated: Vec<Instant> = log.calls.iter().filter(|(_, plugin, _)| plugin == "rated").map(|(.., at)| *at).collect();
+    let rated: Vec<Instant> =
+        log.calls.iter().filter(|(_, plugin, _)| plugin == "rated").map(|(.., at)| *at).collect();
     // One call more than a second's worth and a burst.
     let too_many = RATE as usize + 2 + 1;
-    assert!(rated.windows(too_many).all(|calls| calls[too_many - 1] - calls[0] > SECOND), "seed {seed}");
+    assert!(
+        rated.windows(too_many).all(|calls| calls[too_many - 1] - calls[0] > SECOND),
+        "seed {seed}"
+    );
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
 use outboxd_core::failure::{CallDetails, Fault, Past};
-use outboxd_core::{Admission, Blame, Claim, Health, MessageId, OnDead, Order, Outcome, Reason, RetryPolicy, Target};
+use outboxd_core::{
+    Admission, Blame, Claim, Health, MessageId, OnDead, Order, Outcome, Reason, RetryPolicy, Target,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::faults::{Link, Random};
@@ -60,8 +62,12 @@ impl PluginBehavior {
     /// Returns a topic's ordering, and the least time between two calls of one key.
     fn order(&self, topic: &str) -> (Order, Duration) {
         let order = match topic.split('.').next().unwrap_or_default() {
-            "block" if self.ordered.load(Ordering::Relaxed) => Order::ByKey { on_dead: OnDead::Block },
-            "skip" if self.ordered.load(Ordering::Relaxed) => Order::ByKey { on_dead: OnDead::Skip },
+            "block" if self.ordered.load(Ordering::Relaxed) => {
+                Order::ByKey { on_dead: OnDead::Block }
+            }
+            "skip" if self.ordered.load(Ordering::Relaxed) => {
+                Order::ByKey { on_dead: OnDead::Skip }
+            }
             RATE_LIMITED => return (Order::Limited { per_key: 1 }, KEY_CALL_INTERVAL),
             "limit" => Order::Limited { per_key: PER_KEY },
             _ => Order::None,
@@ -86,10 +92,16 @@ struct FakePlugin {
 
 impl Plugins {
     pub fn new(behavior: PluginBehavior, link: Arc<Link>) -> Self {
-        let plugins = ["shop", "mail", RATE_LIMITED, "broken", "block", "skip", "limit"].map(|name| {
-            let plugin = FakePlugin { name, behavior: behavior.clone(), link: link.clone(), health: Mutex::default() };
-            (name, Arc::new(plugin))
-        });
+        let plugins =
+            ["shop", "mail", RATE_LIMITED, "broken", "block", "skip", "limit"].map(|name| {
+                let plugin = FakePlugin {
+                    name,
+                    behavior: behavior.clone(),
+                    link: link.clone(),
+                    health: Mutex::default(),
+                };
+                (name, Arc::new(plugin))
+            });
         Plugins { behavior, link, plugins: plugins.into() }
     }
 }
@@ -97,11 +109,14 @@ impl Plugins {
 impl Handlers for Plugins {
     /// The part of a topic before its dot names its plugin.
     fn route(&self, topic: &str) -> Option<Route> {
-        let (name, plugin) = self.plugins.iter().find(|(name, _)| topic.split('.').next() == Some(*name))?;
+        let (name, plugin) =
+            self.plugins.iter().find(|(name, _)| topic.split('.').next() == Some(*name))?;
         let policy = RetryPolicy { max_attempts: self.behavior.max_attempts, ..POLICY };
         let admission = match self.link.was_killed() {
             true => Admission::Open,
-            false => plugin.health.lock().expect("not poisoned").admission(Instant::now().into_std()),
+            false => {
+                plugin.health.lock().expect("not poisoned").admission(Instant::now().into_std())
+            }
         };
         let (order, spacing) = self.behavior.order(topic);
         Some(Route {
@@ -128,7 +143,12 @@ impl Handler for FakePlugin {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        past: &Past,
+        call: CallControl,
+    ) -> (Handled, CallDetails) {
         (self.call(claim, past, call).await, CallDetails::default())
     }
 }
@@ -142,7 +162,10 @@ impl FakePlugin {
             self.link.wait_until_running().await;
         }
         let slow = self.behavior.random.chance(0.1);
-        let took = self.behavior.random.millis(0..if slow { self.behavior.slowest_ms } else { self.behavior.usual_ms });
+        let took = self
+            .behavior
+            .random
+            .millis(0..if slow { self.behavior.slowest_ms } else { self.behavior.usual_ms });
         let ended = call.stop.run_until_cancelled(sleep(took)).await;
         self.link.wait_until_running().await;
         if ended.is_none() || call.stop.is_cancelled() {
@@ -155,11 +178,14 @@ impl FakePlugin {
 
     fn finish_call(&self, claim: &Claim, outcome: Outcome) -> Handled {
         self.behavior.ledger.returned(claim, &outcome, &self.link);
-        let pause_key = self.behavior.random.chance(0.05).then(|| self.behavior.random.millis(0..3000));
+        let pause_key =
+            self.behavior.random.chance(0.05).then(|| self.behavior.random.millis(0..3000));
         let target = match outcome {
             Outcome::Success => Target::Answered,
             _ if self.behavior.is_down(claim) => Target::Failed,
-            _ if self.behavior.random.chance(0.1) => Target::AsksForRest(self.behavior.random.millis(1..2000)),
+            _ if self.behavior.random.chance(0.1) => {
+                Target::AsksForRest(self.behavior.random.millis(1..2000))
+            }
             _ => Target::Unseen,
         };
         Handled { pause_key, target, ..Handled::new(outcome) }
@@ -170,7 +196,8 @@ impl FakePlugin {
             return self.trap(claim, past);
         }
         if self.name == "broken" {
-            if self.behavior.may_break.load(Ordering::Relaxed) && self.behavior.random.chance(0.03) {
+            if self.behavior.may_break.load(Ordering::Relaxed) && self.behavior.random.chance(0.03)
+            {
                 self.behavior.is_broken.store(true, Ordering::Relaxed);
             }
             if self.behavior.is_broken.load(Ordering::Relaxed) {
@@ -193,7 +220,9 @@ impl FakePlugin {
             90..93 => Outcome::Retry { error: error(), after: Some(Duration::from_millis(300)) },
             93..94 => Outcome::Retry { error: error(), after: Some(Duration::from_secs(3600)) },
             94..97 => Outcome::Cancel { error: error() },
-            97..98 => Outcome::Fault { reason: Reason::Deadline, error: error(), blame: Blame::Message },
+            97..98 => {
+                Outcome::Fault { reason: Reason::Deadline, error: error(), blame: Blame::Message }
+            }
             _ => self.trap(claim, past),
         }
     }
@@ -207,7 +236,9 @@ impl FakePlugin {
             !health.is_parked() || blame == Blame::Plugin,
             "an attempt was spent on a fault which the plugin was parked for"
         );
-        self.behavior.ledger.count(|counters| counters.parked += u64::from(!was_parked && health.is_parked()));
+        self.behavior
+            .ledger
+            .count(|counters| counters.parked += u64::from(!was_parked && health.is_parked()));
         Outcome::Fault { reason: Reason::Trap, error: "unreachable".into(), blame }
     }
 }

@@ -24,39 +24,61 @@ pub fn assert_follows<'a>(
     attempt: u32,
     max_attempts: u32,
 ) {
-    let is_allowed =
-        earlier.map(Some).chain([outcome]).any(|outcome| follows(outcome, settlement, wait, attempt, max_attempts));
+    let is_allowed = earlier
+        .map(Some)
+        .chain([outcome])
+        .any(|outcome| follows(outcome, settlement, wait, attempt, max_attempts));
     let transition = &settlement.transition;
-    assert!(is_allowed, "attempt {attempt} of {max_attempts}: {transition:?} does not follow from {outcome:?}");
+    assert!(
+        is_allowed,
+        "attempt {attempt} of {max_attempts}: {transition:?} does not follow from {outcome:?}"
+    );
 }
 
-fn follows(outcome: Option<&Outcome>, settlement: &Settlement, wait: Wait, attempt: u32, max_attempts: u32) -> bool {
+fn follows(
+    outcome: Option<&Outcome>,
+    settlement: &Settlement,
+    wait: Wait,
+    attempt: u32,
+    max_attempts: u32,
+) -> bool {
     let transition = &settlement.transition;
     let key_pause = &settlement.rest.time;
     // A message that was woken early makes up for it before its final attempt.
     let lead = if attempt + 1 == max_attempts { POLICY.backoff.max } else { Duration::ZERO };
-    let longest = lead + if wait.is_slowed { backoff_max(max_attempts - 1) } else { backoff_max(attempt) };
+    let longest =
+        lead + if wait.is_slowed { backoff_max(max_attempts - 1) } else { backoff_max(attempt) };
     match (outcome, transition) {
         (Some(Outcome::Success), transition) => *transition == Transition::Delivered,
         (_, Transition::Delivered) => false,
-        (Some(Outcome::Cancel { .. }), Transition::Dead { reason, .. }) => *reason == Reason::Cancelled,
+        (Some(Outcome::Cancel { .. }), Transition::Dead { reason, .. }) => {
+            *reason == Reason::Cancelled
+        }
         (Some(Outcome::Fault { blame: Blame::Plugin | Blame::Host, .. }), transition) => {
             matches!(transition, Transition::Released { .. })
         }
         (Some(Outcome::Retry { after: Some(asked), .. }), Transition::Pending { after, .. }) => {
             // A message that gives up its key's slot is held during the key's pause, so its own
             // delay need not cover that pause.
-            let included_pause = if settlement.order.frees_key(transition) { &Duration::ZERO } else { key_pause };
+            let included_pause =
+                if settlement.order.frees_key(transition) { &Duration::ZERO } else { key_pause };
             let least = (*asked).min(POLICY.backoff.max).max(*included_pause);
             attempt < max_attempts && (least..=least + lead).contains(after)
         }
-        (Some(Outcome::Retry { .. } | Outcome::Fault { .. }), Transition::Pending { after, .. }) => {
+        (
+            Some(Outcome::Retry { .. } | Outcome::Fault { .. }),
+            Transition::Pending { after, .. },
+        ) => {
             let least = backoff_max(attempt).mul_f64(0.499);
             attempt < max_attempts && *after >= least && *after <= longest.max(*key_pause + lead)
         }
-        (Some(Outcome::Retry { .. } | Outcome::Fault { .. }), Transition::Dead { .. }) => attempt >= max_attempts,
+        (Some(Outcome::Retry { .. } | Outcome::Fault { .. }), Transition::Dead { .. }) => {
+            attempt >= max_attempts
+        }
         // No plugin was called: the message was dead-lettered or released before that.
-        (None, Transition::Dead { reason, .. }) => matches!(reason, Reason::Crashed | Reason::Exhausted),
+        (None, Transition::Dead { reason, .. }) => {
+            matches!(reason, Reason::Crashed | Reason::Exhausted)
+        }
         (None, Transition::Released { .. }) => true,
         _ => false,
     }

@@ -12,7 +12,9 @@ use outboxd_base::handler::Handlers;
 use outboxd_core::{Jitter, MessageId};
 use outboxd_relay::delivery::{Relay, RelayOptions, Slots};
 use outboxd_relay::maintenance::release_held::unorder_until;
-use outboxd_store::{Changed, KeyFilter, KeyState, MemoryMessage, MemoryStore, OutboxAdmin, Selection};
+use outboxd_store::{
+    Changed, KeyFilter, KeyState, MemoryMessage, MemoryStore, OutboxAdmin, Selection,
+};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -32,8 +34,8 @@ pub enum Scenario {
     Poison,
     /// The faults of `Chaos`, for plugins with subscribers, follow-ups and checkpoints.
     Effects,
-    /// `Chaos` in each of several outboxes, whose loops share their relays' slots. An outbox is removed where a relay
-    /// would crash.
+    /// `Chaos` in each of several outboxes, whose loops share their relays' slots. An outbox is
+    /// removed where a relay would crash.
     Fleet,
 }
 
@@ -54,8 +56,11 @@ const FAULTS_FOR: Duration = Duration::from_secs(40);
 const HEALED_MAX: Duration = Duration::from_secs(1800);
 
 pub fn run(seed: u64, scenario: Scenario) -> Counters {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .expect("a runtime");
     // Everything is created inside the runtime, because outside of it the clock is the real one.
     runtime.block_on(async {
         if scenario != Scenario::Fleet {
@@ -133,7 +138,11 @@ impl World {
     }
 
     async fn run(mut self) -> Counters {
-        let count = if self.scenario == Scenario::Poison { 3 } else { self.random.draw(|rng| rng.usize(1..4)) };
+        let count = if self.scenario == Scenario::Poison {
+            3
+        } else {
+            self.random.draw(|rng| rng.usize(1..4))
+        };
         for _ in 0..count {
             self.start();
         }
@@ -167,7 +176,8 @@ impl World {
     }
 
     fn start(&mut self) {
-        let loss = if matches!(self.scenario, Scenario::Chaos | Scenario::Effects) { 0.05 } else { 0.0 };
+        let loss =
+            if matches!(self.scenario, Scenario::Chaos | Scenario::Effects) { 0.05 } else { 0.0 };
         let link = Link::new(loss);
         let store = FaultyStore {
             inner: self.store.clone(),
@@ -191,7 +201,8 @@ impl World {
         let jitter = Arc::new(move || Jitter::new(random.draw(|rng| rng.f64())));
         let relay = Relay::new(Arc::new(store), handlers, jitter, options);
         let relay = match &self.slots {
-            Some(slots) => relay.sharing(&slots[self.random.draw(|rng| rng.usize(..slots.len()))], "outbox".into()),
+            Some(slots) => relay
+                .sharing(&slots[self.random.draw(|rng| rng.usize(..slots.len()))], "outbox".into()),
             None => relay,
         };
         let shutdown = CancellationToken::new();
@@ -204,7 +215,10 @@ impl World {
         if self.scenario == Scenario::Effects {
             return self.shop.publish_orders(&self.store);
         }
-        let all = ["shop.a", "shop.b", "mail.a", "mail.b", "broken.a", "block.a", "skip.a", "limit.a", "paced.a"];
+        let all = [
+            "shop.a", "shop.b", "mail.a", "mail.b", "broken.a", "block.a", "skip.a", "limit.a",
+            "paced.a",
+        ];
         let (topics, many) = match self.random.draw(|rng| rng.u8(0..100)) {
             // Some bursts are large enough to fill a result buffer, or to keep a fast plugin busy
             // until its messages are prefetched.
@@ -215,7 +229,8 @@ impl World {
         };
         for _ in 0..self.random.draw(|rng| rng.usize(0..many)) {
             let topic = self.random.draw(|rng| topics[rng.usize(..topics.len())]);
-            let delay = if self.random.chance(0.2) { self.random.millis(0..3000) } else { Duration::ZERO };
+            let delay =
+                if self.random.chance(0.2) { self.random.millis(0..3000) } else { Duration::ZERO };
             let key = ["a", "b", "c"][self.random.draw(|rng| rng.usize(..3))];
             let message = MemoryMessage {
                 topic: topic.into(),
@@ -230,7 +245,10 @@ impl World {
             // A run has only one poison message. With two, a healthy message that has lost leases
             // because of the first could lose its last one because of the second.
             let mut poison_messages = self.behavior.poison_messages.lock().expect("not poisoned");
-            if self.scenario == Scenario::Poison && poison_messages.is_empty() && self.random.chance(0.1) {
+            if self.scenario == Scenario::Poison
+                && poison_messages.is_empty()
+                && self.random.chance(0.1)
+            {
                 poison_messages.push(id);
             }
         }
@@ -247,7 +265,9 @@ impl World {
             3 => link.start_fault(LinkFault::Cut, self.random.millis(50..5000)),
             4 => {
                 let time = self.random.millis(50..3000);
-                self.relays.iter().for_each(|running| running.link.start_fault(LinkFault::Cut, time));
+                self.relays
+                    .iter()
+                    .for_each(|running| running.link.start_fault(LinkFault::Cut, time));
             }
             5 => link.start_fault(LinkFault::Stuck, self.random.millis(50..400)),
             6 => link.start_fault(LinkFault::Late, self.random.millis(50..3000)),
@@ -267,7 +287,9 @@ impl World {
         let recent = self.ids.len().saturating_sub(30);
         for id in &self.ids[recent..] {
             let selection = Selection::Ids(vec![*id]);
-            if self.random.chance(0.02) && self.store.discard(&selection, 1).await.is_ok_and(|count| count > 0) {
+            if self.random.chance(0.02)
+                && self.store.discard(&selection, 1).await.is_ok_and(|count| count > 0)
+            {
                 self.ledger.discarded(*id);
             }
             let redrive = self.store.redrive(&selection, 1, Duration::ZERO, Duration::ZERO);
@@ -282,7 +304,8 @@ impl World {
     async fn skip_blocked_keys(&self, chance: f64) {
         let filter = KeyFilter { topic: None, state: Some(KeyState::Blocked) };
         for key in self.store.keys(&filter, u32::MAX).await.expect("memory never fails") {
-            let skip = self.random.chance(chance).then(|| self.store.skip_key(&key.topic, &key.key));
+            let skip =
+                self.random.chance(chance).then(|| self.store.skip_key(&key.topic, &key.key));
             let Some(skip) = skip else { continue };
             let Some(head) = key.head.and_then(|id| id.parse().ok()) else { continue };
             if skip.await.is_ok_and(|changed| changed == Changed::Yes) {
@@ -330,7 +353,8 @@ impl World {
             self.skip_blocked_keys(1.0).await;
         }
         if self.scenario == Scenario::Poison {
-            let poison_messages = self.behavior.poison_messages.lock().expect("not poisoned").clone();
+            let poison_messages =
+                self.behavior.poison_messages.lock().expect("not poisoned").clone();
             let counters = self.ledger.counters();
             assert_eq!(
                 counters.crashed,

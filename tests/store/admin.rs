@@ -3,13 +3,17 @@
 use std::time::Duration;
 
 use outboxd_core::failure::Wait;
-use outboxd_core::{Attempt, KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition};
+use outboxd_core::{
+    Attempt, KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition,
+};
 use outboxd_store::{
-    Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Note, Notes, Selection, TopicStats,
-    new_endpoint_secret,
+    Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Note, Notes, Selection,
+    TopicStats, new_endpoint_secret,
 };
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement,
+};
 use crate::keys::BLOCK;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -67,10 +71,19 @@ async fn retained_messages_report_their_oldest_age_and_their_content_size(store:
 }
 
 /// Publishes messages of a topic and makes them dead.
-async fn dead_letters(store: &TestStore, topic: &str, count: usize, reason: Reason) -> Vec<MessageId> {
+async fn dead_letters(
+    store: &TestStore,
+    topic: &str,
+    count: usize,
+    reason: Reason,
+) -> Vec<MessageId> {
     let published = store.publish(vec![draft(topic); count]).await;
-    for claim in store.outbox.claim(&[lane(topic, count as u32)], LEASE, LAPSES_MAX).await.unwrap().claims {
-        store.settle_one(&claim, Transition::Dead { reason, error: format!("{reason} happened") }).await;
+    for claim in
+        store.outbox.claim(&[lane(topic, count as u32)], LEASE, LAPSES_MAX).await.unwrap().claims
+    {
+        store
+            .settle_one(&claim, Transition::Dead { reason, error: format!("{reason} happened") })
+            .await;
     }
     published
 }
@@ -82,7 +95,8 @@ async fn a_listing_is_paged_newest_first(store: TestStore) {
 
     let mut seen = Vec::new();
     loop {
-        let page = store.admin.list(&MessageFilter::default(), seen.last().copied(), 3).await.unwrap();
+        let page =
+            store.admin.list(&MessageFilter::default(), seen.last().copied(), 3).await.unwrap();
         if page.is_empty() {
             break;
         }
@@ -98,7 +112,11 @@ async fn a_listing_is_filtered(store: TestStore) {
     dead_letters(&store, "b", 1, Reason::Trap).await;
     store.publish(vec![draft("a")]).await;
     let count = async |state: Option<State>, topic: Option<&str>, reason: Option<&str>| {
-        let filter = MessageFilter { state, topic: topic.map(str::to_string), reason: reason.map(str::to_string) };
+        let filter = MessageFilter {
+            state,
+            topic: topic.map(str::to_string),
+            reason: reason.map(str::to_string),
+        };
         store.admin.list(&filter, None, 100).await.unwrap().len()
     };
 
@@ -111,7 +129,12 @@ async fn a_listing_is_filtered(store: TestStore) {
 }
 
 async fn show_returns_every_field_of_a_message(store: TestStore) {
-    let draft = draft(TOPIC).payload(r#"{"a": 1}"#).key("k").headers(&[("h", "v")]).dedup_key("d").expires(MINUTE);
+    let draft = draft(TOPIC)
+        .payload(r#"{"a": 1}"#)
+        .key("k")
+        .headers(&[("h", "v")])
+        .dedup_key("d")
+        .expires(MINUTE);
     let id = store.publish_one(draft).await;
 
     let shown = store.show(id).await;
@@ -119,7 +142,10 @@ async fn show_returns_every_field_of_a_message(store: TestStore) {
     assert_eq!(shown.summary.id, id.to_string());
     assert_eq!((shown.summary.topic.as_str(), shown.summary.key.as_deref()), (TOPIC, Some("k")));
     assert_eq!((shown.payload.as_deref(), shown.payload_bytes), (Some(r#"{"a": 1}"#), 8));
-    assert_eq!((shown.dedup_key.as_deref(), shown.headers), (Some("d"), serde_json::json!({ "h": "v" })));
+    assert_eq!(
+        (shown.dedup_key.as_deref(), shown.headers),
+        (Some("d"), serde_json::json!({ "h": "v" }))
+    );
     assert_eq!(shown.summary.expires_at_ms, Some(shown.summary.created_at_ms + 60_000));
     assert!(shown.history.is_empty());
     let plain = store.publish_one(crate::backend::draft(TOPIC)).await;
@@ -148,10 +174,20 @@ async fn stats_count_each_topic(store: TestStore) {
     let stats = store.admin.stats().await.unwrap();
 
     let [a, paused] = &stats[..] else { panic!("{stats:?}") };
-    assert_eq!((a.topic.as_str(), a.pending, a.processing, a.held, a.delivered, a.dead), ("a", 2, 1, 0, 1, 1));
-    assert!(a.oldest_due_ms.is_some_and(|waited| (6_000..60_000).contains(&waited)), "{:?}", a.oldest_due_ms);
+    assert_eq!(
+        (a.topic.as_str(), a.pending, a.processing, a.held, a.delivered, a.dead),
+        ("a", 2, 1, 0, 1, 1)
+    );
+    assert!(
+        a.oldest_due_ms.is_some_and(|waited| (6_000..60_000).contains(&waited)),
+        "{:?}",
+        a.oldest_due_ms
+    );
     assert_eq!((a.paused, a.last_error.as_deref()), (false, Some("try later")));
-    assert_eq!((paused.topic.as_str(), paused.paused, paused.oldest_due_ms), ("paused", true, None));
+    assert_eq!(
+        (paused.topic.as_str(), paused.paused, paused.oldest_due_ms),
+        ("paused", true, None)
+    );
     let TopicStats { pending, processing, held, delivered, dead, .. } = paused;
     assert_eq!(pending + processing + held + delivered + dead, 0);
 }
@@ -163,7 +199,11 @@ async fn a_redrive_resets_the_attempts_of_a_dead_letter(store: TestStore) {
     let stale = store.claim_one().await;
     store.settle_one(&stale, dead()).await;
 
-    let redriven = store.admin.redrive(&Selection::Ids(vec![id]), 10, Duration::ZERO, Duration::ZERO).await.unwrap();
+    let redriven = store
+        .admin
+        .redrive(&Selection::Ids(vec![id]), 10, Duration::ZERO, Duration::ZERO)
+        .await
+        .unwrap();
 
     assert_eq!(redriven, 1);
     let again = store.claim_one().await;
@@ -184,20 +224,24 @@ pub async fn a_redrive_takes_the_oldest_dead_letters_and_spreads_them_over_time(
     assert_eq!(redriven, 3);
     assert_eq!(ids(&store.claim(10).await), [older[0]]);
     store.age(MINUTE).await;
-    let second: Vec<_> = ids(&store.claim(10).await).into_iter().filter(|id| *id != older[0]).collect();
+    let second: Vec<_> =
+        ids(&store.claim(10).await).into_iter().filter(|id| *id != older[0]).collect();
     assert_eq!(second, [older[1]]);
     store.age(MINUTE).await;
     assert_eq!(store.claim(10).await.len(), 3, "two whose lease lapsed, and the third");
     assert_eq!(store.admin.redrive(&ALL, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 1);
 }
 
-async fn dead_letters_of_one_batch_are_redriven_in_id_order_whatever_their_reasons(store: TestStore) {
+async fn dead_letters_of_one_batch_are_redriven_in_id_order_whatever_their_reasons(
+    store: TestStore,
+) {
     let published = store.publish(vec![draft(TOPIC); 3]).await;
     let mut claims = store.claim(3).await;
     claims.sort_by_key(|claim| claim.message.id);
-    let deaths =
-        [Reason::Trap, Reason::Deadline, Reason::Cpu].map(|reason| Transition::Dead { reason, error: "".into() });
-    let batch: Vec<_> = claims.iter().zip(deaths).map(|(claim, death)| settlement(claim, death)).collect();
+    let deaths = [Reason::Trap, Reason::Deadline, Reason::Cpu]
+        .map(|reason| Transition::Dead { reason, error: "".into() });
+    let batch: Vec<_> =
+        claims.iter().zip(deaths).map(|(claim, death)| settlement(claim, death)).collect();
     store.outbox.settle(&batch).await.unwrap();
 
     store.admin.redrive(&ALL, 1, Duration::ZERO, Duration::ZERO).await.unwrap();
@@ -227,10 +271,18 @@ async fn a_redrive_never_touches_a_live_message(store: TestStore) {
     store.settle_one(&claims[0], Transition::Delivered).await;
     store.settle_one(&claims[1], retry(MINUTE)).await;
     let everyone = store.admin.list(&MessageFilter::default(), None, 10).await.unwrap();
-    let everyone: Vec<_> = everyone.iter().map(|message| MessageId(message.id.parse().unwrap())).collect();
+    let everyone: Vec<_> =
+        everyone.iter().map(|message| MessageId(message.id.parse().unwrap())).collect();
 
     assert_eq!(store.admin.redrive(&ALL, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 0);
-    assert_eq!(store.admin.redrive(&Selection::Ids(everyone), 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 0);
+    assert_eq!(
+        store
+            .admin
+            .redrive(&Selection::Ids(everyone), 10, Duration::ZERO, Duration::ZERO)
+            .await
+            .unwrap(),
+        0
+    );
 
     assert_eq!(store.settle_one(&claims[2], Transition::Delivered).await, LeaseStatus::Held);
 }
@@ -239,9 +291,15 @@ async fn a_redriven_message_is_not_expired_at_once(store: TestStore) {
     let id = store.publish_one(draft(TOPIC).expires(MINUTE)).await;
     store.age(MINUTE).await;
     let claim = store.claim_one().await;
-    store.settle_one(&claim, Transition::Dead { reason: Reason::Expired, error: "late".into() }).await;
+    store
+        .settle_one(&claim, Transition::Dead { reason: Reason::Expired, error: "late".into() })
+        .await;
 
-    store.admin.redrive(&Selection::Ids(vec![id]), 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+    store
+        .admin
+        .redrive(&Selection::Ids(vec![id]), 1, Duration::ZERO, Duration::ZERO)
+        .await
+        .unwrap();
 
     assert!(!store.claim_one().await.expired);
 }
@@ -274,7 +332,10 @@ async fn a_discarded_message_is_redriven_only_if_it_is_asked_for(store: TestStor
     assert_eq!(store.claim_one().await.message.id, published[1]);
 
     let discarded = Selection::Matching { topic: None, reason: Some(Reason::Discarded) };
-    assert_eq!(store.admin.redrive(&discarded, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 2);
+    assert_eq!(
+        store.admin.redrive(&discarded, 10, Duration::ZERO, Duration::ZERO).await.unwrap(),
+        2
+    );
 }
 
 async fn a_discard_of_found_messages_skips_those_that_are_no_longer_waiting(store: TestStore) {
@@ -290,12 +351,20 @@ async fn a_discard_of_found_messages_skips_those_that_are_no_longer_waiting(stor
 async fn a_discard_of_dead_letters_skips_those_that_were_redriven_since(store: TestStore) {
     let ids = dead_letters(&store, TOPIC, 2, Reason::Trap).await;
     let found = Selection::InStates { ids: ids.clone(), states: vec![State::Dead] };
-    store.admin.redrive(&Selection::Ids(vec![ids[0]]), 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+    store
+        .admin
+        .redrive(&Selection::Ids(vec![ids[0]]), 1, Duration::ZERO, Duration::ZERO)
+        .await
+        .unwrap();
 
     assert_eq!(store.admin.discard(&found, 10).await.unwrap(), 1);
 
     assert_eq!(store.state_of(ids[0]).await, State::Pending);
-    assert_eq!(store.admin.discard(&found, 10).await.unwrap(), 0, "a message is discarded only once");
+    assert_eq!(
+        store.admin.discard(&found, 10).await.unwrap(),
+        0,
+        "a message is discarded only once"
+    );
 }
 
 async fn a_discard_of_all_matching_messages_leaves_running_attempts_alone(store: TestStore) {
@@ -309,7 +378,8 @@ async fn a_discard_of_all_matching_messages_leaves_running_attempts_alone(store:
 }
 
 async fn retry_now_makes_a_pending_message_due(store: TestStore) {
-    let published = store.publish(vec![draft(TOPIC).delay(MINUTE), draft(TOPIC).delay(MINUTE)]).await;
+    let published =
+        store.publish(vec![draft(TOPIC).delay(MINUTE), draft(TOPIC).delay(MINUTE)]).await;
     let first = Selection::Ids(published[..1].to_vec());
 
     assert_eq!(store.admin.retry_now(&first, 10).await.unwrap(), 1);
@@ -330,7 +400,10 @@ async fn an_overdue_message_keeps_its_place_when_it_is_retried_now(store: TestSt
     assert_eq!(store.admin.retry_now(&ALL, 10).await.unwrap(), 0, "both are due");
 
     let waited = store.admin.stats().await.unwrap()[0].oldest_due_ms;
-    assert!(waited.is_some_and(|waited| waited >= 60_000), "how late it is stays to be seen: {waited:?}");
+    assert!(
+        waited.is_some_and(|waited| waited >= 60_000),
+        "how late it is stays to be seen: {waited:?}"
+    );
     assert_eq!(store.claim_one().await.message.id, overdue);
 }
 
@@ -340,10 +413,16 @@ async fn a_discard_and_a_retry_now_choose_by_topic_and_reason(store: TestStore) 
         store.settle_one(&claim, retry(MINUTE)).await;
     }
     store.publish(vec![draft("a").delay(MINUTE), draft("b").delay(MINUTE)]).await;
-    let chosen = |topic: Option<&str>, reason| Selection::Matching { topic: topic.map(str::to_string), reason };
+    let chosen = |topic: Option<&str>, reason| Selection::Matching {
+        topic: topic.map(str::to_string),
+        reason,
+    };
 
     assert_eq!(store.admin.retry_now(&chosen(Some("a"), Some(Reason::Trap)), 10).await.unwrap(), 0);
-    assert_eq!(store.admin.retry_now(&chosen(Some("a"), Some(Reason::Retry)), 10).await.unwrap(), 2);
+    assert_eq!(
+        store.admin.retry_now(&chosen(Some("a"), Some(Reason::Retry)), 10).await.unwrap(),
+        2
+    );
     assert_eq!(store.admin.retry_now(&chosen(Some("a"), None), 10).await.unwrap(), 1);
     assert_eq!(store.admin.discard(&chosen(Some("b"), Some(Reason::Retry)), 10).await.unwrap(), 0);
     assert_eq!(store.admin.discard(&chosen(None, Some(Reason::Retry)), 10).await.unwrap(), 2);
@@ -360,7 +439,11 @@ async fn batches_of_matching_messages_make_progress_oldest_first(store: TestStor
         retried.push(store.admin.retry_now(&ALL, 2).await.unwrap());
     }
     assert_eq!(store.admin.discard(&ALL, 2).await.unwrap(), 2);
-    assert_eq!(store.admin.discard(&Selection::Ids(published.clone()), 2).await.unwrap(), 2, "ids have the limit too");
+    assert_eq!(
+        store.admin.discard(&Selection::Ids(published.clone()), 2).await.unwrap(),
+        2,
+        "ids have the limit too"
+    );
 
     assert_eq!(retried, [2, 2, 1, 0]);
     assert_eq!(ids(&store.claim(10).await), published[4..]);
@@ -381,7 +464,11 @@ pub async fn a_purge_measures_age_from_when_a_message_finished(store: TestStore)
     assert_eq!(purge(Finished::Delivered, MINUTE).await, 1);
     assert_eq!(store.state_of(claims[1].message.id).await, State::Dead);
     assert_eq!(purge(Finished::Dead, MINUTE).await, 1);
-    assert_eq!(purge(Finished::Dead, Duration::ZERO).await + purge(Finished::Delivered, Duration::ZERO).await, 0);
+    assert_eq!(
+        purge(Finished::Dead, Duration::ZERO).await
+            + purge(Finished::Delivered, Duration::ZERO).await,
+        0
+    );
     assert_eq!(store.claim(5).await.len(), 1);
 }
 
@@ -418,7 +505,8 @@ async fn age_with_history(store: &TestStore, id: MessageId, by: Duration) {
             true => ("::text", "::jsonb"),
             false => ("", ""),
         };
-        let earlier = format!("replace(history{text}, '{at_ms}', '{}'){json}", at_ms - by.as_millis() as i64);
+        let earlier =
+            format!("replace(history{text}, '{at_ms}', '{}'){json}", at_ms - by.as_millis() as i64);
         store.execute(&format!("update outbox set history = {earlier}")).await.unwrap();
     }
 }
@@ -427,10 +515,15 @@ async fn age_with_history(store: &TestStore, id: MessageId, by: Duration) {
 async fn waits(store: &TestStore) -> Vec<[Option<u64>; 2]> {
     let waits = store.admin.waits().await.unwrap();
     assert!(waits.iter().all(|waits| waits.topic == TOPIC), "{waits:?}");
-    waits.iter().map(|waits| [waits.failed, waits.held].map(|age| Some((age? + MINUTE).as_secs() / 600))).collect()
+    waits
+        .iter()
+        .map(|waits| [waits.failed, waits.held].map(|age| Some((age? + MINUTE).as_secs() / 600)))
+        .collect()
 }
 
-async fn a_failed_messages_wait_counts_from_its_first_attempt_and_a_redrive_resets_it(store: TestStore) {
+async fn a_failed_messages_wait_counts_from_its_first_attempt_and_a_redrive_resets_it(
+    store: TestStore,
+) {
     let id = store.publish_one(draft(TOPIC)).await;
     store.age(600 * MINUTE).await;
     assert!(waits(&store).await.is_empty());
@@ -464,10 +557,19 @@ async fn a_held_message_reports_its_wait_and_its_keys_head_and_pause(store: Test
     assert_eq!((wait.head, wait.pause), (Some(published[0]), None));
     assert_eq!(store.admin.key_wait(TOPIC, "b").await.unwrap(), KeyWait::default());
 
-    let rest = KeyPause { time: 10 * MINUTE, cause: Some(KeyPauseCause::RetryAfter), failures: None };
-    store.outbox.settle(&[Settlement { rest, ..settlement(&claim, Transition::Delivered) }]).await.unwrap();
-    let (cause, left) = store.admin.key_wait(TOPIC, "a").await.unwrap().pause.expect("it is paused");
-    assert!(cause == "retry-after" && (5 * MINUTE..=10 * MINUTE).contains(&left), "{cause} {left:?}");
+    let rest =
+        KeyPause { time: 10 * MINUTE, cause: Some(KeyPauseCause::RetryAfter), failures: None };
+    store
+        .outbox
+        .settle(&[Settlement { rest, ..settlement(&claim, Transition::Delivered) }])
+        .await
+        .unwrap();
+    let (cause, left) =
+        store.admin.key_wait(TOPIC, "a").await.unwrap().pause.expect("it is paused");
+    assert!(
+        cause == "retry-after" && (5 * MINUTE..=10 * MINUTE).contains(&left),
+        "{cause} {left:?}"
+    );
 }
 
 async fn enabled_endpoints_are_counted_by_their_failures(store: TestStore) {
@@ -476,14 +578,19 @@ async fn enabled_endpoints_are_counted_by_their_failures(store: TestStore) {
         let url = "https://acme.example/".into();
         let topics = vec!["*".into()];
         let secret = new_endpoint_secret();
-        let new = NewEndpoint { tenant: "acme".into(), url, topics, headers: Default::default(), secret };
+        let new =
+            NewEndpoint { tenant: "acme".into(), url, topics, headers: Default::default(), secret };
         ids.push(store.admin.add_endpoint(&new).await.unwrap());
     }
     for id in &ids[..2] {
         let revision = store.admin.endpoint(id).await.unwrap().unwrap().revision;
         store.admin.record_endpoint_failure(id, revision, "refused").await.unwrap();
     }
-    store.admin.change_endpoint(&ids[0], &EndpointChange::Disable { reason: "test".into() }).await.unwrap();
+    store
+        .admin
+        .change_endpoint(&ids[0], &EndpointChange::Disable { reason: "test".into() })
+        .await
+        .unwrap();
     let counts = async |within| {
         let counts = store.admin.endpoint_counts(within).await.unwrap();
         [counts.healthy, counts.newly_failing, counts.failing]

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use outboxd_client::{Insertion, NewMessage, Outbox, publish};
 use outboxd_core::{LeaseStatus, Payload, Transition};
-use outboxd_store::{Migrated, Notify, Selection, Store, StoreError, StoreOptions, TableName, migrate};
+use outboxd_store::{
+    Migrated, Notify, Selection, Store, StoreError, StoreOptions, TableName, migrate,
+};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::tools::tool;
 use sqlx::{AssertSqlSafe, Connection};
@@ -47,7 +49,8 @@ async fn payload(store: &Store) -> Payload {
     let shown = store.admin.show(claims[0].message.id).await.unwrap().unwrap();
     let bytes = claims[0].message.payload.as_bytes();
     assert!(bytes.is_empty() || shown.payload.as_deref() == Some(&*String::from_utf8_lossy(bytes)));
-    let settled = store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+    let settled =
+        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
     assert_eq!(settled, [LeaseStatus::Held]);
     claims.into_iter().next().unwrap().message.payload
 }
@@ -60,7 +63,9 @@ async fn payloads_of_json_text_and_bytea_come_out_byte_for_byte() {
         let mut connection = by_hand.postgres_connection().await;
         for text in TEXTS {
             let expression = if column == "bytea" { "convert_to($1, 'UTF8')" } else { "$1" };
-            let sql = format!("insert into shop.by_hand (topic, payload) values ('t', {expression}::{column})");
+            let sql = format!(
+                "insert into shop.by_hand (topic, payload) values ('t', {expression}::{column})"
+            );
             sqlx::query(AssertSqlSafe(sql)).bind(text).execute(&mut connection).await.unwrap();
 
             assert_eq!(payload(&store).await, Payload::Bytes(text.into()), "{column}");
@@ -72,7 +77,10 @@ async fn payloads_of_json_text_and_bytea_come_out_byte_for_byte() {
 #[ignore = "needs PostgreSQL"]
 async fn bytes_that_are_not_utf8_come_out_of_bytea() {
     let (by_hand, _, store) = adopted("bytea").await;
-    let bytes: Vec<u8> = (0..=127).map(|byte: u8| byte.wrapping_mul(3).wrapping_sub(1)).chain([0, 255, 92]).collect();
+    let bytes: Vec<u8> = (0..=127)
+        .map(|byte: u8| byte.wrapping_mul(3).wrapping_sub(1))
+        .chain([0, 255, 92])
+        .collect();
     let sql = "insert into shop.by_hand (topic, payload) values ('t', $1)";
     sqlx::query(sql).bind(&bytes).execute(&mut by_hand.postgres_connection().await).await.unwrap();
 
@@ -85,7 +93,8 @@ async fn bytes_that_are_not_utf8_come_out_of_bytea() {
 #[ignore = "needs PostgreSQL"]
 async fn jsonb_keeps_its_own_normal_form() {
     let (by_hand, _, store) = adopted("jsonb").await;
-    let sql = r#"insert into shop.by_hand (topic, payload) values ('t', '{"b":1,"a":1.0,"d":1,"d":2}')"#;
+    let sql =
+        r#"insert into shop.by_hand (topic, payload) values ('t', '{"b":1,"a":1.0,"d":1,"d":2}')"#;
     sqlx::query(sql).execute(&mut by_hand.postgres_connection().await).await.unwrap();
 
     assert_eq!(payload(&store).await, Payload::Bytes(br#"{"a": 1.0, "b": 1, "d": 2}"#.to_vec()));
@@ -97,12 +106,17 @@ async fn a_large_payload_of_any_type_stays_in_the_database() {
     for column in ["json", "jsonb", "text", "bytea"] {
         let (by_hand, _, store) = adopted(column).await;
         // The second payload is so long that PostgreSQL stores it outside its row.
-        for (text, bytes) in
-            [("repeat('x', 199)", 201), ("(select string_agg(md5(n::text), '') from generate_series(1, 200) n)", 6402)]
-        {
-            let sql =
-                format!("insert into shop.by_hand (topic, payload) values ('t', ('\"' || {text} || '\"')::{column})");
-            sqlx::query(AssertSqlSafe(sql)).execute(&mut by_hand.postgres_connection().await).await.unwrap();
+        for (text, bytes) in [
+            ("repeat('x', 199)", 201),
+            ("(select string_agg(md5(n::text), '') from generate_series(1, 200) n)", 6402),
+        ] {
+            let sql = format!(
+                "insert into shop.by_hand (topic, payload) values ('t', ('\"' || {text} || '\"')::{column})"
+            );
+            sqlx::query(AssertSqlSafe(sql))
+                .execute(&mut by_hand.postgres_connection().await)
+                .await
+                .unwrap();
 
             assert_eq!(payload(&store).await, Payload::TooLarge { bytes }, "{column}");
         }
@@ -117,19 +131,28 @@ async fn missing_values_of_an_adopted_table_are_empty() {
 
     let claims = store.outbox.claim(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
-    assert_eq!((&claims[0].message.payload, claims[0].message.created_at_ms), (&Payload::Bytes(Vec::new()), 0));
+    assert_eq!(
+        (&claims[0].message.payload, claims[0].message.created_at_ms),
+        (&Payload::Bytes(Vec::new()), 0)
+    );
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn the_state_column_of_an_adopted_table_may_have_any_string_type() {
     for column in ["char(12)", "varchar(20)"] {
-        let (by_hand, _, store) = adopted(&format!("text, state {column} not null default 'pending'")).await;
+        let (by_hand, _, store) =
+            adopted(&format!("text, state {column} not null default 'pending'")).await;
         by_hand.execute("insert into by_hand (topic, payload) values ('t', '')").await.unwrap();
 
         let claims = store.outbox.claim(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
-        assert_eq!(store.outbox.renew(&[held(&claims[0])], LEASE).await.unwrap(), [LeaseStatus::Held], "{column}");
-        let settled = store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        assert_eq!(
+            store.outbox.renew(&[held(&claims[0])], LEASE).await.unwrap(),
+            [LeaseStatus::Held],
+            "{column}"
+        );
+        let settled =
+            store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
         assert_eq!(settled, [LeaseStatus::Held], "{column}");
     }
@@ -142,7 +165,10 @@ async fn the_state_column_of_an_adopted_table_may_have_any_string_type() {
 async fn rows_of_a_table_that_inherits_the_outbox_are_not_claimed() {
     let store = TestStore::postgres().await;
     store.execute("create table archive () inherits (outbox)").await.unwrap();
-    store.execute("insert into archive (topic, payload) select 't', '{}' from generate_series(1, 5)").await.unwrap();
+    store
+        .execute("insert into archive (topic, payload) select 't', '{}' from generate_series(1, 5)")
+        .await
+        .unwrap();
     assert_eq!(store.outbox.due_topics().await.unwrap().topics.len(), 0);
     let id = store.publish_one(crate::backend::draft("t")).await;
 
@@ -170,7 +196,9 @@ async fn the_client_publishes_into_json_and_text_columns() {
         let (_by_hand, options, store) = adopted(column).await;
         let text = r#"{"a": 1, "b": 2}"#;
         let message = NewMessage::from_json("t", text);
-        outboxd_client::standalone::publish(&options.url, "shop.by_hand", 100, vec![message]).await.unwrap();
+        outboxd_client::standalone::publish(&options.url, "shop.by_hand", 100, vec![message])
+            .await
+            .unwrap();
 
         assert_eq!(payload(&store).await, Payload::Bytes(text.into()));
     }
@@ -181,7 +209,10 @@ async fn the_client_publishes_into_json_and_text_columns() {
 async fn a_table_that_cannot_be_adopted_says_why() {
     let store = TestStore::postgres().await;
     for (columns, why) in [
-        ("id bigint primary key, topic text not null, payload json", "the id is of type bigint, not uuid"),
+        (
+            "id bigint primary key, topic text not null, payload json",
+            "the id is of type bigint, not uuid",
+        ),
         ("id uuid primary key, topic text not null, payload int", "the payload is of type integer"),
         ("id uuid, aggregatetype text, aggregateid text, payload jsonb", "fill it by a trigger"),
         ("name text", "\"topic\" does not exist"),
@@ -189,10 +220,16 @@ async fn a_table_that_cannot_be_adopted_says_why() {
         // one partition.
         ("id uuid, topic text, payload json) partition by list (topic", "it is partitioned"),
     ] {
-        store.execute(&format!("drop table if exists odd; create table odd ({columns})")).await.unwrap();
-        let options = StoreOptions { table: TableName::parse("shop.odd").unwrap(), ..store.options.clone() };
+        store
+            .execute(&format!("drop table if exists odd; create table odd ({columns})"))
+            .await
+            .unwrap();
+        let options =
+            StoreOptions { table: TableName::parse("shop.odd").unwrap(), ..store.options.clone() };
 
-        let Err(StoreError::Broken(text)) = migrate(&options).await else { panic!("it cannot be adopted") };
+        let Err(StoreError::Broken(text)) = migrate(&options).await else {
+            panic!("it cannot be adopted")
+        };
 
         assert!(text.contains(why), "{text}");
         // The failed migration left no table behind.
@@ -205,11 +242,19 @@ async fn a_table_that_cannot_be_adopted_says_why() {
 #[ignore = "needs PostgreSQL"]
 async fn a_migration_into_a_missing_schema_says_to_create_the_schema() {
     let store = TestStore::postgres().await;
-    let options = StoreOptions { table: TableName::parse("nowhere.outbox").unwrap(), ..store.options.clone() };
+    let options = StoreOptions {
+        table: TableName::parse("nowhere.outbox").unwrap(),
+        ..store.options.clone()
+    };
 
-    let Err(StoreError::Broken(text)) = migrate(&options).await else { panic!("the schema is missing") };
+    let Err(StoreError::Broken(text)) = migrate(&options).await else {
+        panic!("the schema is missing")
+    };
 
-    assert!(text.contains("\"nowhere\" does not exist; create it with \"create schema\""), "{text}");
+    assert!(
+        text.contains("\"nowhere\" does not exist; create it with \"create schema\""),
+        "{text}"
+    );
     assert!(!text.contains("outboxd migrate"), "{text}");
 }
 
@@ -236,8 +281,7 @@ async fn sqlite_rows_with_unusual_value_types_are_delivered_along_with_the_other
         store.execute(&format!("insert into outbox {odd}")).await.unwrap();
     }
     // Repeating an insert conflicts with the existing ID, and the producer can ignore that.
-    let again =
-        "insert into outbox (topic, payload, id) values ('t', '{}', upper('01a2840b-1214-705b-8328-08f188651cc2'))";
+    let again = "insert into outbox (topic, payload, id) values ('t', '{}', upper('01a2840b-1214-705b-8328-08f188651cc2'))";
     store.execute(&format!("{again} on conflict do nothing")).await.unwrap();
     store.execute(&again.replace("insert", "insert or ignore")).await.unwrap();
     let no_uuid = "insert into outbox (topic, payload, id) values ('t', '{}', printf('%036d', 1))";
@@ -261,9 +305,12 @@ async fn a_table_with_old_rows_is_adopted_only_once_they_are_marked_delivered() 
         "create table by_hand (id uuid primary key, topic text not null, payload json, processed_at timestamptz);
         insert into by_hand values (gen_random_uuid(), 't', '{}', now() - interval '1 year')";
     store.execute(long_ago).await.unwrap();
-    let options = StoreOptions { table: TableName::parse("shop.by_hand").unwrap(), ..store.options.clone() };
+    let options =
+        StoreOptions { table: TableName::parse("shop.by_hand").unwrap(), ..store.options.clone() };
 
-    let Err(StoreError::Broken(text)) = migrate(&options).await else { panic!("all of it would be delivered") };
+    let Err(StoreError::Broken(text)) = migrate(&options).await else {
+        panic!("all of it would be delivered")
+    };
     assert!(text.contains("no column \"state\""), "{text}");
 
     // docs/guides/migrations.md gives this statement.
@@ -271,7 +318,10 @@ async fn a_table_with_old_rows_is_adopted_only_once_they_are_marked_delivered() 
         alter table by_hand alter column state set default 'pending'";
     store.execute(state).await.unwrap();
     migrate(&options).await.unwrap();
-    assert_eq!(Store::connect(&options).await.unwrap().outbox.due_topics().await.unwrap().topics.len(), 0);
+    assert_eq!(
+        Store::connect(&options).await.unwrap().outbox.due_topics().await.unwrap().topics.len(),
+        0
+    );
 }
 
 #[tokio::test]
@@ -281,9 +331,12 @@ async fn a_table_whose_producers_may_delete_their_rows_is_adopted_only_on_reques
     let produce = "create table by_hand (id uuid primary key, topic text not null, payload json);
         insert into by_hand values (gen_random_uuid(), 't', '{}'); delete from by_hand; select pg_stat_force_next_flush()";
     store.execute(produce).await.unwrap();
-    let options = StoreOptions { table: TableName::parse("shop.by_hand").unwrap(), ..store.options.clone() };
+    let options =
+        StoreOptions { table: TableName::parse("shop.by_hand").unwrap(), ..store.options.clone() };
 
-    let Err(StoreError::Broken(text)) = migrate(&options).await else { panic!("its events would be lost") };
+    let Err(StoreError::Broken(text)) = migrate(&options).await else {
+        panic!("its events would be lost")
+    };
 
     store.execute(text.split_once("keep their rows, run: ").unwrap().1).await.unwrap();
     assert_eq!(migrate(&options).await.unwrap().from, 0);
@@ -303,7 +356,13 @@ async fn grelmicro(tool: &Path, database: &str, what: &str) -> String {
 async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
     let tool = tool("grelmicro");
     let store = TestStore::postgres().await;
-    let database = store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap().to_string();
+    let database = store
+        .options
+        .url
+        .split(['/', '?'])
+        .find(|part| part.starts_with("test"))
+        .unwrap()
+        .to_string();
     grelmicro(&tool, &database, "create").await;
     let before = r#"[{"topic": "t", "payload": {"n": 1}, "key": "k", "headers": {"h": "v", "n": 2}, "dedup_key": "d"},
         {"topic": "t", "payload": {"n": 2}}]"#;
@@ -312,7 +371,10 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
         .execute("insert into public.grelmicro_outbox (id, topic, payload, state, last_error) values (gen_random_uuid(), 'u', '{}', 'dead', 'x')")
         .await
         .unwrap();
-    let options = StoreOptions { table: TableName::parse("grelmicro_outbox").unwrap(), ..store.options.clone() };
+    let options = StoreOptions {
+        table: TableName::parse("grelmicro_outbox").unwrap(),
+        ..store.options.clone()
+    };
 
     assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 8 });
 
@@ -323,13 +385,24 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
     // grelmicro's dedup keys hold across topics.
     assert_eq!(grelmicro(&tool, &database, after).await, "[true, false, true]");
     let adopted = Store::connect(&options).await.unwrap();
-    let claims = adopted.outbox.claim(&[lane("t", 10), lane("other", 10)], LEASE, LAPSES_MAX).await.unwrap().claims;
-    let payloads: Vec<_> =
-        claims.iter().map(|claim| String::from_utf8_lossy(claim.message.payload.as_bytes())).collect();
+    let claims = adopted
+        .outbox
+        .claim(&[lane("t", 10), lane("other", 10)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap()
+        .claims;
+    let payloads: Vec<_> = claims
+        .iter()
+        .map(|claim| String::from_utf8_lossy(claim.message.payload.as_bytes()))
+        .collect();
     assert_eq!(payloads, [r#"{"n": 1}"#, r#"{"n": 2}"#, r#"{"n": 3}"#]);
     assert_eq!(claims[0].message.key.as_deref(), Some("k"));
-    assert_eq!(claims[0].message.headers[..2], [("h".into(), "v".into()), ("n".into(), "2".to_string())]);
-    let settlements: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+    assert_eq!(
+        claims[0].message.headers[..2],
+        [("h".into(), "v".into()), ("n".into(), "2".to_string())]
+    );
+    let settlements: Vec<_> =
+        claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
     assert_eq!(adopted.outbox.settle(&settlements).await.unwrap(), [LeaseStatus::Held; 3]);
     // Our client also respects grelmicro's dedup keys, and operators can redrive the dead letters
     // of grelmicro's relay.
@@ -337,12 +410,17 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
     let mut transaction = connection.begin().await.unwrap();
     let outbox = Outbox::new("grelmicro_outbox").unwrap();
     let duplicate =
-        publish(&mut transaction, &outbox, NewMessage::from_json("new", "{}").dedup_key("d")).await.unwrap();
+        publish(&mut transaction, &outbox, NewMessage::from_json("new", "{}").dedup_key("d"))
+            .await
+            .unwrap();
     transaction.commit().await.unwrap();
     assert_eq!((duplicate.insertion, duplicate.id), (Insertion::Duplicate, claims[0].message.id.0));
     let all = Selection::Matching { topic: None, reason: None };
     assert_eq!(adopted.admin.redrive(&all, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 1);
-    assert_eq!(adopted.outbox.claim(&[lane("u", 10)], LEASE, LAPSES_MAX).await.unwrap().claims.len(), 1);
+    assert_eq!(
+        adopted.outbox.claim(&[lane("u", 10)], LEASE, LAPSES_MAX).await.unwrap().claims.len(),
+        1
+    );
 }
 
 /// Makes a table by hand and migrates it.
@@ -366,12 +444,26 @@ async fn a_column_that_means_something_else_is_named_with_the_statement_that_fix
             "a different instant in each time zone",
             "at time zone 'UTC'",
         ),
-        ("headers json not null default '{}'", "headers is of type json, not jsonb", "using headers::jsonb"),
-        ("state text not null default 'new'", "the default of state is 'new'", "set default 'pending'"),
-        ("state varchar(8) not null default 'new'", "the default of state is 'new'", "set default 'pending'"),
+        (
+            "headers json not null default '{}'",
+            "headers is of type json, not jsonb",
+            "using headers::jsonb",
+        ),
+        (
+            "state text not null default 'new'",
+            "the default of state is 'new'",
+            "set default 'pending'",
+        ),
+        (
+            "state varchar(8) not null default 'new'",
+            "the default of state is 'new'",
+            "set default 'pending'",
+        ),
         ("lease_id text", "lease_id is of type text, not uuid", "using lease_id::uuid"),
     ] {
-        let Err(StoreError::Broken(error)) = adopt(&store, columns).await else { panic!("{columns} is taken") };
+        let Err(StoreError::Broken(error)) = adopt(&store, columns).await else {
+            panic!("{columns} is taken")
+        };
         assert!(error.contains(why) && error.contains(fix), "{error}");
 
         // The error names the statement that fixes the table.
@@ -379,7 +471,10 @@ async fn a_column_that_means_something_else_is_named_with_the_statement_that_fix
         store.execute(statement).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
         let table = TableName::parse("shop.by_hand").unwrap();
         migrate(&StoreOptions { table, ..store.options.clone() }).await.unwrap();
-        store.execute("drop table by_hand_versions, by_hand_control, by_hand_keys, by_hand_sleepers").await.unwrap();
+        store
+            .execute("drop table by_hand_versions, by_hand_control, by_hand_keys, by_hand_sleepers")
+            .await
+            .unwrap();
     }
 }
 
@@ -387,7 +482,10 @@ async fn a_column_that_means_something_else_is_named_with_the_statement_that_fix
 #[ignore = "needs PostgreSQL"]
 async fn rows_with_missing_values_in_an_adopted_table_are_delivered_all_the_same() {
     let store = TestStore::postgres().await;
-    let (options, _) = adopt(&store, "state text, attempts int, lapses int, available_at timestamptz").await.unwrap();
+    let (options, _) =
+        adopt(&store, "state text, attempts int, lapses int, available_at timestamptz")
+            .await
+            .unwrap();
     let adopted = Store::connect(&options).await.unwrap();
     store.execute("insert into by_hand (id, topic) values (gen_random_uuid(), 't')").await.unwrap();
     store
@@ -397,7 +495,10 @@ async fn rows_with_missing_values_in_an_adopted_table_are_delivered_all_the_same
 
     let claims = adopted.outbox.claim(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
-    assert_eq!(claims.iter().map(|claim| (claim.attempt.0, claim.lapses)).collect::<Vec<_>>(), [(1, 0); 2]);
+    assert_eq!(
+        claims.iter().map(|claim| (claim.attempt.0, claim.lapses)).collect::<Vec<_>>(),
+        [(1, 0); 2]
+    );
 }
 
 #[tokio::test]
@@ -418,13 +519,16 @@ async fn a_row_without_an_id_does_not_hide_the_messages_after_it() {
 #[ignore = "needs PostgreSQL"]
 async fn invalid_rows_from_before_the_adoption_do_not_block_other_messages() {
     let store = TestStore::postgres().await;
-    let columns = "state text not null default 'pending', attempts int not null default 0, headers jsonb";
+    let columns =
+        "state text not null default 'pending', attempts int not null default 0, headers jsonb";
     let sql = format!(
         "create table by_hand (id uuid primary key default gen_random_uuid(), topic text not null, payload json, {columns})"
     );
     store.execute(&sql).await.unwrap();
     store
-        .execute("insert into by_hand (topic, attempts, headers) values ('t', -1, '[]'), ('t', 0, '{}')")
+        .execute(
+            "insert into by_hand (topic, attempts, headers) values ('t', -1, '[]'), ('t', 0, '{}')",
+        )
         .await
         .unwrap();
     let table = TableName::parse("shop.by_hand").unwrap();
@@ -435,7 +539,8 @@ async fn invalid_rows_from_before_the_adoption_do_not_block_other_messages() {
     let claims = adopted.outbox.claim(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     assert_eq!(claims.len(), 2);
-    let settlements: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+    let settlements: Vec<_> =
+        claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
     assert_eq!(adopted.outbox.settle(&settlements).await.unwrap(), [LeaseStatus::Held; 2]);
 }
 
@@ -449,11 +554,16 @@ async fn an_applications_table_with_a_conflicting_name_is_refused() {
             let schema = if store.options.url.starts_with("sqlite") { "" } else { "shop." };
             let table = TableName::parse(&format!("{schema}new")).unwrap();
 
-            let Err(StoreError::Broken(error)) = migrate(&StoreOptions { table, ..store.options.clone() }).await else {
+            let Err(StoreError::Broken(error)) =
+                migrate(&StoreOptions { table, ..store.options.clone() }).await
+            else {
                 panic!("{name} is taken")
             };
 
-            assert!(error.contains(&name) && error.contains("outboxd did not create it"), "{error}");
+            assert!(
+                error.contains(&name) && error.contains("outboxd did not create it"),
+                "{error}"
+            );
             store.execute(&format!("drop table {name}")).await.unwrap();
         }
     }

@@ -8,14 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_client::{
-    NewMessage, Outbox, OutboxDatabase, PublishError, ReplaceKey, cancel, cancel_id, publish_all, replace,
+    NewMessage, Outbox, OutboxDatabase, PublishError, ReplaceKey, cancel, cancel_id, publish_all,
+    replace,
 };
 use outboxd_core::{
-    AttemptRecord, Claim, Held, Lane, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition,
+    AttemptRecord, Claim, Held, Lane, LeaseStatus, MessageId, Order, Reason, Settlement, State,
+    Transition,
 };
 use outboxd_store::{
-    MemoryCancelled, MemoryStore, MessageDetail, OnDelivered, OutboxAdmin, OutboxStore, Store, StoreError,
-    StoreOptions, TableName, migrate,
+    MemoryCancelled, MemoryStore, MessageDetail, OnDelivered, OutboxAdmin, OutboxStore, Store,
+    StoreError, StoreOptions, TableName, migrate,
 };
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::{TestPostgres, block_on};
@@ -117,7 +119,8 @@ enum Backend {
     MySql,
 }
 
-/// Runs a client's function in a transaction of its own on the test's connection, and commits unless it fails.
+/// Runs a client's function in a transaction of its own on the test's connection, and commits
+/// unless it fails.
 macro_rules! in_transaction {
     ($store:expr, |$open:ident, $outbox:ident| $call:expr) => {{
         let $outbox = &Outbox::of($store.options.table.clone());
@@ -156,7 +159,8 @@ impl TestStore {
 
     pub async fn sqlite() -> Self {
         // Put the file on a RAM disk if the machine has one. These tests don't need durability.
-        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder");
+        let folder =
+            tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder");
         Self::connect(options(MIGRATED.sqlite(folder.path())), Backend::Sqlite(folder)).await
     }
 
@@ -192,11 +196,17 @@ impl TestStore {
 
     async fn connect(options: StoreOptions, backend: Backend) -> Self {
         let store = Store::connect(&options).await.expect("connect");
-        TestStore { outbox: store.outbox, admin: store.admin, options, backend, raw: Mutex::new(None) }
+        TestStore {
+            outbox: store.outbox,
+            admin: store.admin,
+            options,
+            backend,
+            raw: Mutex::new(None),
+        }
     }
 
-    /// Opens the same outbox with other options, as another relay would. A store in memory is replaced by a new, empty
-    /// one.
+    /// Opens the same outbox with other options, as another relay would. A store in memory is
+    /// replaced by a new, empty one.
     pub async fn reconnect(self, change: impl FnOnce(&mut StoreOptions)) -> Self {
         let mut options = self.options.clone();
         change(&mut options);
@@ -236,9 +246,12 @@ impl TestStore {
     /// Publishes messages in a transaction that contains nothing else.
     pub async fn publish(&self, messages: Vec<Draft>) -> Vec<MessageId> {
         match &self.backend {
-            Backend::Memory(memory) => messages.into_iter().map(|draft| memory.put(draft.in_memory())).collect(),
+            Backend::Memory(memory) => {
+                messages.into_iter().map(|draft| memory.put(draft.in_memory())).collect()
+            }
             _ => {
-                let messages: Vec<NewMessage> = messages.into_iter().map(Draft::new_message).collect();
+                let messages: Vec<NewMessage> =
+                    messages.into_iter().map(Draft::new_message).collect();
                 self.publish_new(&messages).await
             }
         }
@@ -248,7 +261,12 @@ impl TestStore {
         let outbox = Outbox::of(self.options.table.clone()).payload_max(u64::MAX);
         match &mut *self.raw().await {
             Some(RawConnection::Sqlite(connection)) => {
-                commit(connection.begin_with("begin immediate").await.expect("begin"), &outbox, messages).await
+                commit(
+                    connection.begin_with("begin immediate").await.expect("begin"),
+                    &outbox,
+                    messages,
+                )
+                .await
             }
             Some(RawConnection::Postgres(connection)) => {
                 commit(connection.begin().await.expect("begin"), &outbox, messages).await
@@ -264,7 +282,8 @@ impl TestStore {
         self.publish(vec![draft]).await[0]
     }
 
-    /// Cancels by key. Returns how many messages were never attempted, were attempted, and are in flight.
+    /// Cancels by key. Returns how many messages were never attempted, were attempted, and are in
+    /// flight.
     pub async fn cancel(&self, topic: &str, key: &str) -> Result<[u64; 3], PublishError> {
         if let Backend::Memory(memory) = &self.backend {
             let MemoryCancelled { cancelled, attempted, in_flight } = memory.cancel(topic, key);
@@ -293,7 +312,10 @@ impl TestStore {
             return Ok(memory.replace(key, draft.in_memory(), max_wait));
         }
         let key = max_wait.into_iter().fold(ReplaceKey::new(key), ReplaceKey::max_wait);
-        Ok(MessageId(in_transaction!(self, |open, outbox| replace(open, outbox, key, draft.new_message()))?.id))
+        Ok(MessageId(
+            in_transaction!(self, |open, outbox| replace(open, outbox, key, draft.new_message()))?
+                .id,
+        ))
     }
 
     /// Completes cancellations as a relay does in the background.
@@ -304,7 +326,8 @@ impl TestStore {
     /// Makes everything in the table older by `by`, as if that time had passed.
     pub async fn age(&self, by: Duration) {
         let ms = by.as_millis();
-        const TIMES: [&str; 5] = ["available_at", "expires_at", "created_at", "delivered_at", "dead_at"];
+        const TIMES: [&str; 5] =
+            ["available_at", "expires_at", "created_at", "delivered_at", "dead_at"];
         let by = match &self.backend {
             Backend::Memory(memory) => return memory.advance(by),
             Backend::Sqlite(_) => ms.to_string(),
@@ -329,7 +352,10 @@ impl TestStore {
                 Backend::Sqlite(_) => Some(RawConnection::Sqlite(self.sqlite_connection().await)),
                 Backend::Postgres => {
                     let mut connection = self.postgres_connection().await;
-                    sqlx::query("set search_path = shop").execute(&mut connection).await.expect("set the path");
+                    sqlx::query("set search_path = shop")
+                        .execute(&mut connection)
+                        .await
+                        .expect("set the path");
                     Some(RawConnection::Postgres(connection))
                 }
             };
@@ -339,7 +365,10 @@ impl TestStore {
 
     pub async fn sqlite_connection(&self) -> SqliteConnection {
         let mut connection = SqliteConnection::connect(&self.options.url).await.expect("connect");
-        sqlx::query("pragma busy_timeout = 10000").execute(&mut connection).await.expect("set the timeout");
+        sqlx::query("pragma busy_timeout = 10000")
+            .execute(&mut connection)
+            .await
+            .expect("set the timeout");
         connection
     }
 
@@ -361,9 +390,15 @@ impl TestStore {
     pub async fn execute(&self, sql: &str) -> Result<u64, sqlx::Error> {
         let query = sqlx::raw_sql(AssertSqlSafe(sql.to_string()));
         match &mut *self.raw().await {
-            Some(RawConnection::Sqlite(connection)) => Ok(query.execute(connection).await?.rows_affected()),
-            Some(RawConnection::Postgres(connection)) => Ok(query.execute(connection).await?.rows_affected()),
-            Some(RawConnection::MySql(connection)) => Ok(query.execute(connection).await?.rows_affected()),
+            Some(RawConnection::Sqlite(connection)) => {
+                Ok(query.execute(connection).await?.rows_affected())
+            }
+            Some(RawConnection::Postgres(connection)) => {
+                Ok(query.execute(connection).await?.rows_affected())
+            }
+            Some(RawConnection::MySql(connection)) => {
+                Ok(query.execute(connection).await?.rows_affected())
+            }
             None => unreachable!("there is no SQL in memory"),
         }
     }
@@ -426,7 +461,11 @@ impl TestStore {
     }
 
     pub async fn release_one(&self, claim: &Claim, after: Duration) -> LeaseStatus {
-        let transition = Transition::Released { after, reason: Reason::Interrupted, error: "the relay stops".into() };
+        let transition = Transition::Released {
+            after,
+            reason: Reason::Interrupted,
+            error: "the relay stops".into(),
+        };
         self.outbox.release(&[settlement(claim, transition)]).await.expect("release")[0]
     }
 
@@ -469,12 +508,20 @@ async fn create_decoy_tables(url: &str) {
     sqlx::raw_sql(sql).execute(&mut connection).await.expect("create the decoys");
 }
 
-/// Tests share the server and the cores, which can make a statement on a large table several times slower. Those that are about
-/// the statement timeout set their own.
+/// Tests share the server and the cores, which can make a statement on a large table several times
+/// slower. Those that are about the statement timeout set their own.
 fn options(url: String) -> StoreOptions {
     let statement_timeout = Duration::from_secs(60);
-    let table = TableName::parse(if url.starts_with("postgres") { "shop.outbox" } else { "outbox" }).expect("a name");
-    StoreOptions { url, table, on_delivered: OnDelivered::Keep, statement_timeout, ..StoreOptions::default() }
+    let table =
+        TableName::parse(if url.starts_with("postgres") { "shop.outbox" } else { "outbox" })
+            .expect("a name");
+    StoreOptions {
+        url,
+        table,
+        on_delivered: OnDelivered::Keep,
+        statement_timeout,
+        ..StoreOptions::default()
+    }
 }
 
 pub fn lane(topic: &str, slots: u32) -> Lane {
@@ -486,7 +533,8 @@ pub fn held(claim: &Claim) -> Held {
 }
 
 pub fn settlement(claim: &Claim, transition: Transition) -> Settlement {
-    let record = AttemptRecord { took: Duration::from_millis(12), ..AttemptRecord::of(claim.attempt) };
+    let record =
+        AttemptRecord { took: Duration::from_millis(12), ..AttemptRecord::of(claim.attempt) };
     Settlement { record, ..Settlement::of(claim, transition) }
 }
 

@@ -8,7 +8,8 @@ use outboxd_core::{Claim, Draft, FollowUp, OnDead, Order, Payload, Settlement, T
 use outboxd_store::{Extent, Search, Selection, StoreError, enable_features};
 
 use crate::backend::{
-    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, lane, on_every_database, on_every_store, settlement,
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, lane, on_every_database, on_every_store,
+    settlement,
 };
 
 const PROTOBUF: &str = "application/x-protobuf";
@@ -31,7 +32,8 @@ mod tables {
         nothing_binary_is_published_until_the_features_are_enabled
     }
 
-    /// Calls the database's routine in a transaction. `payload` is an expression, and `content_type` a literal.
+    /// Calls the database's routine in a transaction. `payload` is an expression, and
+    /// `content_type` a literal.
     async fn in_sql(store: &TestStore, payload: &str, content_type: &str) -> Result<(), String> {
         let values = format!("'{TOPIC}', {payload}, {content_type}, 'k', '{{\"a\": \"b\"}}'");
         let call = match &store.options.url[..5] {
@@ -49,7 +51,11 @@ mod tables {
 
     fn literal(store: &TestStore, bytes: &[u8]) -> String {
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        if store.options.url.starts_with("postgres") { format!("decode('{hex}', 'hex')") } else { format!("x'{hex}'") }
+        if store.options.url.starts_with("postgres") {
+            format!("decode('{hex}', 'hex')")
+        } else {
+            format!("x'{hex}'")
+        }
     }
 
     async fn plain_sql_publishes_any_bytes_and_names_a_mistake(store: TestStore) {
@@ -58,11 +64,24 @@ mod tables {
 
             let message = store.claim_one().await.message;
             assert!(message.payload == Payload::Bytes(payload));
-            let headers = [("a".into(), "b".into()), (CONTENT_TYPE_HEADER.into(), "text/csv; a=\"b\"".into())];
+            let headers = [
+                ("a".into(), "b".into()),
+                (CONTENT_TYPE_HEADER.into(), "text/csv; a=\"b\"".into()),
+            ];
             assert_eq!((message.key.as_deref(), &message.headers[..]), (Some("k"), &headers[..]));
         }
         let long = format!("'a/{}'", "b".repeat(254));
-        for wrong in ["null", "''", "'protobuf'", "'a/'", "'a/b/c'", "'a/b\n'", "'é/b'", "'a/b;{{secret:A}}'", &long] {
+        for wrong in [
+            "null",
+            "''",
+            "'protobuf'",
+            "'a/'",
+            "'a/b/c'",
+            "'a/b\n'",
+            "'é/b'",
+            "'a/b;{{secret:A}}'",
+            &long,
+        ] {
             let error = in_sql(&store, &literal(&store, b""), wrong).await.unwrap_err();
             assert!(error.contains("use a media type"), "{wrong}: {error}");
         }
@@ -70,23 +89,37 @@ mod tables {
         // As with JSON, SQLite leaves the limit to the relay.
         match in_sql(&store, &literal(&store, &bytes((1 << 20) + 1)), "'a/b'").await {
             Err(error) => assert!(error.contains("are allowed"), "{error}"),
-            Ok(()) => assert!(matches!(store.claim_one().await.message.payload, Payload::TooLarge { .. })),
+            Ok(()) => {
+                assert!(matches!(store.claim_one().await.message.payload, Payload::TooLarge { .. }))
+            }
         }
     }
 
     async fn nothing_binary_is_published_until_the_features_are_enabled(store: TestStore) {
         crate::features::upgrade(&store).await;
         store.publish_one(draft(TOPIC)).await;
-        let settled =
-            [Settlement { follow_ups: vec![image()], ..settlement(&store.claim_one().await, Transition::Delivered) }];
+        let settled = [Settlement {
+            follow_ups: vec![image()],
+            ..settlement(&store.claim_one().await, Transition::Delivered)
+        }];
         let url = &store.options.url;
         let table = store.options.table.to_string();
-        let by_client = || standalone::publish(url, &table, 9, vec![NewMessage::binary(TOPIC, b"\0", PROTOBUF)]);
+        let by_client = || {
+            standalone::publish(url, &table, 9, vec![NewMessage::binary(TOPIC, b"\0", PROTOBUF)])
+        };
 
-        assert!(in_sql(&store, &literal(&store, b"\0"), "'a/b'").await.unwrap_err().contains(binary::NOT_ENABLED));
+        assert!(
+            in_sql(&store, &literal(&store, b"\0"), "'a/b'")
+                .await
+                .unwrap_err()
+                .contains(binary::NOT_ENABLED)
+        );
         assert_eq!(by_client().await.unwrap_err().to_string(), binary::NOT_ENABLED);
         let refused = store.outbox.settle(&settled).await;
-        assert!(matches!(&refused, Err(StoreError::Refused(error)) if error == binary::NOT_ENABLED), "{refused:?}");
+        assert!(
+            matches!(&refused, Err(StoreError::Refused(error)) if error == binary::NOT_ENABLED),
+            "{refused:?}"
+        );
         assert_eq!(store.claim(9).await, []);
 
         enable_features(&store.options).await.unwrap();
@@ -99,7 +132,12 @@ mod tables {
 
 fn image() -> FollowUp {
     let headers = [(CONTENT_TYPE_HEADER.into(), "image/png".into())].into();
-    FollowUp::New(Draft { topic: "image".into(), payload: binary::encode(b"\x89PNG\0"), headers, ..Draft::default() })
+    FollowUp::New(Draft {
+        topic: "image".into(),
+        payload: binary::encode(b"\x89PNG\0"),
+        headers,
+        ..Draft::default()
+    })
 }
 
 /// Every byte value in turn.
@@ -108,7 +146,12 @@ fn bytes(count: usize) -> Vec<u8> {
 }
 
 fn content_type(claim: &Claim) -> Option<&str> {
-    claim.message.headers.iter().find(|(name, _)| name == CONTENT_TYPE_HEADER).map(|(_, value)| value.as_str())
+    claim
+        .message
+        .headers
+        .iter()
+        .find(|(name, _)| name == CONTENT_TYPE_HEADER)
+        .map(|(_, value)| value.as_str())
 }
 
 fn payloads(claims: Vec<Claim>) -> Vec<Payload> {
@@ -116,7 +159,14 @@ fn payloads(claims: Vec<Claim>) -> Vec<Payload> {
 }
 
 async fn any_bytes_are_claimed_unchanged_with_their_content_type(store: TestStore) {
-    let all = [vec![], vec![0], b"\xff\xfe".to_vec(), b"null".to_vec(), br#""base64:AAAA""#.to_vec(), bytes(1 << 20)];
+    let all = [
+        vec![],
+        vec![0],
+        b"\xff\xfe".to_vec(),
+        b"null".to_vec(),
+        br#""base64:AAAA""#.to_vec(),
+        bytes(1 << 20),
+    ];
     store.publish(all.iter().map(|payload| draft(TOPIC).binary(payload, PROTOBUF)).collect()).await;
 
     let claims = store.claim(9).await;
@@ -128,7 +178,8 @@ async fn any_bytes_are_claimed_unchanged_with_their_content_type(store: TestStor
 async fn the_limit_applies_to_the_bytes_and_not_to_their_encoding(store: TestStore) {
     let store = store.reconnect(|options| options.payload_max = 3000).await;
     for order in [Order::None, ORDERED] {
-        let sized = |count: usize| draft(TOPIC).key(&count.to_string()).binary(&bytes(count), PROTOBUF);
+        let sized =
+            |count: usize| draft(TOPIC).key(&count.to_string()).binary(&bytes(count), PROTOBUF);
         store.publish(vec![sized(3000), sized(3001), sized(30_000)]).await;
 
         let claimed = payloads(store.claim_by_key(9, order).await);
@@ -142,27 +193,52 @@ async fn json_that_only_resembles_a_binary_payload_stays_json(store: TestStore) 
     let store = store.reconnect(|options| options.payload_max = 3000).await;
     let small = binary::encode(b"abc");
     let large = binary::encode(&bytes(3000));
-    let json =
-        |text: &str| draft(TOPIC).headers(&[("content-type", PROTOBUF), ("a", CONTENT_TYPE_HEADER)]).payload(text);
+    let json = |text: &str| {
+        draft(TOPIC)
+            .headers(&[("content-type", PROTOBUF), ("a", CONTENT_TYPE_HEADER)])
+            .payload(text)
+    };
     store.publish(vec![json(&small), json(&large)]).await;
 
     let claimed = payloads(store.claim(9).await);
 
-    assert_eq!(claimed, [Payload::Bytes(small.into()), Payload::TooLarge { bytes: large.len() as u64 }]);
+    assert_eq!(
+        claimed,
+        [Payload::Bytes(small.into()), Payload::TooLarge { bytes: large.len() as u64 }]
+    );
 }
 
 async fn copies_follow_ups_and_redrives_keep_the_bytes(store: TestStore) {
     let id = store.publish_one(draft(TOPIC).binary(&bytes(256), PROTOBUF)).await;
     store.settle_one(&store.claim_one().await, dead()).await;
-    store.admin.redrive(&Selection::Ids(vec![id]), 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+    store
+        .admin
+        .redrive(&Selection::Ids(vec![id]), 1, Duration::ZERO, Duration::ZERO)
+        .await
+        .unwrap();
     let claim = store.claim_one().await;
     let follow_ups = vec![FollowUp::Copy { topic: "copy".into() }, image()];
 
-    store.outbox.settle(&[Settlement { follow_ups, ..settlement(&claim, Transition::Delivered) }]).await.unwrap();
+    store
+        .outbox
+        .settle(&[Settlement { follow_ups, ..settlement(&claim, Transition::Delivered) }])
+        .await
+        .unwrap();
 
-    for (topic, payload, expected) in [("copy", bytes(256), PROTOBUF), ("image", b"\x89PNG\0".to_vec(), "image/png")] {
-        let claim = store.outbox.claim(&[lane(topic, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.remove(0);
-        assert_eq!((claim.message.payload.as_bytes(), content_type(&claim)), (&payload[..], Some(expected)));
+    for (topic, payload, expected) in
+        [("copy", bytes(256), PROTOBUF), ("image", b"\x89PNG\0".to_vec(), "image/png")]
+    {
+        let claim = store
+            .outbox
+            .claim(&[lane(topic, 1)], LEASE, LAPSES_MAX)
+            .await
+            .unwrap()
+            .claims
+            .remove(0);
+        assert_eq!(
+            (claim.message.payload.as_bytes(), content_type(&claim)),
+            (&payload[..], Some(expected))
+        );
     }
 }
 
@@ -173,14 +249,22 @@ async fn a_binary_payload_is_shown_in_base64_and_found_by_its_content_type(store
     let shown = store.show(small).await;
     let cut = store.show(large).await;
     let whole = store.admin.whole(large).await.unwrap().unwrap();
-    let found = store.admin.scan(&Search { text: Some("x-protobuf".into()), ..Search::default() }, 9, 9).await.unwrap();
+    let found = store
+        .admin
+        .scan(&Search { text: Some("x-protobuf".into()), ..Search::default() }, 9, 9)
+        .await
+        .unwrap();
 
     assert_eq!((shown.payload.as_deref(), shown.content_type.as_deref()), (None, Some(PROTOBUF)));
     assert!(shown.binary_payload() == Some(bytes(64 << 10)));
     assert_eq!((cut.payload, cut.payload_base64, cut.payload_bytes), (None, None, (1 << 20) - 2));
     assert!(whole.binary_payload() == Some(bytes((1 << 20) - 2)));
     assert_eq!(found.ids, [small]);
-    assert!(store.admin.listed(&[small], Extent::ROWS).await.unwrap()[0].payload_start.starts_with("\"base64:AAEC"));
+    assert!(
+        store.admin.listed(&[small], Extent::ROWS).await.unwrap()[0]
+            .payload_start
+            .starts_with("\"base64:AAEC")
+    );
 }
 
 async fn a_replacing_publish_can_be_binary(store: TestStore) {

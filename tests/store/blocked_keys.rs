@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use outboxd_core::{KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition};
+use outboxd_core::{
+    KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition,
+};
 use outboxd_store::{Changed, Finished, KeyFilter, KeyState, KeySummary, Selection};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
@@ -42,7 +44,10 @@ async fn a_dead_message_blocks_its_key(store: TestStore) {
     }
 
     assert_eq!(store.claim_by_key(9, BLOCK).await, []);
-    assert_eq!(store.key_states().await, [key_state("a", KeyState::Blocked, 1), key_state("b", KeyState::Blocked, 0)]);
+    assert_eq!(
+        store.key_states().await,
+        [key_state("a", KeyState::Blocked, 1), key_state("b", KeyState::Blocked, 0)]
+    );
 }
 
 async fn a_dead_message_is_skipped_if_the_topic_is_set_to_skip(store: TestStore) {
@@ -65,12 +70,15 @@ async fn a_blocked_key_stays_blocked_after_its_topic_is_set_to_skip(store: TestS
 }
 
 async fn an_expired_message_blocks_nothing(store: TestStore) {
-    let published = store.publish(vec![draft(TOPIC).key("a").expires(MINUTE), draft(TOPIC).key("a")]).await;
+    let published =
+        store.publish(vec![draft(TOPIC).key("a").expires(MINUTE), draft(TOPIC).key("a")]).await;
     store.age(2 * MINUTE).await;
     let claims = store.claim_by_key(9, BLOCK).await;
     assert!(claims[0].expired);
 
-    store.settle_one(&claims[0], Transition::Dead { reason: Reason::Expired, error: "late".into() }).await;
+    store
+        .settle_one(&claims[0], Transition::Dead { reason: Reason::Expired, error: "late".into() })
+        .await;
 
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
@@ -99,7 +107,11 @@ async fn a_redriven_message_that_was_skipped_waits_for_the_one_in_flight(store: 
 
     assert_eq!(store.claim_by_key(9, SKIP).await, [], "the second is under way");
     store.settle_one(&second[0], Transition::Delivered).await;
-    assert_eq!(ids(&store.claim_by_key(9, SKIP).await), [published[0]], "it was published before the third");
+    assert_eq!(
+        ids(&store.claim_by_key(9, SKIP).await),
+        [published[0]],
+        "it was published before the third"
+    );
 }
 
 async fn discarding_the_head_lets_its_key_continue(store: TestStore) {
@@ -121,7 +133,10 @@ async fn discarding_the_head_lets_its_key_continue(store: TestStore) {
     discard(&store, published[2]).await;
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[3]]);
     let stats = &store.admin.stats().await.unwrap()[0];
-    assert_eq!((stats.dead, stats.discarded, stats.dead_letters(), stats.blocked_keys), (3, 3, 0, 0));
+    assert_eq!(
+        (stats.dead, stats.discarded, stats.dead_letters(), stats.blocked_keys),
+        (3, 3, 0, 0)
+    );
 }
 
 async fn a_held_message_may_be_discarded(store: TestStore) {
@@ -137,7 +152,11 @@ async fn a_held_message_may_be_discarded(store: TestStore) {
 
 async fn skipping_a_blocked_key_lets_it_continue(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
-    assert_eq!(store.admin.skip_key(TOPIC, "a").await.unwrap(), Changed::No, "there is no such key yet");
+    assert_eq!(
+        store.admin.skip_key(TOPIC, "a").await.unwrap(),
+        Changed::No,
+        "there is no such key yet"
+    );
     let claims = store.claim_by_key(9, BLOCK).await;
     assert_eq!(store.admin.skip_key(TOPIC, "a").await.unwrap(), Changed::No, "it is under way");
     store.settle_one(&claims[0], dead()).await;
@@ -184,17 +203,25 @@ async fn keys_are_listed_with_the_message_at_their_head(store: TestStore) {
         let filter = KeyFilter { topic: Some(TOPIC.into()), state };
         store.admin.keys(&filter, 10).await.unwrap()
     };
-    let [blocked] = &listed(Some(KeyState::Blocked)).await[..] else { panic!("one key is blocked") };
-    let KeySummary { topic, key, state, head, reason, error, due_in_ms, depth, since_ms } = blocked.clone();
+    let [blocked] = &listed(Some(KeyState::Blocked)).await[..] else {
+        panic!("one key is blocked")
+    };
+    let KeySummary { topic, key, state, head, reason, error, due_in_ms, depth, since_ms } =
+        blocked.clone();
     assert_eq!((topic.as_str(), key.as_str(), state.as_str()), (TOPIC, "dead", "blocked"));
     assert_eq!(head, Some(published[0].to_string()));
     assert_eq!((reason.as_deref(), error.as_deref()), (Some("cancelled"), Some("gone")));
     assert_eq!((due_in_ms, depth), (None, 2));
     assert_eq!(Some(since_ms), store.show(published[0]).await.summary.dead_at_ms);
     let [waiting] = &listed(Some(KeyState::Waiting)).await[..] else { panic!("one key waits") };
-    assert_eq!((waiting.key.as_str(), waiting.error.as_deref(), waiting.depth), ("waits", Some("try later"), 0));
+    assert_eq!(
+        (waiting.key.as_str(), waiting.error.as_deref(), waiting.depth),
+        ("waits", Some("try later"), 0)
+    );
     assert!(waiting.due_in_ms.is_some_and(|ms| (1..=60_000).contains(&ms)), "{waiting:?}");
-    let [processing] = &listed(Some(KeyState::Processing)).await[..] else { panic!("one key is at work") };
+    let [processing] = &listed(Some(KeyState::Processing)).await[..] else {
+        panic!("one key is at work")
+    };
     assert_eq!((processing.key.as_str(), processing.depth), ("works", 1));
     assert_eq!(listed(None).await.len(), 3);
     let other = KeyFilter { topic: Some("other".into()), state: None };
@@ -225,7 +252,8 @@ async fn a_key_whose_blocking_message_was_deleted_is_still_counted(store: TestSt
 }
 
 async fn redrive(store: &TestStore, id: MessageId) {
-    let redriven = store.admin.redrive(&Selection::Ids(vec![id]), 1, Duration::ZERO, Duration::ZERO).await;
+    let redriven =
+        store.admin.redrive(&Selection::Ids(vec![id]), 1, Duration::ZERO, Duration::ZERO).await;
     assert_eq!(redriven.unwrap(), 1);
 }
 

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use outboxd_core::{
-    Claim, FollowUp, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, Order, Settlement, State, Transition,
+    Claim, FollowUp, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, Order, Settlement,
+    State, Transition,
 };
 use outboxd_store::{KeyFilter, MessageFilter};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement,
+};
 use crate::keys::BLOCK;
 
 pub const MINUTE: Duration = Duration::from_secs(60);
@@ -30,8 +33,11 @@ on_every_store! {
 /// Returns the sorted IDs of all messages that are not delivered.
 pub async fn undelivered_ids(store: &TestStore) -> Vec<MessageId> {
     let all = store.admin.list(&MessageFilter::default(), None, 1000).await.unwrap();
-    let mut left: Vec<_> =
-        all.iter().filter(|one| one.state != "delivered").map(|one| MessageId(one.id.parse().unwrap())).collect();
+    let mut left: Vec<_> = all
+        .iter()
+        .filter(|one| one.state != "delivered")
+        .map(|one| MessageId(one.id.parse().unwrap()))
+        .collect();
     left.sort_unstable();
     left
 }
@@ -46,13 +52,16 @@ pub async fn claim_copies(store: &TestStore) -> Vec<Claim> {
     store.outbox.claim(&COPIES.map(|topic| lane(topic, 9)), LEASE, LAPSES_MAX).await.unwrap().claims
 }
 
-async fn a_cancel_counts_waiting_attempted_and_in_flight_messages_of_its_key_alone(store: TestStore) {
+async fn a_cancel_counts_waiting_attempted_and_in_flight_messages_of_its_key_alone(
+    store: TestStore,
+) {
     store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim(2).await;
     store.settle_one(&claims[0], retry(MINUTE)).await;
     let later = || draft(TOPIC).key("a").delay(MINUTE * 600);
     store.publish(vec![draft(TOPIC).key("a"), later(), later()]).await;
-    let others = store.publish(vec![draft(TOPIC).key("A"), draft(TOPIC), draft("other").key("a")]).await;
+    let others =
+        store.publish(vec![draft(TOPIC).key("A"), draft(TOPIC), draft("other").key("a")]).await;
 
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [3, 1, 1]);
 
@@ -85,8 +94,13 @@ async fn a_message_in_flight_gets_no_further_attempt_however_its_attempt_ends(st
             store.complete_cancellations().await;
 
             match end {
-                "retry" => assert_eq!(store.settle_one(&claim, retry(Duration::ZERO)).await, LeaseStatus::Held),
-                "release" => assert_eq!(store.release_one(&claim, Duration::ZERO).await, LeaseStatus::Held),
+                "retry" => assert_eq!(
+                    store.settle_one(&claim, retry(Duration::ZERO)).await,
+                    LeaseStatus::Held
+                ),
+                "release" => {
+                    assert_eq!(store.release_one(&claim, Duration::ZERO).await, LeaseStatus::Held)
+                }
                 "dead" => assert_eq!(store.settle_one(&claim, dead()).await, LeaseStatus::Held),
                 _ => store.age(LEASE * 2).await,
             }
@@ -157,7 +171,8 @@ async fn a_cancel_covers_copies_but_no_topic_that_looks_like_theirs(store: TestS
     for by_id in [false, true] {
         let id = store.publish_keyed(&["a"]).await[0];
         store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
-        let in_flight = store.outbox.claim(&[lane(COPIES[0], 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+        let in_flight =
+            store.outbox.claim(&[lane(COPIES[0], 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
         let found = if by_id { store.cancel_id(id).await } else { store.cancel(TOPIC, "a").await };
 
@@ -173,11 +188,24 @@ async fn a_cancel_covers_a_copy_that_is_held_for_a_paused_key(store: TestStore) 
     for _ in 0..2 {
         store.publish_keyed(&["a"]).await;
         let copy = vec![FollowUp::Copy { topic: COPIES[0].into() }];
-        store.outbox.settle(&[Settlement { follow_ups: copy, ..fan_out(&store.claim_one().await) }]).await.unwrap();
+        store
+            .outbox
+            .settle(&[Settlement { follow_ups: copy, ..fan_out(&store.claim_one().await) }])
+            .await
+            .unwrap();
     }
-    let first = store.outbox.claim(&[Lane::new(COPIES[0], 9, BLOCK)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let first = store
+        .outbox
+        .claim(&[Lane::new(COPIES[0], 9, BLOCK)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap()
+        .claims;
     let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::Plugin), failures: None };
-    store.outbox.settle(&[Settlement { rest, ..settlement(&first[0], Transition::Delivered) }]).await.unwrap();
+    store
+        .outbox
+        .settle(&[Settlement { rest, ..settlement(&first[0], Transition::Delivered) }])
+        .await
+        .unwrap();
     assert_eq!(store.state_of(undelivered_ids(&store).await[0]).await, State::Held);
 
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [1, 0, 0]);
@@ -229,14 +257,21 @@ mod own_ids {
             store.assign_key_slots(BLOCK).await;
             store.cancel_id(id).await.unwrap();
             let values = format!("({}, '{TOPIC}', '{key}', '1')", store.id_in_sql(id));
-            store.execute(&format!("insert into outbox (id, topic, \"key\", payload) values {values}")).await.unwrap();
+            store
+                .execute(&format!(
+                    "insert into outbox (id, topic, \"key\", payload) values {values}"
+                ))
+                .await
+                .unwrap();
 
             store.complete_cancellations().await;
 
             let mut delivered = 0;
             for _ in 0..2 {
                 for claim in store.claim_by_key(9, BLOCK).await {
-                    delivered += u32::from(store.settle_one(&claim, Transition::Delivered).await == LeaseStatus::Held);
+                    delivered += u32::from(
+                        store.settle_one(&claim, Transition::Delivered).await == LeaseStatus::Held,
+                    );
                 }
             }
             assert_eq!((delivered, undelivered_ids(&store).await), (2, vec![]), "{key}");

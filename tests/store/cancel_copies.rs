@@ -1,10 +1,15 @@
-//! Cancel and replace apply to subscribers' and endpoints' copies as they do to an owner's messages.
+//! Cancel and replace apply to subscribers' and endpoints' copies as they do to an owner's
+//! messages.
 
 use std::time::Duration;
 
-use outboxd_core::{Claim, Draft, EndpointCopy, FollowUp, Lineage, MessageId, Original, Settlement, Transition};
+use outboxd_core::{
+    Claim, Draft, EndpointCopy, FollowUp, Lineage, MessageId, Original, Settlement, Transition,
+};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement,
+};
 use crate::cancel::{COPIES, MINUTE, claim_copies, fan_out, undelivered_ids};
 
 const ENDPOINT_COPIES: &str = "crm/@endpoints";
@@ -25,7 +30,11 @@ async fn claim_topic(store: &TestStore, topic: &str) -> Vec<Claim> {
 }
 
 async fn deliver(store: &TestStore, claim: &Claim, follow_ups: Vec<FollowUp>) {
-    store.outbox.settle(&[Settlement { follow_ups, ..settlement(claim, Transition::Delivered) }]).await.unwrap();
+    store
+        .outbox
+        .settle(&[Settlement { follow_ups, ..settlement(claim, Transition::Delivered) }])
+        .await
+        .unwrap();
 }
 
 /// Copies an original or a subscriber's copy for two endpoints.
@@ -33,8 +42,10 @@ async fn copy_for_endpoints(store: &TestStore, claim: &Claim) {
     let message = &claim.message;
     let id = claim.message.id.to_string();
     let of = Lineage::of(message).original();
-    let original = of.unwrap_or(Original { id: &id, topic: &message.topic, key: message.key.as_deref() });
-    let copy = |endpoint| EndpointCopy::new("crm", endpoint, "acme", original).via(of.map(|_| message.id));
+    let original =
+        of.unwrap_or(Original { id: &id, topic: &message.topic, key: message.key.as_deref() });
+    let copy =
+        |endpoint| EndpointCopy::new("crm", endpoint, "acme", original).via(of.map(|_| message.id));
     deliver(store, claim, ["ep_1", "ep_2"].map(copy).map(FollowUp::EndpointCopy).into()).await;
 }
 
@@ -54,14 +65,19 @@ async fn a_cancel_counts_and_deletes_the_endpoint_copies_of_its_topic_and_key(st
 
         let found = if by_id { store.cancel_id(id).await } else { store.cancel(TOPIC, "a").await };
 
-        assert_eq!((found.unwrap(), undelivered_ids(&store).await), ([2, 0, 0], others.clone()), "by ID: {by_id}");
+        assert_eq!(
+            (found.unwrap(), undelivered_ids(&store).await),
+            ([2, 0, 0], others.clone()),
+            "by ID: {by_id}"
+        );
     }
 }
 
 async fn endpoint_copies_of_a_cancelled_copy_in_flight_are_never_claimed(store: TestStore) {
     for way in ["key", "ID", "replace"] {
         let id = replace(&store, None).await;
-        deliver(&store, &store.claim_one().await, vec![FollowUp::Copy { topic: COPIES[0].into() }]).await;
+        deliver(&store, &store.claim_one().await, vec![FollowUp::Copy { topic: COPIES[0].into() }])
+            .await;
         let in_flight = claim_copies(&store).await;
         match way {
             "key" => assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [0, 0, 1]),
@@ -96,7 +112,9 @@ async fn a_replace_deletes_dead_copies_and_a_cancel_leaves_them(store: TestStore
     assert_eq!(undelivered_ids(&store).await, [latest]);
 }
 
-async fn each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_late(store: TestStore) {
+async fn each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_late(
+    store: TestStore,
+) {
     replace(&store, Some(Duration::ZERO)).await;
     store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
     let failed = claim_topic(&store, COPIES[0]).await;
@@ -126,9 +144,11 @@ async fn a_lagging_endpoint_keeps_one_version_at_its_maximum_wait_for_each_key(s
 
     let waiting = claim_topic(&store, ENDPOINT_COPIES).await;
 
-    let original = |claim: &Claim| Lineage::of(&claim.message).original().unwrap().message_id().unwrap();
-    let mut positions =
-        Vec::from_iter(waiting.iter().map(|claim| versions.iter().position(|id| *id == original(claim))));
+    let original =
+        |claim: &Claim| Lineage::of(&claim.message).original().unwrap().message_id().unwrap();
+    let mut positions = Vec::from_iter(
+        waiting.iter().map(|claim| versions.iter().position(|id| *id == original(claim))),
+    );
     positions.sort();
     assert_eq!(positions, [0, 0, 1, 1, 6, 6, 7, 7].map(Some));
 }
@@ -153,10 +173,17 @@ async fn a_cancelled_or_replaced_original_expires_so_that_a_replay_skips_it(stor
     }
 }
 
-async fn a_cancel_ends_the_series_of_a_message_in_flight_and_leaves_its_other_follow_ups(store: TestStore) {
+async fn a_cancel_ends_the_series_of_a_message_in_flight_and_leaves_its_other_follow_ups(
+    store: TestStore,
+) {
     let follow_up = |cause: &Claim, topic: &str, delay| {
-        let draft =
-            Draft { topic: topic.into(), key: Some("a".into()), payload: "1".into(), delay, ..Draft::default() };
+        let draft = Draft {
+            topic: topic.into(),
+            key: Some("a".into()),
+            payload: "1".into(),
+            delay,
+            ..Draft::default()
+        };
         FollowUp::New(draft.caused_by(&cause.message, 9).unwrap())
     };
     store.publish_keyed(&["a"]).await;
@@ -167,12 +194,16 @@ async fn a_cancel_ends_the_series_of_a_message_in_flight_and_leaves_its_other_fo
     store.complete_cancellations().await;
 
     let next = [(TOPIC, Duration::ZERO), (TOPIC, MINUTE), ("write-back", Duration::ZERO)];
-    deliver(&store, &second, next.map(|(topic, delay)| follow_up(&second, topic, delay)).into()).await;
+    deliver(&store, &second, next.map(|(topic, delay)| follow_up(&second, topic, delay)).into())
+        .await;
 
     let new_series = store.publish_keyed(&["a"]).await;
     assert_eq!(ids(&store.claim(9).await), new_series);
     store.complete_cancellations().await;
-    assert_eq!((claim_topic(&store, "write-back").await.len(), undelivered_ids(&store).await.len()), (1, 2));
+    assert_eq!(
+        (claim_topic(&store, "write-back").await.len(), undelivered_ids(&store).await.len()),
+        (1, 2)
+    );
 }
 
 async fn the_store_reports_which_messages_in_flight_are_cancelled(store: TestStore) {

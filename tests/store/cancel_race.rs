@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use outboxd_core::{Lane, LeaseStatus, MessageId, ORIGINAL_HEADER, Transition};
 use outboxd_store::OnDelivered;
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, on_every_server, retry, settlement, write};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, on_every_server, retry, settlement, write,
+};
 use crate::cancel::{COPIES, claim_copies, fan_out, undelivered_ids};
 use crate::keys::BLOCK;
 
@@ -88,7 +90,12 @@ async fn a_new_copy_is_not_dropped_as_a_duplicate_of_a_cancelled_one(store: Test
     };
     let first = publish_and_copy().await;
     // This is what a cancel leaves if the fan-out commits between two of its statements.
-    store.execute(&format!("insert into outbox_control (topic, \"key\") values ('{TOPIC}', '{first}')")).await.unwrap();
+    store
+        .execute(&format!(
+            "insert into outbox_control (topic, \"key\") values ('{TOPIC}', '{first}')"
+        ))
+        .await
+        .unwrap();
 
     publish_and_copy().await;
 
@@ -139,16 +146,26 @@ async fn no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy(store: 
         let lanes = [TOPIC, COPIES[0], COPIES[1]].map(|topic| Lane::new(topic, 4, BLOCK));
         let deadline = Instant::now() + LEASE * 2;
         let mut seen = HashSet::new();
-        while cancelled_at.lock().unwrap().len() < MESSAGES || !undelivered_ids(&store).await.is_empty() {
+        while cancelled_at.lock().unwrap().len() < MESSAGES
+            || !undelivered_ids(&store).await.is_empty()
+        {
             assert!(Instant::now() < deadline, "cancelled messages remain");
             let started = Instant::now();
             let Ok(claimed) = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await else { continue };
             for claim in claimed.claims {
-                let original = claim.message.headers.iter().find(|(name, _)| name == ORIGINAL_HEADER);
-                let id = original.map_or(claim.message.id, |(_, id)| MessageId(id.parse().unwrap()));
-                assert!(cancelled_at.lock().unwrap().get(&id).is_none_or(|at| *at > started), "{claim:?}");
-                let result =
-                    if original.is_some() { settlement(&claim, retry(Duration::ZERO)) } else { fan_out(&claim) };
+                let original =
+                    claim.message.headers.iter().find(|(name, _)| name == ORIGINAL_HEADER);
+                let id =
+                    original.map_or(claim.message.id, |(_, id)| MessageId(id.parse().unwrap()));
+                assert!(
+                    cancelled_at.lock().unwrap().get(&id).is_none_or(|at| *at > started),
+                    "{claim:?}"
+                );
+                let result = if original.is_some() {
+                    settlement(&claim, retry(Duration::ZERO))
+                } else {
+                    fan_out(&claim)
+                };
                 write(&*store.outbox, &[result]).await;
                 seen.insert(id);
             }
@@ -170,13 +187,18 @@ async fn the_documented_privileges_suffice(store: TestStore) {
         true => (" to 'producer'@'%';", format!("{name}@localhost")),
         false => (" to producer;", name.clone()),
     };
-    let usage = if is_mysql { String::new() } else { format!("; grant usage on schema shop to {account}") };
+    let usage =
+        if is_mysql { String::new() } else { format!("; grant usage on schema shop to {account}") };
     store.execute(&format!("create user {account}{usage}")).await.unwrap();
-    for grant in include_str!("../../docs/reference/sql.md").lines().filter_map(|line| line.strip_suffix(ending)) {
+    for grant in include_str!("../../docs/reference/sql.md")
+        .lines()
+        .filter_map(|line| line.strip_suffix(ending))
+    {
         store.execute(&format!("{} to {account}", grant.replace("shop.", ""))).await.unwrap();
     }
     let url = store.options.url.replace("root@", &format!("{name}@"));
-    let producer = TestStore::another_connection(&store).await.reconnect(|options| options.url = url).await;
+    let producer =
+        TestStore::another_connection(&store).await.reconnect(|options| options.url = url).await;
     if !is_mysql {
         producer.execute(&format!("set role {name}")).await.unwrap();
     }
@@ -195,7 +217,10 @@ async fn the_documented_privileges_suffice(store: TestStore) {
 }
 
 async fn a_cancel_that_waits_for_a_replace_cancels_the_new_version(store: TestStore) {
-    let replace = call(&store, &format!("replace('{TOPIC}', 'cart', '1', 'customer', null, null, null, null)"));
+    let replace = call(
+        &store,
+        &format!("replace('{TOPIC}', 'cart', '1', 'customer', null, null, null, null)"),
+    );
     let cart = TestStore::another_connection(&store).await;
     let checkout = TestStore::another_connection(&store).await;
     for statement in ["begin", &replace, "commit", "begin", &replace] {

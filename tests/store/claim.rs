@@ -32,15 +32,26 @@ async fn a_claim_takes_the_oldest_due_of_each_lane_and_no_more_than_its_slots(st
     store.age(MINUTE).await;
     store.publish(vec![draft("a"), draft("b"), draft("b"), draft("c")]).await;
 
-    let claims =
-        store.outbox.claim(&[lane("a", 2), lane("b", 1), lane("nothing", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims = store
+        .outbox
+        .claim(&[lane("a", 2), lane("b", 1), lane("nothing", 5)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap()
+        .claims;
 
     assert_eq!(ids(&claims), older);
 }
 
 pub async fn a_claim_leaves_future_messages_and_other_topics_alone(store: TestStore) {
     let due = store.publish_one(draft(TOPIC)).await;
-    store.publish(vec![draft(TOPIC).delay(MINUTE), draft("other"), draft("order.created2"), draft("order")]).await;
+    store
+        .publish(vec![
+            draft(TOPIC).delay(MINUTE),
+            draft("other"),
+            draft("order.created2"),
+            draft("order"),
+        ])
+        .await;
 
     let claims = store.claim(10).await;
 
@@ -57,7 +68,10 @@ async fn a_claim_returns_the_message_as_its_producer_wrote_it(store: TestStore) 
     assert_eq!(claim.message.payload, Payload::Bytes(payload.into()));
     assert_eq!(&*claim.message.topic, TOPIC);
     assert_eq!(claim.message.key.as_deref(), Some("customer 7"));
-    assert_eq!(claim.message.headers, headers.map(|(name, value)| (name.to_string(), value.to_string())));
+    assert_eq!(
+        claim.message.headers,
+        headers.map(|(name, value)| (name.to_string(), value.to_string()))
+    );
     assert_eq!((claim.attempt, claim.lapses, claim.expired), (Attempt(1), 0, false));
     assert!(claim.message.created_at_ms > 1_700_000_000_000);
 }
@@ -85,11 +99,20 @@ pub async fn an_expired_lease_is_counted_and_replaced(store: TestStore) {
 
 async fn a_payload_above_the_limit_is_not_loaded(store: TestStore) {
     let store = store.reconnect(|options| options.payload_max = 16).await;
-    store.publish(vec![draft(TOPIC).payload("12345678901234567"), draft(TOPIC).payload("1234567890123456")]).await;
+    store
+        .publish(vec![
+            draft(TOPIC).payload("12345678901234567"),
+            draft(TOPIC).payload("1234567890123456"),
+        ])
+        .await;
 
-    let payloads: Vec<_> = store.claim(2).await.into_iter().map(|claim| claim.message.payload).collect();
+    let payloads: Vec<_> =
+        store.claim(2).await.into_iter().map(|claim| claim.message.payload).collect();
 
-    assert_eq!(payloads, [Payload::TooLarge { bytes: 17 }, Payload::Bytes(b"1234567890123456".to_vec())]);
+    assert_eq!(
+        payloads,
+        [Payload::TooLarge { bytes: 17 }, Payload::Bytes(b"1234567890123456".to_vec())]
+    );
 }
 
 pub async fn a_message_past_its_expiry_is_marked(store: TestStore) {
@@ -105,8 +128,10 @@ async fn a_paused_topic_is_neither_due_nor_claimed(store: TestStore) {
     store.publish(vec![draft("a"), draft("b")]).await;
     store.admin.pause("a").await.unwrap();
 
-    let due: Vec<_> = store.outbox.due_topics().await.unwrap().topics.into_iter().map(|due| due.topic).collect();
-    let paused = store.outbox.claim(&[lane("a", 5), lane("b", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let due: Vec<_> =
+        store.outbox.due_topics().await.unwrap().topics.into_iter().map(|due| due.topic).collect();
+    let paused =
+        store.outbox.claim(&[lane("a", 5), lane("b", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
     store.admin.resume("a").await.unwrap();
     let resumed = store.outbox.claim(&[lane("a", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
@@ -123,7 +148,9 @@ pub async fn due_topics_come_oldest_first_with_their_wait(store: TestStore) {
 
     let due = store.outbox.due_topics().await.unwrap().topics;
 
-    let [DueTopic { topic: first, oldest_due }, DueTopic { topic: second, .. }] = &due[..] else { panic!("{due:?}") };
+    let [DueTopic { topic: first, oldest_due }, DueTopic { topic: second, .. }] = &due[..] else {
+        panic!("{due:?}")
+    };
     assert_eq!((first.as_str(), second.as_str()), ("z", "a"));
     assert!(*oldest_due >= MINUTE && *oldest_due < MINUTE * 2, "{oldest_due:?}");
 }
@@ -153,7 +180,12 @@ async fn racing_relays_never_lease_the_same_message(store: TestStore) {
         relays.push(tokio::spawn(async move {
             let mut mine = Vec::new();
             loop {
-                let claims = relay.outbox.claim(&[lane(TOPIC, 7)], LEASE, LAPSES_MAX).await.expect("claim").claims;
+                let claims = relay
+                    .outbox
+                    .claim(&[lane(TOPIC, 7)], LEASE, LAPSES_MAX)
+                    .await
+                    .expect("claim")
+                    .claims;
                 assert!(claims.len() <= 7);
                 if claims.is_empty() {
                     return mine;
@@ -206,7 +238,10 @@ async fn extreme_values_on_postgres_saturate_or_wait() {
     let last = claims.iter().find(|claim| claim.lapses > 0).unwrap();
     assert_eq!((last.attempt, last.lapses), (Attempt(i32::MAX as u32), i32::MAX as u32));
     assert!(claims.iter().all(|claim| !claim.expired));
-    assert_eq!(store.admin.list(&outboxd_store::MessageFilter::default(), None, 10).await.unwrap().len(), 4);
+    assert_eq!(
+        store.admin.list(&outboxd_store::MessageFilter::default(), None, 10).await.unwrap().len(),
+        4
+    );
     assert_eq!(store.admin.stats().await.unwrap().len(), 2);
     let settled = store.settle_one(last, outboxd_core::Transition::Delivered).await;
     assert_eq!(settled, outboxd_core::LeaseStatus::Held);
@@ -232,7 +267,9 @@ async fn a_message_with_more_lease_expiries_than_the_limit_is_not_claimed(store:
     let without = store.outbox.claim(&[lane(TOPIC, 5)], LEASE, 0).await.unwrap().claims;
     let with = store.outbox.claim(&[lane(TOPIC, 5)], LEASE, 1).await.unwrap().claims;
 
-    let ids = |claims: &[outboxd_core::Claim]| claims.iter().map(|claim| claim.message.id).collect::<Vec<_>>();
+    let ids = |claims: &[outboxd_core::Claim]| {
+        claims.iter().map(|claim| claim.message.id).collect::<Vec<_>>()
+    };
     assert_eq!(ids(&without), [sound]);
     assert_eq!(ids(&with), [poison]);
     assert_eq!(with[0].lapses, 1);

@@ -1,11 +1,14 @@
-//! Runs `host/client/conformance/scenarios.json` on the Rust client: a message exists if and only if its transaction committed.
+//! Runs `host/client/conformance/scenarios.json` on the Rust client: a message exists if and only
+//! if its transaction committed.
 
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-use outboxd_client::{Insertion, NewMessage, Outbox, PublishError, Published, cancel, cancel_id, publish, replace};
+use outboxd_client::{
+    Insertion, NewMessage, Outbox, PublishError, Published, cancel, cancel_id, publish, replace,
+};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection, Row, Transaction};
 
@@ -15,12 +18,16 @@ use crate::backend::TestStore;
 const LACKS: [(&str, &str); 4] = [
     ("outside", "a connection without a transaction does not compile"),
     ("use_after_end", "commit and rollback consume the transaction"),
-    ("concurrency", "a publish borrows the transaction, so it can only be dropped, which has its own test"),
+    (
+        "concurrency",
+        "a publish borrows the transaction, so it can only be dropped, which has its own test",
+    ),
     ("pending_writes", "sqlx is no ORM"),
 ];
 
 fn suite() -> Value {
-    serde_json::from_str(include_str!("../../host/client/conformance/scenarios.json")).expect("valid JSON")
+    serde_json::from_str(include_str!("../../host/client/conformance/scenarios.json"))
+        .expect("valid JSON")
 }
 
 fn list(value: &Value) -> &[Value] {
@@ -33,7 +40,9 @@ fn text(value: &Value) -> &str {
 
 /// Why a scenario does not apply to a database.
 fn exemption<'a>(scenario: &'a Value, database: &str) -> Option<&'a str> {
-    let lacking = LACKS.iter().find(|(feature, _)| list(&scenario["needs"]).iter().any(|needed| needed == feature));
+    let lacking = LACKS
+        .iter()
+        .find(|(feature, _)| list(&scenario["needs"]).iter().any(|needed| needed == feature));
     scenario["not_on"][database].as_str().or(lacking.map(|(_, reason)| *reason))
 }
 
@@ -54,18 +63,24 @@ impl<'a> Run<'a> {
     }
 
     fn sql(&self, statement: &str) -> String {
-        statement.replace("{topic}", &self.topic).replace("{outbox}", &self.store.options.table.to_string())
+        statement
+            .replace("{topic}", &self.topic)
+            .replace("{outbox}", &self.store.options.table.to_string())
     }
 
     fn write(&self, order: impl std::fmt::Display) -> String {
-        self.sql(&format!("insert into conformance_orders (topic, n) values ('{{topic}}', {order})"))
+        self.sql(&format!(
+            "insert into conformance_orders (topic, n) values ('{{topic}}', {order})"
+        ))
     }
 
     fn message(&self, step: &Value) -> NewMessage {
         let message = match step["content_type"].as_str() {
-            Some(content_type) => {
-                NewMessage::binary(&self.topic, [0, 255, step["message"].as_u64().expect("a byte") as u8], content_type)
-            }
+            Some(content_type) => NewMessage::binary(
+                &self.topic,
+                [0, 255, step["message"].as_u64().expect("a byte") as u8],
+                content_type,
+            ),
             None => NewMessage::new(&self.topic, &step["message"]),
         };
         match step["dedup_key"].as_str() {
@@ -242,8 +257,9 @@ macro_rules! runner {
             async fn a_publish_that_is_dropped_at_any_point_is_undone_by_the_rollback() {
                 let store = prepared_store().await;
                 let mut connection = connect(&store).await;
-                // sqlx does not recover a MySQL connection from a query that was dropped while it was being prepared. The first
-                // round therefore completes, and fills the statement cache.
+                // sqlx does not recover a MySQL connection from a query that was dropped while it
+                // was being prepared. The first round therefore completes, and fills the statement
+                // cache.
                 for polls in [u32::MAX].into_iter().chain(1..) {
                     let run = Run::new(&store, format!("dropped_after_{polls}"));
                     let mut transaction = connection.begin().await.unwrap();

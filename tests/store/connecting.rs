@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use outboxd_core::{LeaseStatus, Transition};
 use outboxd_store::{
-    Finding, Notify, Pooler, Store, StoreError, StoreOptions, Verdict, check_version, examine, migrate,
+    Finding, Notify, Pooler, Store, StoreError, StoreOptions, Verdict, check_version, examine,
+    migrate,
 };
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
@@ -26,12 +27,17 @@ async fn a_pooler_in_session_mode_needs_no_configuration() {
     let store = TestStore::postgres().await;
     let pooler = tokio::task::spawn_blocking(TestPgBouncer::session_mode).await.unwrap();
     let options = StoreOptions { url: pooler.url_of(&store.options.url), ..store.options.clone() };
-    let relay =
-        Store::connect(&StoreOptions { lock_timeout: Duration::from_millis(200), ..options.clone() }).await.unwrap();
+    let relay = Store::connect(&StoreOptions {
+        lock_timeout: Duration::from_millis(200),
+        ..options.clone()
+    })
+    .await
+    .unwrap();
     store.publish(vec![draft(TOPIC); 2]).await;
 
     let claims = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
-    let settled = relay.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+    let settled =
+        relay.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
     assert_eq!(settled, [LeaseStatus::Held]);
     assert_eq!(finding(&options, "pooler").await.verdict, Verdict::Ok);
@@ -54,12 +60,14 @@ async fn a_permanent_refusal_by_a_pooler_is_reported_instead_of_retried() {
         notify: Notify::PollOnly,
         ..store.options.clone()
     };
-    let nowhere =
-        StoreOptions { url: sessions.url_of(&store.options.url).replace("/test", "/nowhere"), ..pooled.clone() };
+    let nowhere = StoreOptions {
+        url: sessions.url_of(&store.options.url).replace("/test", "/nowhere"),
+        ..pooled.clone()
+    };
 
     for (options, said) in [(&pooled, "statement pooling mode"), (&nowhere, "does not exist")] {
-        // A pooler closes the connection after its refusal. On a busy machine a relay sees only the closed connection,
-        // and tries again.
+        // A pooler closes the connection after its refusal. On a busy machine a relay sees only the
+        // closed connection, and tries again.
         let refusal = async || match migrate(options).await {
             Err(StoreError::Broken(error)) => error,
             other => format!("{other:?}"),
@@ -81,13 +89,21 @@ async fn libpq_urls_are_accepted_or_refused_with_advice() {
     let store = TestStore::postgres().await;
     // The URL has a user, no host, and the folder of a socket.
     let socket = TestPostgres::shared().socket_folder().display().to_string();
-    let database = store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap();
-    let options =
-        StoreOptions { url: format!("postgres://postgres@/{database}?host={socket}"), ..store.options.clone() };
+    let database =
+        store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap();
+    let options = StoreOptions {
+        url: format!("postgres://postgres@/{database}?host={socket}"),
+        ..store.options.clone()
+    };
     check_version(&options).await.unwrap();
 
-    let wrong = StoreOptions { url: "postgres://a:canary@/shop?host=/one,/two&port=1,2,3".into(), ..options };
-    let Err(StoreError::Broken(error)) = migrate(&wrong).await else { panic!("a port has no host") };
+    let wrong = StoreOptions {
+        url: "postgres://a:canary@/shop?host=/one,/two&port=1,2,3".into(),
+        ..options
+    };
+    let Err(StoreError::Broken(error)) = migrate(&wrong).await else {
+        panic!("a port has no host")
+    };
 
     assert!(error.contains("3 ports for 2 hosts") && !error.contains("canary"), "{error}");
 }
@@ -97,7 +113,9 @@ async fn an_sqlite_url_without_a_file_is_refused() {
     for url in ["sqlite:", "sqlite://"] {
         let options = StoreOptions { url: url.into(), ..StoreOptions::default() };
 
-        let Err(StoreError::Broken(error)) = migrate(&options).await else { panic!("{url:?} names no file") };
+        let Err(StoreError::Broken(error)) = migrate(&options).await else {
+            panic!("{url:?} names no file")
+        };
 
         assert!(error.contains("names no file"), "{error}");
     }
@@ -107,7 +125,10 @@ async fn an_sqlite_url_without_a_file_is_refused() {
 #[ignore = "needs PostgreSQL"]
 async fn row_level_security_that_hides_messages_from_a_role_is_found() {
     let store = TestStore::postgres().await;
-    let role = format!("hidden_{}", store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap());
+    let role = format!(
+        "hidden_{}",
+        store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap()
+    );
     store
         .execute(&format!(
             "create role {role} login; grant usage on schema shop to {role};
@@ -120,15 +141,26 @@ async fn row_level_security_that_hides_messages_from_a_role_is_found() {
     let options = StoreOptions { url, ..store.options.clone() };
 
     let hidden = finding(&options, "row security").await;
-    store.execute(&format!("create policy outboxd on outbox to {role} using (true)")).await.unwrap();
+    store
+        .execute(&format!("create policy outboxd on outbox to {role} using (true)"))
+        .await
+        .unwrap();
     let shown = finding(&options, "row security").await;
 
     assert_eq!((hidden.verdict, shown.verdict), (Verdict::Fail, Verdict::Warn));
-    assert!(hidden.advice.is_some_and(|advice| advice.contains("create policy outboxd on shop.outbox")));
-    assert_eq!(finding(&store.options, "row security").await.verdict, Verdict::Ok, "its owner sees all");
+    assert!(
+        hidden.advice.is_some_and(|advice| advice.contains("create policy outboxd on shop.outbox"))
+    );
+    assert_eq!(
+        finding(&store.options, "row security").await.verdict,
+        Verdict::Ok,
+        "its owner sees all"
+    );
     // With its bookkeeping hidden, an outbox would look as if it were missing.
     store.execute("alter table outbox_versions enable row level security").await.unwrap();
-    let Err(StoreError::Broken(error)) = check_version(&options).await else { panic!("no version is seen") };
+    let Err(StoreError::Broken(error)) = check_version(&options).await else {
+        panic!("no version is seen")
+    };
     assert!(error.contains("hides all rows of shop.outbox_versions"), "{error}");
 }
 
@@ -162,19 +194,27 @@ async fn doctor_finds_a_standby_and_its_errors_are_retryable() {
     .unwrap();
 
     let database = finding(&options, "database").await;
-    let relay = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.unwrap();
+    let relay =
+        Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.unwrap();
     let refused = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err();
 
     assert_eq!(database.verdict, Verdict::Fail);
-    assert!(database.found.contains("a standby") && database.advice.is_some_and(|advice| advice.contains("primary")));
+    assert!(
+        database.found.contains("a standby")
+            && database.advice.is_some_and(|advice| advice.contains("primary"))
+    );
     assert!(matches!(refused, StoreError::Unavailable(_)), "{refused}");
     for idle in [relay.outbox.due_topics().await.map(drop), relay.admin.ping().await] {
-        assert!(matches!(&idle, Err(StoreError::Unavailable(text)) if text.contains("read-only")), "{idle:?}");
+        assert!(
+            matches!(&idle, Err(StoreError::Unavailable(text)) if text.contains("read-only")),
+            "{idle:?}"
+        );
     }
     drop(tokio::task::spawn_blocking(|| drop(server)).await);
 }
 
-/// Citus is not installed for the tests. The table has the columns of its catalog `pg_dist_partition` that tell a table's kind.
+/// Citus is not installed for the tests. The table has the columns of its catalog
+/// `pg_dist_partition` that tell a table's kind.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn doctor_warns_about_a_local_outbox_beside_distributed_citus_tables() {
@@ -190,8 +230,9 @@ async fn doctor_warns_about_a_local_outbox_beside_distributed_citus_tables() {
         ("a table of a distributed schema", "'orders', 'n', 2, 's'", Verdict::Warn),
         ("an outbox in the metadata", "'outbox', 'n', 0, 's'", Verdict::Fail),
     ] {
-        let only_row =
-            format!("truncate public.pg_dist_partition; insert into public.pg_dist_partition values ({row})");
+        let only_row = format!(
+            "truncate public.pg_dist_partition; insert into public.pg_dist_partition values ({row})"
+        );
         store.execute(&only_row).await.unwrap();
 
         assert_eq!(finding(&store.options, "citus").await.verdict, verdict, "{kind}");

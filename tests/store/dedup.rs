@@ -14,7 +14,9 @@ async fn a_second_publish_with_a_dedup_key_returns_the_first_messages_id(store: 
     let first = store.publish_one(draft(TOPIC).dedup_key("order-7").payload("1")).await;
 
     let second = store.publish_one(draft(TOPIC).dedup_key("order-7").payload("2")).await;
-    let beside = store.publish(vec![draft(TOPIC), draft(TOPIC).dedup_key("new"), draft(TOPIC).dedup_key("new")]).await;
+    let beside = store
+        .publish(vec![draft(TOPIC), draft(TOPIC).dedup_key("new"), draft(TOPIC).dedup_key("new")])
+        .await;
 
     assert_eq!(second, first);
     assert_eq!(beside[1], beside[2]);
@@ -28,7 +30,11 @@ async fn a_dedup_key_is_taken_as_long_as_its_row_exists(store: TestStore) {
     store.settle_one(&claim, Transition::Delivered).await;
     assert_eq!(store.publish_one(draft(TOPIC).dedup_key("k")).await, first);
     store.age(std::time::Duration::from_secs(1)).await;
-    store.admin.purge(outboxd_store::Finished::Delivered, std::time::Duration::ZERO, 10).await.unwrap();
+    store
+        .admin
+        .purge(outboxd_store::Finished::Delivered, std::time::Duration::ZERO, 10)
+        .await
+        .unwrap();
 
     let second = store.publish_one(draft(TOPIC).dedup_key("k")).await;
 

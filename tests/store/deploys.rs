@@ -28,7 +28,10 @@ async fn each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them(store: 
     }
 
     assert_eq!(store.admin.complete_cancellations(100).await.unwrap(), 0);
-    assert!(store.admin.environments().await.unwrap().is_empty() && store.admin.stats().await.unwrap().is_empty());
+    assert!(
+        store.admin.environments().await.unwrap().is_empty()
+            && store.admin.stats().await.unwrap().is_empty()
+    );
     store.admin.stamp(None).await.unwrap();
     let mut proofs = deploys.proofs().await.unwrap();
     proofs.sort();
@@ -38,9 +41,14 @@ async fn each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them(store: 
 async fn a_key_has_a_backlog_until_its_last_message_has_ended(store: TestStore) {
     let deploys = store.admin.deploys().unwrap();
     let backlogs = async || {
-        [deploys.key_backlog(TOPIC, "a", LATER).await.unwrap(), deploys.key_backlog(TOPIC, "b", LATER).await.unwrap()]
+        [
+            deploys.key_backlog(TOPIC, "a", LATER).await.unwrap(),
+            deploys.key_backlog(TOPIC, "b", LATER).await.unwrap(),
+        ]
     };
-    store.publish(vec![draft(TOPIC).key("a"), draft(TOPIC).key("a"), draft("other").key("b")]).await;
+    store
+        .publish(vec![draft(TOPIC).key("a"), draft(TOPIC).key("a"), draft("other").key("b")])
+        .await;
 
     for transition in [Transition::Delivered, dead()] {
         assert_eq!(backlogs().await, [MayHaveKey, OtherKeys]);
@@ -58,7 +66,10 @@ async fn a_key_has_a_backlog_until_its_last_message_has_ended(store: TestStore) 
 async fn a_backlog_that_is_too_long_to_read_may_have_any_key(store: TestStore) {
     store.publish(vec![draft(TOPIC).key("a"); 1000]).await;
 
-    assert_eq!(store.admin.deploys().unwrap().key_backlog(TOPIC, "b", LATER).await.unwrap(), MayHaveKey);
+    assert_eq!(
+        store.admin.deploys().unwrap().key_backlog(TOPIC, "b", LATER).await.unwrap(),
+        MayHaveKey
+    );
 }
 
 async fn unattempted_messages_are_the_recent_ones_that_no_plugin_has_seen(store: TestStore) {
@@ -66,9 +77,11 @@ async fn unattempted_messages_are_the_recent_ones_that_no_plugin_has_seen(store:
     store.age(2 * MINUTE).await;
     let held = store.publish_one(draft(TOPIC).key("a")).await;
     store.settle_one(&store.claim_by_key(10, BLOCK).await[0], retry(Duration::ZERO)).await;
-    let pending = store.publish(vec![draft(TOPIC), draft(TOPIC).delay(MINUTE), draft("other")]).await[0];
+    let pending =
+        store.publish(vec![draft(TOPIC), draft(TOPIC).delay(MINUTE), draft("other")]).await[0];
 
-    let untried = store.admin.deploys().unwrap().unattempted_messages(TOPIC, MINUTE, 10).await.unwrap();
+    let untried =
+        store.admin.deploys().unwrap().unattempted_messages(TOPIC, MINUTE, 10).await.unwrap();
 
     assert_eq!(untried, [held.min(pending), held.max(pending)]);
 }

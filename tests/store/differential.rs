@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd_core::{
-    AttemptRecord, Held, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order, Reason, Settlement,
-    State, Transition,
+    AttemptRecord, Held, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order,
+    Reason, Settlement, State, Transition,
 };
 use outboxd_store::{KeyFilter, MessageFilter, Selection};
 use proptest::prelude::*;
@@ -61,13 +61,15 @@ impl Run {
         self.messages.clear();
         self.leases.clear();
         self.orders = ORDERS;
-        // A busy relay arranges keys only in every 17th claim. Without this head start, few sequences would get there.
+        // A busy relay arranges keys only in every 17th claim. Without this head start, few
+        // sequences would get there.
         for _ in 0..12 {
             self.claim_empty_topic().await;
         }
     }
 
-    /// Makes the store forget a backlog. Otherwise a timer would decide which claim takes the newest messages first.
+    /// Makes the store forget a backlog. Otherwise a timer would decide which claim takes the
+    /// newest messages first.
     async fn claim_empty_topic(&self) {
         let lane = Lane { idle: 0, ..Lane::new("empty", 1, Order::Limited { per_key: 1 }) };
         self.store.outbox.claim(&[lane], minutes(1), 0).await.expect("claim");
@@ -82,7 +84,10 @@ impl Run {
                 let mut draft = draft(TOPICS[*topic]).delay(minutes(*delay)).payload("[1, 2]");
                 // Every third publish is binary, and one in twelve is empty.
                 if self.messages.len().is_multiple_of(3) {
-                    draft = draft.binary(&b"\0\xff\"".repeat(self.messages.len() % 4), "application/x-protobuf");
+                    draft = draft.binary(
+                        &b"\0\xff\"".repeat(self.messages.len() % 4),
+                        "application/x-protobuf",
+                    );
                 }
                 if let Some(key) = key {
                     draft = draft.key(KEYS[*key]);
@@ -97,15 +102,23 @@ impl Run {
                 format!("{:?}", published.into_iter().map(|id| self.number(id)).collect::<Vec<_>>())
             }
             Operation::Replace { topic, key, delay, max_wait } => {
-                // The database makes this ID and the client the others, so they are only ordered across milliseconds.
+                // The database makes this ID and the client the others, so they are only ordered
+                // across milliseconds.
                 tokio::time::sleep(Duration::from_millis(2)).await;
                 let draft = draft(TOPICS[*topic]).delay(minutes(*delay));
-                let id = self.store.replace(KEYS[*key], draft, max_wait.map(minutes)).await.expect("replace");
+                let id = self
+                    .store
+                    .replace(KEYS[*key], draft, max_wait.map(minutes))
+                    .await
+                    .expect("replace");
                 tokio::time::sleep(Duration::from_millis(2)).await;
                 self.number(id).to_string()
             }
             Operation::Cancel { topic, key } => {
-                format!("{:?}", self.store.cancel(TOPICS[*topic], KEYS[*key]).await.expect("cancel"))
+                format!(
+                    "{:?}",
+                    self.store.cancel(TOPICS[*topic], KEYS[*key]).await.expect("cancel")
+                )
             }
             Operation::CancelIds { messages } => {
                 let mut found = Vec::new();
@@ -114,21 +127,29 @@ impl Run {
                 }
                 format!("{found:?}")
             }
-            Operation::CompleteCancellations => {
-                admin.complete_cancellations(1000).await.expect("complete cancellations").to_string()
-            }
+            Operation::CompleteCancellations => admin
+                .complete_cancellations(1000)
+                .await
+                .expect("complete cancellations")
+                .to_string(),
             Operation::Claim { lanes, lease, lapses_max, idle } => {
                 // A claim must not name a topic in two lanes.
                 let lanes: BTreeMap<_, _> = lanes.iter().copied().collect();
-                let lanes: Vec<_> = lanes.into_iter().map(|(topic, slots)| self.lane(topic, slots, *idle)).collect();
-                let claimed = outbox.claim(&lanes, minutes(*lease), *lapses_max).await.expect("claim");
+                let lanes: Vec<_> = lanes
+                    .into_iter()
+                    .map(|(topic, slots)| self.lane(topic, slots, *idle))
+                    .collect();
+                let claimed =
+                    outbox.claim(&lanes, minutes(*lease), *lapses_max).await.expect("claim");
                 self.claim_empty_topic().await;
                 let mut described = Vec::new();
                 for claim in claimed.claims {
                     let message = self.number(claim.message.id);
                     let held = Held { id: claim.message.id, lease_id: claim.lease_id };
-                    let topic =
-                        TOPICS.into_iter().find(|topic| *topic == &*claim.message.topic).expect("a topic of the test");
+                    let topic = TOPICS
+                        .into_iter()
+                        .find(|topic| *topic == &*claim.message.topic)
+                        .expect("a topic of the test");
                     self.leases.push(Lease { held, topic, order: claim.order });
                     described.push((
                         message,
@@ -164,12 +185,18 @@ impl Run {
                                     reason: Reason::Retry,
                                     error: "again".into(),
                                 },
-                                Settled::Dead(reason) => Transition::Dead { reason, error: format!("{reason}!") },
+                                Settled::Dead(reason) => {
+                                    Transition::Dead { reason, error: format!("{reason}!") }
+                                }
                             },
                         );
                         // Keys can only be paused in topics that are ordered or limited by key.
                         Settlement {
-                            rest: if lease.order == Order::None { KeyPause::default() } else { rest },
+                            rest: if lease.order == Order::None {
+                                KeyPause::default()
+                            } else {
+                                rest
+                            },
                             ..settled
                         }
                     })
@@ -183,7 +210,10 @@ impl Run {
                     .into_iter()
                     .map(|lease| {
                         let error = "stopping".into();
-                        settlement(lease, Transition::Released { after, reason: Reason::Interrupted, error })
+                        settlement(
+                            lease,
+                            Transition::Released { after, reason: Reason::Interrupted, error },
+                        )
                     })
                     .collect();
                 format!("{:?}", outbox.release(&released).await.expect("release"))
@@ -193,35 +223,63 @@ impl Run {
                 String::new()
             }
             Operation::Redrive { topic, reason, limit, spacing } => {
-                let selection = Selection::Matching { topic: topic.map(|topic| TOPICS[topic].into()), reason: *reason };
+                let selection = Selection::Matching {
+                    topic: topic.map(|topic| TOPICS[topic].into()),
+                    reason: *reason,
+                };
                 format!(
                     "{:?}",
-                    admin.redrive(&selection, *limit, Duration::ZERO, minutes(*spacing)).await.expect("redrive")
+                    admin
+                        .redrive(&selection, *limit, Duration::ZERO, minutes(*spacing))
+                        .await
+                        .expect("redrive")
                 )
             }
             Operation::RedriveIds { messages, limit } => {
                 let selection = Selection::Ids(self.chosen(messages));
                 format!(
                     "{:?}",
-                    admin.redrive(&selection, *limit, Duration::ZERO, Duration::ZERO).await.expect("redrive")
+                    admin
+                        .redrive(&selection, *limit, Duration::ZERO, Duration::ZERO)
+                        .await
+                        .expect("redrive")
                 )
             }
             Operation::Discard { chosen, limit } => {
-                format!("{:?}", admin.discard(&self.selection(chosen), *limit).await.expect("discard"))
+                format!(
+                    "{:?}",
+                    admin.discard(&self.selection(chosen), *limit).await.expect("discard")
+                )
             }
             Operation::RetryNow { chosen, limit } => {
-                format!("{:?}", admin.retry_now(&self.selection(chosen), *limit).await.expect("retry now"))
+                format!(
+                    "{:?}",
+                    admin.retry_now(&self.selection(chosen), *limit).await.expect("retry now")
+                )
             }
             Operation::Purge { state, older_than, limit } => {
-                format!("{:?}", admin.purge(*state, minutes(*older_than), *limit).await.expect("purge"))
+                format!(
+                    "{:?}",
+                    admin.purge(*state, minutes(*older_than), *limit).await.expect("purge")
+                )
             }
-            Operation::Pause { topic } => format!("{:?}", admin.pause(TOPICS[*topic]).await.expect("pause")),
-            Operation::Resume { topic } => format!("{:?}", admin.resume(TOPICS[*topic]).await.expect("resume")),
+            Operation::Pause { topic } => {
+                format!("{:?}", admin.pause(TOPICS[*topic]).await.expect("pause"))
+            }
+            Operation::Resume { topic } => {
+                format!("{:?}", admin.resume(TOPICS[*topic]).await.expect("resume"))
+            }
             Operation::SkipKey { topic, key } => {
-                format!("{:?}", admin.skip_key(TOPICS[*topic], KEYS[*key]).await.expect("skip a key"))
+                format!(
+                    "{:?}",
+                    admin.skip_key(TOPICS[*topic], KEYS[*key]).await.expect("skip a key")
+                )
             }
             Operation::ResumeKey { topic, key } => {
-                format!("{:?}", admin.resume_key(TOPICS[*topic], KEYS[*key]).await.expect("resume a key"))
+                format!(
+                    "{:?}",
+                    admin.resume_key(TOPICS[*topic], KEYS[*key]).await.expect("resume a key")
+                )
             }
             Operation::Reorder { topic, order } => {
                 self.orders[*topic] = ORDERS[*order];
@@ -244,10 +302,13 @@ impl Run {
                     payload: "{}".into(),
                     ..Default::default()
                 };
-                let tick = outboxd_store::Tick { schedule, at_ms: *at_ms, message, expires_at_ms: None };
+                let tick =
+                    outboxd_store::Tick { schedule, at_ms: *at_ms, message, expires_at_ms: None };
                 format!("{:?}", admin.publish_tick(&tick).await.expect("tick"))
             }
-            Operation::Inspect { state, topic, limit } => self.inspect(*state, *topic, *limit).await,
+            Operation::Inspect { state, topic, limit } => {
+                self.inspect(*state, *topic, *limit).await
+            }
         };
         // One update of all rows is cheap: a sequence has a few dozen.
         self.store.age(Duration::from_secs(1)).await;
@@ -265,10 +326,13 @@ impl Run {
                 topic
             })
             .collect();
-        let filter = MessageFilter { state, topic: topic.map(|topic| TOPICS[topic].into()), reason: None };
+        let filter =
+            MessageFilter { state, topic: topic.map(|topic| TOPICS[topic].into()), reason: None };
         let listed = self.store.admin.list(&filter, None, limit).await.expect("list");
-        let listed: Vec<_> =
-            listed.iter().map(|message| self.number(MessageId(message.id.parse().expect("an id")))).collect();
+        let listed: Vec<_> = listed
+            .iter()
+            .map(|message| self.number(MessageId(message.id.parse().expect("an id"))))
+            .collect();
         let keys = self.store.admin.keys(&KeyFilter::default(), 100).await.expect("keys");
         let mut keys: Vec<_> = keys
             .into_iter()
@@ -287,16 +351,29 @@ impl Run {
         for (number, id) in self.messages.clone().into_iter().enumerate() {
             let Some(shown) = self.store.admin.show(id).await.expect("show") else { continue };
             let row = shown.summary;
-            let times = (row.expires_at_ms.is_some(), row.delivered_at_ms.is_some(), row.dead_at_ms.is_some());
+            let times = (
+                row.expires_at_ms.is_some(),
+                row.delivered_at_ms.is_some(),
+                row.dead_at_ms.is_some(),
+            );
             let history: Vec<_> = shown
                 .history
                 .into_iter()
-                .map(|entry| (entry.attempt, entry.took_ms, entry.result, entry.reason, entry.error))
+                .map(|entry| {
+                    (entry.attempt, entry.took_ms, entry.result, entry.reason, entry.error)
+                })
                 .collect();
-            let payload = (shown.payload, shown.payload_base64, shown.content_type, shown.payload_bytes);
+            let payload =
+                (shown.payload, shown.payload_base64, shown.content_type, shown.payload_bytes);
             rows.push(format!(
                 "{number} {} {} {} {} {:?} {:?} {times:?} {:?} {history:?} {payload:?}",
-                row.topic, row.state, row.attempts, row.lapses, row.reason, row.last_error, shown.dedup_key
+                row.topic,
+                row.state,
+                row.attempts,
+                row.lapses,
+                row.reason,
+                row.last_error,
+                shown.dedup_key
             ));
         }
         rows.join("\n")
@@ -312,7 +389,10 @@ impl Run {
 
     /// The lane of a topic, with the topic's present order.
     fn lane(&self, topic: usize, slots: u32, idle: bool) -> Lane {
-        Lane { idle: if idle { slots } else { 0 }, ..Lane::new(TOPICS[topic], slots, self.orders[topic]) }
+        Lane {
+            idle: if idle { slots } else { 0 },
+            ..Lane::new(TOPICS[topic], slots, self.orders[topic])
+        }
     }
 
     /// The held messages whose key is missing: nothing would ever release them.
@@ -321,15 +401,19 @@ impl Run {
         let keys: BTreeSet<_> = keys.into_iter().map(|key| (key.topic, Some(key.key))).collect();
         let filter = MessageFilter { state: Some(State::Held), ..MessageFilter::default() };
         let held = self.store.admin.list(&filter, None, 1000).await.expect("list");
-        held.into_iter().filter(|one| !keys.contains(&(one.topic.clone(), one.key.clone()))).map(|one| one.id).collect()
+        held.into_iter()
+            .filter(|one| !keys.contains(&(one.topic.clone(), one.key.clone())))
+            .map(|one| one.id)
+            .collect()
     }
 
     fn selection(&self, chosen: &Chosen) -> Selection {
         match chosen {
             Chosen::Ids(messages) => Selection::Ids(self.chosen(messages)),
-            Chosen::Matching { topic, reason } => {
-                Selection::Matching { topic: topic.map(|topic| TOPICS[topic].into()), reason: *reason }
-            }
+            Chosen::Matching { topic, reason } => Selection::Matching {
+                topic: topic.map(|topic| TOPICS[topic].into()),
+                reason: *reason,
+            },
         }
     }
 
@@ -340,7 +424,8 @@ impl Run {
         messages.iter().map(|number| self.messages[number % self.messages.len()]).collect()
     }
 
-    /// Leases to use in an operation, old and new ones, each message once. The latest are chosen more often.
+    /// Leases to use in an operation, old and new ones, each message once. The latest are chosen
+    /// more often.
     fn held(&self, leases: &[usize]) -> Vec<Lease> {
         if self.leases.is_empty() {
             return Vec::new();
@@ -359,7 +444,10 @@ impl Run {
 
 fn settlement(lease: Lease, transition: Transition) -> Settlement {
     let Lease { held, topic, order } = lease;
-    let record = AttemptRecord { took: Duration::from_millis(5), ..AttemptRecord::of(outboxd_core::Attempt(1)) };
+    let record = AttemptRecord {
+        took: Duration::from_millis(5),
+        ..AttemptRecord::of(outboxd_core::Attempt(1))
+    };
     Settlement {
         id: held.id,
         lease_id: held.lease_id,
@@ -378,25 +466,40 @@ fn settlement(lease: Lease, transition: Transition) -> Settlement {
 #[test]
 #[ignore = "needs PostgreSQL and MariaDB"]
 fn memory_sqlite_mysql_and_postgres_return_the_same_results() {
-    let sequences_min = outboxd_test_support::setting("OUTBOXD_DIFFERENTIAL_SEQUENCES").unwrap_or(SEQUENCES);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime");
+    let sequences_min =
+        outboxd_test_support::setting("OUTBOXD_DIFFERENTIAL_SEQUENCES").unwrap_or(SEQUENCES);
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime");
     let runs = RefCell::new(runtime.block_on(async {
         let postgres = TestStore::postgres().await;
         // A vacuum would lock the emptied table to shorten its file.
         for table in ["outbox", "outbox_keys"] {
-            postgres.execute(&format!("alter table {table} set (autovacuum_enabled = off)")).await.expect("altered");
+            postgres
+                .execute(&format!("alter table {table} set (autovacuum_enabled = off)"))
+                .await
+                .expect("altered");
         }
-        [TestStore::memory().await, TestStore::sqlite().await, TestStore::mysql().await, postgres].map(Run::new)
+        [TestStore::memory().await, TestStore::sqlite().await, TestStore::mysql().await, postgres]
+            .map(Run::new)
     }));
     let names = ["memory", "SQLite", "MySQL", "PostgreSQL"];
-    let config = Config { cases: u32::MAX, max_shrink_iters: 400, failure_persistence: None, ..Config::default() };
+    let config = Config {
+        cases: u32::MAX,
+        max_shrink_iters: 400,
+        failure_persistence: None,
+        ..Config::default()
+    };
     let strategy = prop::collection::vec(operation(), 1..=OPERATIONS_MAX);
     let mut runner = TestRunner::new(config);
     let mut sequences = 0u32;
     let fenced = Cell::new(0u32);
     while sequences < sequences_min || fenced.get() == 0 && sequences < 500 {
-        // The loop runs one case at a time, and continues until a lease was lost. The runner shrinks a failure as usual.
-        let mut once = TestRunner::new_with_rng(Config { cases: 1, ..runner.config().clone() }, runner.new_rng());
+        // The loop runs one case at a time, and continues until a lease was lost. The runner
+        // shrinks a failure as usual.
+        let mut once = TestRunner::new_with_rng(
+            Config { cases: 1, ..runner.config().clone() },
+            runner.new_rng(),
+        );
         let result = once.run(&strategy, |operations| {
             let runs = &mut *runs.borrow_mut();
             runtime.block_on(async {
@@ -436,7 +539,10 @@ fn memory_sqlite_mysql_and_postgres_return_the_same_results() {
 fn compare(names: &[&str], answers: &[String], at: &str) -> Result<(), TestCaseError> {
     for (name, answer) in names.iter().zip(answers).skip(1) {
         if *answer != answers[0] {
-            return Err(TestCaseError::fail(format!("{at}:\n{}: {}\n{name}: {answer}", names[0], answers[0])));
+            return Err(TestCaseError::fail(format!(
+                "{at}:\n{}: {}\n{name}: {answer}",
+                names[0], answers[0]
+            )));
         }
     }
     Ok(())

@@ -12,7 +12,11 @@ use outboxd_store::MemoryMessage;
 pub struct Draft(MemoryMessage);
 
 pub fn draft(topic: &str) -> Draft {
-    Draft(MemoryMessage { topic: topic.into(), payload: b"{}".to_vec(), ..MemoryMessage::default() })
+    Draft(MemoryMessage {
+        topic: topic.into(),
+        payload: b"{}".to_vec(),
+        ..MemoryMessage::default()
+    })
 }
 
 impl Draft {
@@ -33,8 +37,10 @@ impl Draft {
     }
 
     pub fn headers(mut self, headers: &[(&str, &str)]) -> Self {
-        self.0.headers =
-            headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect::<BTreeMap<_, _>>();
+        self.0.headers = headers
+            .iter()
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect::<BTreeMap<_, _>>();
         self
     }
 
@@ -58,7 +64,8 @@ impl Draft {
     }
 
     pub fn new_message(self) -> NewMessage {
-        let MemoryMessage { topic, key, payload, mut headers, dedup_key, delay, expires, .. } = self.0;
+        let MemoryMessage { topic, key, payload, mut headers, dedup_key, delay, expires, .. } =
+            self.0;
         let mut message = match headers.remove(CONTENT_TYPE_HEADER) {
             Some(content_type) => NewMessage::binary(topic, binary::decode(payload), content_type),
             None => NewMessage::from_json(topic, String::from_utf8(payload).expect("text")),

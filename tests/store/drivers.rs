@@ -1,5 +1,5 @@
-//! `outbox_publish()` from other languages: a call within a transaction publishes, and a call without one is refused
-//! with advice. See `drivers/README.md`.
+//! `outbox_publish()` from other languages: a call within a transaction publishes, and a call
+//! without one is refused with advice. See `drivers/README.md`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -54,7 +54,13 @@ async fn shop() -> (TestStore, String) {
         )
         .await
         .unwrap();
-    let database = store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap().to_string();
+    let database = store
+        .options
+        .url
+        .split(['/', '?'])
+        .find(|part| part.starts_with("test"))
+        .unwrap()
+        .to_string();
     (store, database)
 }
 
@@ -70,14 +76,18 @@ fn check(driver: &str, output: &Output) {
     let stdout = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{driver}: {stderr}");
-    let tried: Vec<CaseResult> = stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    let tried: Vec<CaseResult> =
+        stdout.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     let mut protocols: BTreeMap<&str, usize> = BTreeMap::new();
     for tried in &tried {
         *protocols.entry(&tried.protocol).or_default() += 1;
         assert_as_expected(driver, tried);
     }
     println!("{driver}: {protocols:?}");
-    assert!(protocols.values().all(|count| *count >= cases().len() - 2), "{driver} left cases out: {protocols:?}");
+    assert!(
+        protocols.values().all(|count| *count >= cases().len() - 2),
+        "{driver} left cases out: {protocols:?}"
+    );
 }
 
 fn assert_as_expected(driver: &str, tried: &CaseResult) {
@@ -131,7 +141,17 @@ async fn psql() {
         store.execute("truncate shop.outbox, shop.orders, shop.watched").await.unwrap();
         // psql sends each -c as one string, which is a batch if it holds several statements.
         let mut command = Command::new(TestPostgres::programs().join("psql"));
-        command.args(["-X", "-q", "-v", "ON_ERROR_STOP=1", "-U", "postgres", "-d", &database, "-h"]);
+        command.args([
+            "-X",
+            "-q",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-U",
+            "postgres",
+            "-d",
+            &database,
+            "-h",
+        ]);
         command.arg(TestPostgres::shared().socket_folder());
         let end = if case.mode == "rollback" { "rollback" } else { "commit" };
         let (begin, end) = match case.mode.as_str() {
@@ -142,9 +162,13 @@ async fn psql() {
             command.args(["-c", step]);
         }
         let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
-        let error = (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned());
+        let error = (!output.status.success())
+            .then(|| String::from_utf8_lossy(&output.stderr).into_owned());
         let sql = "select count(*) from shop.outbox";
-        let rows: i64 = sqlx::query_scalar(sql).fetch_one(&mut store.postgres_connection().await).await.unwrap();
+        let rows: i64 = sqlx::query_scalar(sql)
+            .fetch_one(&mut store.postgres_connection().await)
+            .await
+            .unwrap();
         assert_as_expected(
             "psql",
             &CaseResult { protocol: "simple".into(), name: case.name, error, rows: rows as u64 },
@@ -162,14 +186,21 @@ async fn sqlx_in_both_protocols() {
             if protocol == "extended" && case.mode == "batch" {
                 continue;
             }
-            sqlx::raw_sql("truncate shop.outbox, shop.orders, shop.watched").execute(&mut connection).await.unwrap();
-            let error = attempt(&mut connection, protocol, &case).await.err().map(|error| match &error {
-                sqlx::Error::Database(database) => {
-                    let hint = database.downcast_ref::<sqlx::postgres::PgDatabaseError>().hint().map(str::to_string);
-                    format!("{error} {hint:?}")
-                }
-                other => other.to_string(),
-            });
+            sqlx::raw_sql("truncate shop.outbox, shop.orders, shop.watched")
+                .execute(&mut connection)
+                .await
+                .unwrap();
+            let error =
+                attempt(&mut connection, protocol, &case).await.err().map(|error| match &error {
+                    sqlx::Error::Database(database) => {
+                        let hint = database
+                            .downcast_ref::<sqlx::postgres::PgDatabaseError>()
+                            .hint()
+                            .map(str::to_string);
+                        format!("{error} {hint:?}")
+                    }
+                    other => other.to_string(),
+                });
             if error.is_some() {
                 sqlx::raw_sql("rollback").execute(&mut connection).await.unwrap();
             }
@@ -177,14 +208,27 @@ async fn sqlx_in_both_protocols() {
             let rows: i64 = sqlx::query_scalar(sql).fetch_one(&mut connection).await.unwrap();
             assert_as_expected(
                 "sqlx",
-                &CaseResult { protocol: protocol.into(), name: case.name, error, rows: rows as u64 },
+                &CaseResult {
+                    protocol: protocol.into(),
+                    name: case.name,
+                    error,
+                    rows: rows as u64,
+                },
             );
         }
     }
 }
 
-async fn attempt(connection: &mut PgConnection, protocol: &str, case: &Case) -> Result<(), sqlx::Error> {
-    async fn run(connection: &mut PgConnection, protocol: &str, steps: &[String]) -> Result<(), sqlx::Error> {
+async fn attempt(
+    connection: &mut PgConnection,
+    protocol: &str,
+    case: &Case,
+) -> Result<(), sqlx::Error> {
+    async fn run(
+        connection: &mut PgConnection,
+        protocol: &str,
+        steps: &[String],
+    ) -> Result<(), sqlx::Error> {
         for step in steps {
             let sql = AssertSqlSafe(step.clone());
             match protocol {

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use outboxd_core::{
-    CHECKPOINT_BYTES_MAX, Checkpoint, Claim, Draft, FollowUp, LeaseStatus, Settlement, State, Transition,
+    CHECKPOINT_BYTES_MAX, Checkpoint, Claim, Draft, FollowUp, LeaseStatus, Settlement, State,
+    Transition,
 };
 use outboxd_store::{Finished, OnDelivered, Selection, StoreError};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, lane, on_every_store, retry, settlement};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, lane, on_every_store, retry, settlement,
+};
 use crate::keys::BLOCK;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -36,12 +39,18 @@ mod tables {
         a_checkpoint_is_cleared_when_its_message_is_delivered
     }
 
-    async fn a_refused_follow_up_leaves_its_message_unsettled_and_the_others_unpublished(store: TestStore) {
+    async fn a_refused_follow_up_leaves_its_message_unsettled_and_the_others_unpublished(
+        store: TestStore,
+    ) {
         let claim = claimed(&store).await;
 
         let settled = store
             .outbox
-            .settle(&[settlement_with(&claim, Transition::Delivered, vec![copy(), new_message("", "{}")])])
+            .settle(&[settlement_with(
+                &claim,
+                Transition::Delivered,
+                vec![copy(), new_message("", "{}")],
+            )])
             .await;
 
         assert!(matches!(settled, Err(StoreError::Refused(_))), "{settled:?}");
@@ -57,13 +66,21 @@ mod tables {
             settle(&store, settlement_with(claim, transition, vec![])).await;
         }
 
-        assert_eq!(store.execute("delete from outbox where checkpoint is not null").await.unwrap(), 1);
+        assert_eq!(
+            store.execute("delete from outbox where checkpoint is not null").await.unwrap(),
+            1
+        );
         assert_eq!(store.state_of(claims[0].message.id).await, State::Delivered);
     }
 }
 
 fn new_message(topic: &str, payload: &str) -> FollowUp {
-    FollowUp::New(Draft { topic: topic.into(), key: Some("k".into()), payload: payload.into(), ..Draft::default() })
+    FollowUp::New(Draft {
+        topic: topic.into(),
+        key: Some("k".into()),
+        payload: payload.into(),
+        ..Draft::default()
+    })
 }
 
 fn copy() -> FollowUp {
@@ -96,37 +113,66 @@ async fn a_follow_up_arrives_as_its_handler_wrote_it(store: TestStore) {
     let claim = claimed(&store).await;
     let header = ("a\"b".to_owned(), "ü\n".to_owned());
     let headers = [header.clone()].into();
-    let draft = Draft { topic: NEXT.into(), key: Some("007".into()), payload: PAYLOAD.into(), headers, delay: MINUTE };
+    let draft = Draft {
+        topic: NEXT.into(),
+        key: Some("007".into()),
+        payload: PAYLOAD.into(),
+        headers,
+        delay: MINUTE,
+    };
     let never = Draft { delay: Duration::MAX, key: None, ..draft.clone() };
 
-    settle(&store, settlement_with(&claim, Transition::Delivered, vec![FollowUp::New(draft), FollowUp::New(never)]))
-        .await;
+    settle(
+        &store,
+        settlement_with(
+            &claim,
+            Transition::Delivered,
+            vec![FollowUp::New(draft), FollowUp::New(never)],
+        ),
+    )
+    .await;
 
     assert_eq!(claim_follow_ups(&store).await, []);
     store.age(MINUTE).await;
     let [Claim { message, .. }] = &claim_follow_ups(&store).await[..] else { panic!("one is due") };
-    assert_eq!((message.key.as_deref(), message.payload.as_bytes()), (Some("007"), PAYLOAD.as_bytes()));
+    assert_eq!(
+        (message.key.as_deref(), message.payload.as_bytes()),
+        (Some("007"), PAYLOAD.as_bytes())
+    );
     assert_eq!(message.headers, [header]);
     assert_eq!(store.outbox.missing_insert().await.unwrap(), None);
 }
 
 async fn a_copy_is_its_original_under_another_topic_and_id(store: TestStore) {
-    let original = draft(TOPIC).key("k").payload(PAYLOAD).headers(&[("a", "b")]).dedup_key("d").expires(MINUTE * 9);
+    let original = draft(TOPIC)
+        .key("k")
+        .payload(PAYLOAD)
+        .headers(&[("a", "b")])
+        .dedup_key("d")
+        .expires(MINUTE * 9);
     let id = store.publish_one(original).await;
     store.age(MINUTE).await;
     let claim = store.claim_one().await;
 
     settle(&store, settlement_with(&claim, Transition::Delivered, vec![copy()])).await;
 
-    let [Claim { message, attempt, .. }] = &claim_follow_ups(&store).await[..] else { panic!("one copy") };
-    assert_eq!((message.key.as_deref(), message.payload.as_bytes(), attempt.0), (Some("k"), PAYLOAD.as_bytes(), 1));
+    let [Claim { message, attempt, .. }] = &claim_follow_ups(&store).await[..] else {
+        panic!("one copy")
+    };
+    assert_eq!(
+        (message.key.as_deref(), message.payload.as_bytes(), attempt.0),
+        (Some("k"), PAYLOAD.as_bytes(), 1)
+    );
     assert_eq!(
         Vec::from_iter(message.shown_headers().cloned()),
         [("a".into(), "b".into()), ("outboxd-original".into(), id.to_string())]
     );
     let copy = store.show(message.id).await.summary;
     let original = store.show(id).await.summary;
-    assert_eq!((copy.created_at_ms, copy.expires_at_ms), (original.created_at_ms, original.expires_at_ms));
+    assert_eq!(
+        (copy.created_at_ms, copy.expires_at_ms),
+        (original.created_at_ms, original.expires_at_ms)
+    );
     assert_eq!(original.state, "delivered");
 }
 
@@ -134,7 +180,11 @@ async fn a_message_that_is_deleted_leaves_its_follow_ups(store: TestStore) {
     let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
     let claim = claimed(&store).await;
 
-    settle(&store, settlement_with(&claim, Transition::Delivered, vec![copy(), new_message(NEXT, "1")])).await;
+    settle(
+        &store,
+        settlement_with(&claim, Transition::Delivered, vec![copy(), new_message(NEXT, "1")]),
+    )
+    .await;
 
     assert!(store.admin.show(claim.message.id).await.unwrap().is_none());
     assert_eq!(claim_follow_ups(&store).await.len(), 2);
@@ -145,15 +195,18 @@ async fn fan_out(store: &TestStore, payload: &str) {
     store.publish_one(draft(TOPIC).payload(payload).dedup_key("order-7").expires(MINUTE * 9)).await;
     let copies = vec![copy(), FollowUp::Copy { topic: "lake/order.created".into() }];
     assert_eq!(
-        settle(store, settlement_with(&store.claim_one().await, Transition::Delivered, copies)).await,
+        settle(store, settlement_with(&store.claim_one().await, Transition::Delivered, copies))
+            .await,
         LeaseStatus::Held
     );
     store.admin.purge(Finished::Delivered, Duration::ZERO, 9).await.unwrap();
 }
 
 fn payloads(claims: &[Claim]) -> String {
-    let mut payloads: Vec<_> =
-        claims.iter().map(|claim| String::from_utf8_lossy(claim.message.payload.as_bytes())).collect();
+    let mut payloads: Vec<_> = claims
+        .iter()
+        .map(|claim| String::from_utf8_lossy(claim.message.payload.as_bytes()))
+        .collect();
     payloads.sort();
     payloads.join(" ")
 }
@@ -169,7 +222,8 @@ async fn a_dedup_key_lasts_for_each_subscriber_until_its_copy_is_delivered(store
     fan_out(&store, "3").await;
 
     assert_eq!(payloads(&claim_follow_ups(&store).await), "3");
-    let lake = store.outbox.claim(&[lane("lake/order.created", 9)], LEASE, LAPSES_MAX).await.unwrap();
+    let lake =
+        store.outbox.claim(&[lane("lake/order.created", 9)], LEASE, LAPSES_MAX).await.unwrap();
     assert_eq!(payloads(&lake.claims), "1");
 }
 
@@ -181,13 +235,18 @@ async fn a_copy_that_has_ended_or_expired_suppresses_no_new_one(store: TestStore
     let second = claim_follow_ups(&store).await.remove(0);
     store.publish_one(draft(TOPIC).payload("3").dedup_key("order-7").expires(MINUTE)).await;
     store.settle_one(&second, Transition::Delivered).await;
-    settle(&store, settlement_with(&store.claim_one().await, Transition::Delivered, vec![copy()])).await;
+    settle(&store, settlement_with(&store.claim_one().await, Transition::Delivered, vec![copy()]))
+        .await;
     store.age(MINUTE * 2).await;
     store.admin.purge(Finished::Delivered, Duration::ZERO, 9).await.unwrap();
 
     fan_out(&store, "4").await;
     fan_out(&store, "5").await;
-    store.admin.redrive(&Selection::Ids(vec![first.message.id]), 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+    store
+        .admin
+        .redrive(&Selection::Ids(vec![first.message.id]), 1, Duration::ZERO, Duration::ZERO)
+        .await
+        .unwrap();
 
     assert_eq!(payloads(&[second]), "2");
     assert_eq!(payloads(&claim_follow_ups(&store).await), "1 3 4");
@@ -197,7 +256,10 @@ async fn a_copy_that_has_ended_or_expired_suppresses_no_new_one(store: TestStore
 #[ignore = "needs PostgreSQL"]
 async fn a_postgres_table_whose_dedup_keys_are_short_and_unique_by_themselves_takes_every_copy() {
     let store = TestStore::postgres().await;
-    store.execute("alter table outbox alter dedup_key type varchar(36), add unique (dedup_key)").await.unwrap();
+    store
+        .execute("alter table outbox alter dedup_key type varchar(36), add unique (dedup_key)")
+        .await
+        .unwrap();
 
     fan_out(&store, "1").await;
     fan_out(&store, "2").await;
@@ -213,7 +275,13 @@ async fn a_postgres_table_whose_dedup_keys_are_too_short_for_a_digest_takes_copi
 
     fan_out(&store, "1").await;
 
-    assert_eq!(store.execute("delete from outbox where state = 'pending' and dedup_key is null").await.unwrap(), 2);
+    assert_eq!(
+        store
+            .execute("delete from outbox where state = 'pending' and dedup_key is null")
+            .await
+            .unwrap(),
+        2
+    );
 }
 
 async fn a_retry_and_a_dead_letter_publish_nothing(store: TestStore) {
@@ -221,7 +289,11 @@ async fn a_retry_and_a_dead_letter_publish_nothing(store: TestStore) {
         let claim = claimed(&store).await;
 
         assert_eq!(
-            settle(&store, settlement_with(&claim, transition, vec![copy(), new_message(NEXT, "1")])).await,
+            settle(
+                &store,
+                settlement_with(&claim, transition, vec![copy(), new_message(NEXT, "1")])
+            )
+            .await,
             LeaseStatus::Held
         );
     }
@@ -234,11 +306,17 @@ async fn a_lost_lease_publishes_nothing_and_a_lease_publishes_once(store: TestSt
     store.age(LEASE * 2).await;
     let fresh = store.claim_one().await;
 
-    for (claim, status, published) in
-        [(&stale, LeaseStatus::Lost, 0), (&fresh, LeaseStatus::Held, 2), (&fresh, LeaseStatus::Lost, 0)]
-    {
+    for (claim, status, published) in [
+        (&stale, LeaseStatus::Lost, 0),
+        (&fresh, LeaseStatus::Held, 2),
+        (&fresh, LeaseStatus::Lost, 0),
+    ] {
         assert_eq!(
-            settle(&store, settlement_with(claim, Transition::Delivered, vec![copy(), new_message(NEXT, "1")])).await,
+            settle(
+                &store,
+                settlement_with(claim, Transition::Delivered, vec![copy(), new_message(NEXT, "1")])
+            )
+            .await,
             status
         );
         assert_eq!(claim_follow_ups(&store).await.len(), published);
@@ -254,7 +332,9 @@ async fn follow_ups_of_one_key_keep_their_order(store: TestStore) {
     settle(&store, settlement_with(&claims[0], Transition::Delivered, follow_ups)).await;
 
     for payload in payloads {
-        let [claim] = &store.claim_by_key(9, BLOCK).await[..] else { panic!("{payload} does not come alone") };
+        let [claim] = &store.claim_by_key(9, BLOCK).await[..] else {
+            panic!("{payload} does not come alone")
+        };
         assert_eq!(claim.message.payload.as_bytes(), payload.as_bytes());
         store.settle_one(claim, Transition::Delivered).await;
     }
@@ -265,8 +345,10 @@ async fn a_batch_publishes_thousands_of_follow_ups_and_large_ones(store: TestSto
     store.publish(vec![draft(TOPIC); 500]).await;
     let follow_ups = vec![copy(), copy(), new_message(NEXT, "1"), new_message(NEXT, "2")];
     let claims = store.claim(500).await;
-    let mut batch: Vec<_> =
-        claims.iter().map(|claim| settlement_with(claim, Transition::Delivered, follow_ups.clone())).collect();
+    let mut batch: Vec<_> = claims
+        .iter()
+        .map(|claim| settlement_with(claim, Transition::Delivered, follow_ups.clone()))
+        .collect();
     batch[0].follow_ups.extend(vec![new_message(NEXT, &format!("{:?}", "\"".repeat(500_000))); 4]);
 
     let statuses = crate::backend::write(&*store.outbox, &batch).await;
@@ -280,16 +362,26 @@ async fn a_checkpoint_survives_retries_lease_expiries_and_a_redrive(store: TestS
     assert_eq!(store.outbox.saved(held(&first)).await.unwrap(), (LeaseStatus::Held, None));
 
     for step in [1, 2, 2] {
-        assert_eq!(store.outbox.save(held(&first), &checkpoint(step)).await.unwrap(), LeaseStatus::Held);
+        assert_eq!(
+            store.outbox.save(held(&first), &checkpoint(step)).await.unwrap(),
+            LeaseStatus::Held
+        );
     }
     store.age(LEASE * 2).await;
     for transition in [retry(Duration::ZERO), dead()] {
         settle(&store, settlement_with(&store.claim_one().await, transition, vec![])).await;
     }
-    store.admin.redrive(&Selection::Ids(vec![first.message.id]), 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+    store
+        .admin
+        .redrive(&Selection::Ids(vec![first.message.id]), 1, Duration::ZERO, Duration::ZERO)
+        .await
+        .unwrap();
 
     let last = store.claim_one().await;
-    assert_eq!(store.outbox.saved(held(&last)).await.unwrap(), (LeaseStatus::Held, Some(checkpoint(2))));
+    assert_eq!(
+        store.outbox.saved(held(&last)).await.unwrap(),
+        (LeaseStatus::Held, Some(checkpoint(2)))
+    );
 }
 
 async fn a_lost_lease_neither_saves_nor_loads_a_checkpoint(store: TestStore) {
@@ -299,8 +391,14 @@ async fn a_lost_lease_neither_saves_nor_loads_a_checkpoint(store: TestStore) {
     store.outbox.save(held(&fresh), &checkpoint(2)).await.unwrap();
 
     assert_eq!(store.outbox.save(held(&stale), &checkpoint(1)).await.unwrap(), LeaseStatus::Lost);
-    assert_eq!(settle(&store, settlement_with(&stale, Transition::Delivered, vec![])).await, LeaseStatus::Lost);
+    assert_eq!(
+        settle(&store, settlement_with(&stale, Transition::Delivered, vec![])).await,
+        LeaseStatus::Lost
+    );
 
     assert_eq!(store.outbox.saved(held(&stale)).await.unwrap(), (LeaseStatus::Lost, None));
-    assert_eq!(store.outbox.saved(held(&fresh)).await.unwrap(), (LeaseStatus::Held, Some(checkpoint(2))));
+    assert_eq!(
+        store.outbox.saved(held(&fresh)).await.unwrap(),
+        (LeaseStatus::Held, Some(checkpoint(2)))
+    );
 }

@@ -1,4 +1,5 @@
-//! Printed migrations mean the same after a migration tool has removed their comments, and leave its session as it was.
+//! Printed migrations mean the same after a migration tool has removed their comments, and leave
+//! its session as it was.
 
 use std::time::Duration;
 
@@ -14,8 +15,10 @@ on_every_database! {
 /// Removes comments as Liquibase does, including MySQL's executable ones.
 pub fn without_comments(mut sql: &str) -> String {
     let mut code = String::new();
-    while let Some((at, (start, end))) =
-        [("'", "'"), ("--", "\n"), ("/*", "*/")].into_iter().filter_map(|pair| Some((sql.find(pair.0)?, pair))).min()
+    while let Some((at, (start, end))) = [("'", "'"), ("--", "\n"), ("/*", "*/")]
+        .into_iter()
+        .filter_map(|pair| Some((sql.find(pair.0)?, pair)))
+        .min()
     {
         let (inside, rest) = sql[at + start.len()..].split_once(end).expect("an end");
         code += &sql[..at];
@@ -36,11 +39,18 @@ fn second_outbox(store: &TestStore) -> StoreOptions {
 async fn doctor_accepts_an_outbox_that_was_created_without_comments(store: TestStore) {
     let options = second_outbox(&store);
 
-    store.execute(&without_comments(&print_migrations(&options, Printed::Statements).unwrap())).await.unwrap();
+    store
+        .execute(&without_comments(&print_migrations(&options, Printed::Statements).unwrap()))
+        .await
+        .unwrap();
 
     let findings = examine(&options, Duration::MAX).await.unwrap();
-    let about_schema = Vec::from_iter(findings.iter().filter(|one| ["schema", "procedures"].contains(&one.check)));
-    assert!(!about_schema.is_empty() && about_schema.iter().all(|one| one.verdict == Verdict::Ok), "{findings:#?}");
+    let about_schema =
+        Vec::from_iter(findings.iter().filter(|one| ["schema", "procedures"].contains(&one.check)));
+    assert!(
+        !about_schema.is_empty() && about_schema.iter().all(|one| one.verdict == Verdict::Ok),
+        "{findings:#?}"
+    );
 }
 
 #[tokio::test]
@@ -50,7 +60,8 @@ async fn postgres_keeps_its_sessions_settings() {
     let mut session = store.postgres_connection().await;
     let settings = "select string_agg(setting, ' ' order by name) || coalesce(current_setting('outboxd.is_new', true), '') from pg_settings";
     let printed = print_migrations(&second_outbox(&store), Printed::Statements).unwrap();
-    let mut run = async |sql: &str| sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(&mut session).await.unwrap();
+    let mut run =
+        async |sql: &str| sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(&mut session).await.unwrap();
     let before: String = run(&format!("load 'plpgsql'; {settings}")).await[0].get(0);
 
     run(&printed).await;

@@ -1,11 +1,13 @@
-//! A database that is down, frozen, locked, full or read-only gives an error in bounded time, and work resumes soon
-//! after.
+//! A database that is down, frozen, locked, full or read-only gives an error in bounded time, and
+//! work resumes soon after.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use outboxd_core::{LeaseStatus, Transition};
-use outboxd_store::{Listening, Notify, OutboxStore, Pooler, Store, StoreError, StoreOptions, Wake, migrate};
+use outboxd_store::{
+    Listening, Notify, OutboxStore, Pooler, Store, StoreError, StoreOptions, Wake, migrate,
+};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
@@ -17,7 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the store waits for a server that doesn't respond: the timeout plus two seconds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The longest wait for an event that should come soon, on a busy machine. `tests/chaos` measures the real delay.
+/// The longest wait for an event that should come soon, on a busy machine. `tests/chaos` measures
+/// the real delay.
 const SOON: Duration = Duration::from_secs(60);
 
 /// Starts a server for one test, with an outbox in it.
@@ -41,9 +44,14 @@ async fn own_server(settings: &[&str]) -> (TestPostgres, StoreOptions, Store) {
 
 async fn publish(options: &StoreOptions) {
     let message = outboxd_client::NewMessage::from_json(TOPIC, "{}");
-    outboxd_client::standalone::publish(&options.url, &options.table.to_string(), 1 << 20, vec![message])
-        .await
-        .unwrap();
+    outboxd_client::standalone::publish(
+        &options.url,
+        &options.table.to_string(),
+        1 << 20,
+        vec![message],
+    )
+    .await
+    .unwrap();
 }
 
 async fn claim(store: &Store) -> Result<Vec<outboxd_core::Claim>, StoreError> {
@@ -117,7 +125,12 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
     let delivered = settlement(&claims[0], Transition::Delivered);
     let (claimed, settled, pinged) = tokio::join!(
         async { (unavailable(claim(&store).await), Instant::now()) },
-        async { (unavailable(store.outbox.settle(std::slice::from_ref(&delivered)).await), Instant::now()) },
+        async {
+            (
+                unavailable(store.outbox.settle(std::slice::from_ref(&delivered)).await),
+                Instant::now(),
+            )
+        },
         async { (unavailable(store.admin.ping().await), Instant::now()) },
     );
 
@@ -143,7 +156,10 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
 async fn after_a_claim_finds_its_connection_dead_a_settle_uses_a_new_one() {
     let (server, options, _) = own_server(&[]).await;
     let proxy = Proxy::for_postgres(server.socket_folder());
-    let store = Store::connect(&StoreOptions { url: proxy.postgres_url("postgres"), ..options.clone() }).await.unwrap();
+    let store =
+        Store::connect(&StoreOptions { url: proxy.postgres_url("postgres"), ..options.clone() })
+            .await
+            .unwrap();
     publish(&options).await;
     let claims = claim(&store).await.unwrap();
     assert_eq!(store.outbox.renew(&[held(&claims[0])], LEASE).await.unwrap(), [LeaseStatus::Held]);
@@ -182,8 +198,7 @@ async fn terminated_connections_are_opened_again() {
     let claims = claim(&store).await.unwrap();
     let mut connection = PgConnection::connect(&options.url).await.unwrap();
     for _ in 0..5 {
-        let sql =
-            "select count(pg_terminate_backend(pid)) from pg_stat_activity where application_name like 'outboxd%'";
+        let sql = "select count(pg_terminate_backend(pid)) from pg_stat_activity where application_name like 'outboxd%'";
         let (ended,): (i64,) = sqlx::query_as(sql).fetch_one(&mut connection).await.unwrap();
         assert!(ended > 0);
 
@@ -208,7 +223,10 @@ async fn slow_claims_do_not_keep_a_result_from_being_settled() {
     let mut connection = PgConnection::connect(&options.url).await.unwrap();
     let mut lock = connection.begin().await.unwrap();
     // Claims read this table, settles do not.
-    sqlx::query("lock table outbox_control in access exclusive mode").execute(&mut *lock).await.unwrap();
+    sqlx::query("lock table outbox_control in access exclusive mode")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
     let slow: Vec<_> = (0..8)
         .map(|_| {
             let store = store.clone();
@@ -218,7 +236,8 @@ async fn slow_claims_do_not_keep_a_result_from_being_settled() {
     tokio::time::sleep(Duration::from_millis(100)).await;
 
     let renewed = store.outbox.renew(&[held(&claims[0])], LEASE).await.unwrap();
-    let settled = store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+    let settled =
+        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
     assert_eq!([renewed, settled].concat(), [LeaseStatus::Held; 2]);
     assert!(slow.iter().all(|claim| !claim.is_finished()), "the claims were not slow");
@@ -246,12 +265,14 @@ async fn a_locked_table_is_an_error_after_the_lock_timeout() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_server_without_a_free_connection_is_unavailable() {
-    let (server, options, store) = own_server(&["max_connections=8", "superuser_reserved_connections=0"]).await;
+    let (server, options, store) =
+        own_server(&["max_connections=8", "superuser_reserved_connections=0"]).await;
     let mut taken = Vec::new();
     while let Ok(connection) = PgConnection::connect(&server.url()).await {
         taken.push(connection);
     }
-    let other = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.unwrap();
+    let other =
+        Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.unwrap();
 
     let text = unavailable(claim(&other).await);
 
@@ -269,7 +290,10 @@ async fn a_read_only_server_is_waited_for() {
     let mut set = async |value: &str| {
         let sql = format!("alter system set default_transaction_read_only = {value}");
         sqlx::query("set transaction_read_only = off").execute(&mut connection).await.unwrap();
-        sqlx::query("set default_transaction_read_only = off").execute(&mut connection).await.unwrap();
+        sqlx::query("set default_transaction_read_only = off")
+            .execute(&mut connection)
+            .await
+            .unwrap();
         sqlx::query(AssertSqlSafe(sql)).execute(&mut connection).await.unwrap();
         sqlx::query("select pg_reload_conf()").execute(&mut connection).await.unwrap();
     };
@@ -286,7 +310,8 @@ async fn a_read_only_server_is_waited_for() {
 async fn a_revoked_privilege_is_named_and_a_grant_fixes_it() {
     let (server, options, _) = own_server(&[]).await;
     let mut connection = PgConnection::connect(&server.url()).await.unwrap();
-    let mut run = async |sql: &'static str| sqlx::raw_sql(sql).execute(&mut connection).await.unwrap();
+    let mut run =
+        async |sql: &'static str| sqlx::raw_sql(sql).execute(&mut connection).await.unwrap();
     run("create role relay login; grant usage on schema public to relay;
         grant select, update, delete on outbox to relay;
         grant select, insert, update, delete on outbox_control, outbox_keys, outbox_sleepers, outbox_versions to relay;
@@ -320,7 +345,8 @@ async fn a_half_open_listener_is_found_and_replaced() {
     while woken(&*store.outbox, Duration::from_millis(400)).await {}
     server.signal(pid as u32, outboxd_test_support::postgres::SIGSTOP);
 
-    // The listener writes after five seconds and gives up two seconds later; the new connection raises the signal.
+    // The listener writes after five seconds and gives up two seconds later; the new connection
+    // raises the signal.
     assert!(woken(&*store.outbox, SOON).await);
     until_a_publish_wakes(&store, &options).await;
     server.signal(pid as u32, outboxd_test_support::postgres::SIGCONT);
@@ -330,7 +356,8 @@ async fn a_half_open_listener_is_found_and_replaced() {
 #[ignore = "needs PostgreSQL"]
 async fn a_long_outage_is_logged_once_and_so_is_its_end() {
     let (server, options, store) = own_server(&[]).await;
-    // The subscriber is for the whole program and counts by thread: all tasks of this test run on its own thread.
+    // The subscriber is for the whole program and counts by thread: all tasks of this test run on
+    // its own thread.
     let _ = tracing::subscriber::set_global_default(CountLines);
     LINES.set(0);
     store.outbox.wait_for_work(Duration::from_secs(1)).await;
@@ -407,7 +434,10 @@ async fn a_dropped_claim_leaves_no_transaction_open() {
 
 #[tokio::test]
 async fn a_store_can_be_created_while_the_server_is_down() {
-    let options = StoreOptions { url: "postgres:///nowhere?host=/nonexistent".into(), ..StoreOptions::default() };
+    let options = StoreOptions {
+        url: "postgres:///nowhere?host=/nonexistent".into(),
+        ..StoreOptions::default()
+    };
 
     let store = Store::connect(&options).await.unwrap();
 

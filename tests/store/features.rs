@@ -1,8 +1,8 @@
 //! The switch for features that older relays would mishandle (`outboxd migrate --enable-features`).
 
 use outboxd_store::{
-    Migrated, Printed, Schema, StoreOptions, TableName, enable_features, examine, has_stable_ids, migrate,
-    print_migrations, schema,
+    Migrated, Printed, Schema, StoreOptions, TableName, enable_features, examine, has_stable_ids,
+    migrate, print_migrations, schema,
 };
 
 use crate::backend::{TOPIC, TestStore, draft, on_every_database};
@@ -29,7 +29,10 @@ async fn back_to_version_5(store: &TestStore) {
 }
 
 pub async fn back_to_version_7(store: &TestStore) {
-    store.execute("drop table outbox_limits; delete from outbox_versions where version > 7").await.unwrap();
+    store
+        .execute("drop table outbox_limits; delete from outbox_versions where version > 7")
+        .await
+        .unwrap();
     store.execute("delete from outbox_control where topic = ''").await.unwrap();
 }
 
@@ -41,7 +44,11 @@ pub async fn upgrade(store: &TestStore) {
 
 async fn doctor_says(store: &TestStore) -> String {
     let findings = examine(&store.options, std::time::Duration::MAX).await.unwrap();
-    findings.into_iter().filter(|finding| finding.check == "features").map(|finding| finding.found).collect()
+    findings
+        .into_iter()
+        .filter(|finding| finding.check == "features")
+        .map(|finding| finding.found)
+        .collect()
 }
 
 async fn an_upgraded_outbox_needs_the_command_and_a_new_one_does_not(store: TestStore) {
@@ -53,7 +60,9 @@ async fn an_upgraded_outbox_needs_the_command_and_a_new_one_does_not(store: Test
     assert_eq!(store.admin.schema().await.unwrap(), OFF);
     assert!(doctor_says(&store).await.contains(COMMAND));
     let replaced = store.replace("k", draft(TOPIC), None).await.map(drop);
-    for refused in [store.cancel(TOPIC, "k").await.map(drop), store.cancel_id(id).await.map(drop), replaced] {
+    for refused in
+        [store.cancel(TOPIC, "k").await.map(drop), store.cancel_id(id).await.map(drop), replaced]
+    {
         let error = refused.unwrap_err().to_string();
         assert!(error.contains(COMMAND) && !error.contains('\n'), "{error}");
     }

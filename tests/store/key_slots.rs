@@ -45,7 +45,9 @@ async fn a_settle_makes_the_next_message_of_its_key_the_head(store: TestStore) {
     );
 }
 
-async fn a_busy_relay_claims_the_head_of_a_new_key_and_leaves_its_later_messages_pending(store: TestStore) {
+async fn a_busy_relay_claims_the_head_of_a_new_key_and_leaves_its_later_messages_pending(
+    store: TestStore,
+) {
     let published = store.publish_keyed(&["a"; 3]).await;
 
     let mut claims = Vec::new();

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use outboxd_core::{
-    Claim, KeyPause, KeyPauseCause, LeaseStatus, MessageId, OnDead, Order, Settlement, State, Transition,
+    Claim, KeyPause, KeyPauseCause, LeaseStatus, MessageId, OnDead, Order, Settlement, State,
+    Transition,
 };
 use outboxd_store::{Changed, KeyFilter, KeyState};
 
-use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
+use crate::backend::{
+    LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement,
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 pub const BLOCK: Order = Order::ByKey { on_dead: OnDead::Block };
@@ -53,7 +56,8 @@ impl TestStore {
 
     pub async fn key_states(&self) -> Vec<(String, String, u64)> {
         let keys = self.admin.keys(&KeyFilter::default(), 100).await.expect("keys");
-        let mut keys: Vec<_> = keys.into_iter().map(|key| (key.key, key.state, key.depth)).collect();
+        let mut keys: Vec<_> =
+            keys.into_iter().map(|key| (key.key, key.state, key.depth)).collect();
         keys.sort();
         keys
     }
@@ -69,7 +73,11 @@ async fn messages_of_a_key_come_one_at_a_time_in_publish_order(store: TestStore)
     for id in published {
         let claims = store.claim_by_key(5, BLOCK).await;
         assert_eq!(ids(&claims), [id]);
-        assert_eq!(store.claim_by_key(5, BLOCK).await, [], "another one of the same key is under way");
+        assert_eq!(
+            store.claim_by_key(5, BLOCK).await,
+            [],
+            "another one of the same key is under way"
+        );
         assert_eq!(store.settle_one(&claims[0], Transition::Delivered).await, LeaseStatus::Held);
     }
     assert_eq!(store.claim_by_key(5, BLOCK).await, []);
@@ -105,7 +113,11 @@ async fn a_message_that_waits_for_a_retry_holds_the_later_ones_of_its_key(store:
     assert_eq!((ids(&again), again[0].attempt.0), (vec![published[0]], 2));
     store.settle_one(&again[0], Transition::Delivered).await;
     let next = store.claim_by_key(9, BLOCK).await;
-    assert_eq!((ids(&next), next[0].attempt.0), (vec![published[1]], 1), "waiting spends no attempt");
+    assert_eq!(
+        (ids(&next), next[0].attempt.0),
+        (vec![published[1]], 1),
+        "waiting spends no attempt"
+    );
 }
 
 async fn a_message_published_with_a_delay_holds_the_later_ones_of_its_key(store: TestStore) {
@@ -187,7 +199,8 @@ pub async fn a_key_is_paused_as_long_as_its_settlement_says(store: TestStore) {
 
     assert_eq!(store.outbox.due_topics().await.unwrap().topics.len(), 1);
     let claims = store.claim_by_key(9, BLOCK).await;
-    let next = claims.iter().find(|claim| claim.message.id == published[1]).expect("it is its turn");
+    let next =
+        claims.iter().find(|claim| claim.message.id == published[1]).expect("it is its turn");
     assert_eq!(next.attempt.0, 1, "rest spends no attempt");
 }
 
@@ -270,7 +283,9 @@ async fn a_topic_may_become_ordered_while_messages_are_in_flight(store: TestStor
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[2]]);
 }
 
-async fn a_message_whose_lease_was_lost_as_its_topic_became_ordered_is_not_forgotten(store: TestStore) {
+async fn a_message_whose_lease_was_lost_as_its_topic_became_ordered_is_not_forgotten(
+    store: TestStore,
+) {
     let published = store.publish_keyed(&["a"]).await;
     store.claim(1).await;
     store.age(2 * LEASE).await;
@@ -321,22 +336,30 @@ async fn messages_with_the_same_timestamp_come_in_insert_order(store: TestStore)
     // The ids have the opposite order: only the order of the inserts counts.
     let id = |place: u32| format!("00000000-0000-7000-8000-{:012}", 10 - place);
     let in_sql = |place| store.id_in_sql(outboxd_core::MessageId(id(place).parse().unwrap()));
-    let rows: Vec<String> = (0..5).map(|place| format!("({}, '{TOPIC}', 'a', '{{}}')", in_sql(place))).collect();
+    let rows: Vec<String> =
+        (0..5).map(|place| format!("({}, '{TOPIC}', 'a', '{{}}')", in_sql(place))).collect();
     store
-        .execute(&format!("insert into outbox (id, topic, \"key\", payload) values {}", rows.join(", ")))
+        .execute(&format!(
+            "insert into outbox (id, topic, \"key\", payload) values {}",
+            rows.join(", ")
+        ))
         .await
         .unwrap();
 
     for place in 0..5 {
         let claims = store.claim_by_key(9, BLOCK).await;
-        assert_eq!(claims.iter().map(|claim| claim.message.id.to_string()).collect::<Vec<_>>(), [id(place)]);
+        assert_eq!(
+            claims.iter().map(|claim| claim.message.id.to_string()).collect::<Vec<_>>(),
+            [id(place)]
+        );
         store.settle_one(&claims[0], Transition::Delivered).await;
     }
 }
 
 async fn a_message_that_is_deleted_on_delivery_lets_its_key_continue(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
-    let store = store.reconnect(|options| options.on_delivered = outboxd_store::OnDelivered::Delete).await;
+    let store =
+        store.reconnect(|options| options.on_delivered = outboxd_store::OnDelivered::Delete).await;
     let claims = store.claim_by_key(9, BLOCK).await;
 
     store.settle_one(&claims[0], Transition::Delivered).await;

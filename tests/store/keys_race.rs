@@ -11,7 +11,9 @@ use sqlx::{AssertSqlSafe, PgConnection};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, retry, settlement, write};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, retry, settlement, write,
+};
 use crate::limits_race::wait_until_one_waits_for_a_lock;
 
 const KEYS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
@@ -44,7 +46,8 @@ impl Race {
         &self.keys[name]
     }
 
-    /// Publishes until the time is over, and longer on a machine that is too slow for a race by then.
+    /// Publishes until the time is over, and longer on a machine that is too slow for a race by
+    /// then.
     async fn produce(&self, store: &TestStore, until: Instant) {
         let is_short = || self.delivered.load(Relaxed) <= 100 || self.blocked.load(Relaxed) == 0;
         while Instant::now() < until || is_short() && Instant::now() < until + DRAINED_WITHIN {
@@ -76,7 +79,8 @@ impl Race {
         }
     }
 
-    /// Checks that the claimed message runs alone in its key, and that all messages published before it have ended.
+    /// Checks that the claimed message runs alone in its key, and that all messages published
+    /// before it have ended.
     async fn check(&self, claim: &Claim) {
         let name = claim.message.key.as_deref().expect("all have keys");
         let mut key = self.key(name).lock().await;
@@ -123,18 +127,27 @@ impl Race {
             let filter = KeyFilter { topic: Some(TOPIC.into()), state: Some(KeyState::Blocked) };
             for blocked in store.admin.keys(&filter, 10).await.expect("keys") {
                 self.blocked.fetch_add(1, Relaxed);
-                assert_ne!(blocked.reason.as_deref(), Some("discarded"), "a discarded message blocks its key");
+                assert_ne!(
+                    blocked.reason.as_deref(),
+                    Some("discarded"),
+                    "a discarded message blocks its key"
+                );
                 let head = MessageId(blocked.head.expect("what blocks it").parse().expect("an id"));
                 if fastrand::bool() {
                     let one = Selection::Ids(vec![head]);
-                    store.admin.redrive(&one, 1, Duration::ZERO, Duration::ZERO).await.expect("redrive");
+                    store
+                        .admin
+                        .redrive(&one, 1, Duration::ZERO, Duration::ZERO)
+                        .await
+                        .expect("redrive");
                 } else {
                     self.key(&blocked.key).lock().await.ended.insert(head);
                     store.admin.skip_key(TOPIC, &blocked.key).await.expect("skip");
                 }
             }
             let mut key = self.key(KEYS[fastrand::usize(..KEYS.len())]).lock().await;
-            let live: Vec<_> = key.published.iter().filter(|id| !key.ended.contains(id)).copied().collect();
+            let live: Vec<_> =
+                key.published.iter().filter(|id| !key.ended.contains(id)).copied().collect();
             if let Some(id) = live.get(fastrand::usize(..live.len().max(1))).copied() {
                 // Record the end first, because the key can continue as soon as the discard
                 // commits.
@@ -166,9 +179,14 @@ crate::backend::on_every_server! {
     relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_one
 }
 
-async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_one(store: TestStore) {
+async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_one(
+    store: TestStore,
+) {
     let store = Arc::new(store);
-    let seconds = std::env::var("OUTBOXD_KEYS_RACE_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(SECONDS);
+    let seconds = std::env::var("OUTBOXD_KEYS_RACE_SECONDS")
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(SECONDS);
     let until = Instant::now() + Duration::from_secs(seconds);
     let race = Arc::new(Race {
         keys: KEYS.map(|name| (name, Mutex::default())).into(),
@@ -203,10 +221,17 @@ async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_o
     };
     let in_time = tokio::time::timeout(DRAINED_WITHIN, ended).await;
 
-    assert!(in_time.is_ok(), "messages were forgotten: {:?}", store.admin.keys(&KeyFilter::default(), 10).await);
+    assert!(
+        in_time.is_ok(),
+        "messages were forgotten: {:?}",
+        store.admin.keys(&KeyFilter::default(), 10).await
+    );
     let delivered = race.delivered.load(Relaxed);
     let blocked = race.blocked.load(Relaxed);
-    println!("{delivered} messages of {} keys were delivered by {RELAYS} relays, {blocked} blocks undone", KEYS.len());
+    println!(
+        "{delivered} messages of {} keys were delivered by {RELAYS} relays, {blocked} blocks undone",
+        KEYS.len()
+    );
     assert!(delivered > 100 && blocked > 0, "the race was one");
     let stats = store.admin.stats().await.expect("stats");
     assert_eq!(stats[0].live(), 0, "{stats:?}");
@@ -214,12 +239,14 @@ async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_o
 
 /// A store whose statements wait for a lock as long as it takes.
 async fn store_with_long_timeouts() -> TestStore {
-    let patient = |options: &mut StoreOptions| (options.lock_timeout, options.statement_timeout) = (LEASE, LEASE);
+    let patient = |options: &mut StoreOptions| {
+        (options.lock_timeout, options.statement_timeout) = (LEASE, LEASE)
+    };
     TestStore::postgres().await.reconnect(patient).await
 }
 
-/// Publishes two messages of a key, and discards the first while another transaction makes it the head of its key; the
-/// discard waits for the message's lock.
+/// Publishes two messages of a key, and discards the first while another transaction makes it the
+/// head of its key; the discard waits for the message's lock.
 async fn discard_while_becoming_head(
     store: &TestStore,
 ) -> (Vec<MessageId>, JoinHandle<Result<u64, StoreError>>, PgConnection) {
@@ -292,7 +319,8 @@ async fn a_discard_whose_caller_is_dropped_does_not_block_the_key() {
     assert_eq!(claimed, published[1..]);
 }
 
-/// The trigger acts as two settles that commit after the keys were read, and before they are written.
+/// The trigger acts as two settles that commit after the keys were read, and before they are
+/// written.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn if_a_keys_head_changes_during_a_claim_its_backlog_is_held_except_for_the_new_head() {
@@ -310,12 +338,22 @@ async fn if_a_keys_head_changes_during_a_claim_its_backlog_is_held_except_for_th
         create trigger settle after insert on shop.outbox_keys execute function shop.settle()",
         backlog[0]
     );
-    sqlx::raw_sql(AssertSqlSafe(settle)).execute(&mut store.postgres_connection().await).await.unwrap();
+    sqlx::raw_sql(AssertSqlSafe(settle))
+        .execute(&mut store.postgres_connection().await)
+        .await
+        .unwrap();
 
-    let claimed = store.outbox.claim(&[Lane::new(TOPIC, 9, crate::keys::BLOCK)], LEASE, LAPSES_MAX).await.unwrap();
+    let claimed = store
+        .outbox
+        .claim(&[Lane::new(TOPIC, 9, crate::keys::BLOCK)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap();
 
     assert_eq!(ids(&claimed.claims), backlog[..1]);
-    assert_eq!([store.state_of(backlog[1]).await, store.state_of(backlog[2]).await], [State::Held; 2]);
+    assert_eq!(
+        [store.state_of(backlog[1]).await, store.state_of(backlog[2]).await],
+        [State::Held; 2]
+    );
     store.settle_one(&claimed.claims[0], Transition::Delivered).await;
     assert_eq!(ids(&store.claim_by_key(9, crate::keys::BLOCK).await), backlog[1..2]);
 }

@@ -15,7 +15,8 @@ on_every_database! {
 
 const DELIVERED: u64 = 140_000;
 
-/// A table of the numbers `n` below `count`, a multiple of 1,000. MySQL ends a recursion after 1,000 steps.
+/// A table of the numbers `n` below `count`, a multiple of 1,000. MySQL ends a recursion after
+/// 1,000 steps.
 pub fn numbers(count: u64) -> String {
     format!(
         "(with recursive d (n) as (select 0 union all select n + 1 from d where n < 999)
@@ -33,7 +34,9 @@ async fn insert_delivered_messages(store: &TestStore) {
     store.execute(&fill).await.unwrap();
 }
 
-async fn delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_and_listed_exactly(store: TestStore) {
+async fn delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_and_listed_exactly(
+    store: TestStore,
+) {
     store.publish(vec![draft("topic.0"); 3]).await;
     let claims = store.outbox.claim(&[lane("topic.0", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
     store.settle_one(&claims[0], dead()).await;
@@ -46,7 +49,10 @@ async fn delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_a
     assert_eq!((stats.len(), stats[0].pending, stats[0].dead), (7, 2, 1));
     for topic in &stats {
         let about = DELIVERED / 7;
-        assert!(topic.delivered_is_estimate && topic.delivered.abs_diff(about) < about / 5, "{topic:?}");
+        assert!(
+            topic.delivered_is_estimate && topic.delivered.abs_diff(about) < about / 5,
+            "{topic:?}"
+        );
         assert_eq!(topic.delivered_told(), format!("~{}", topic.delivered));
     }
 
@@ -71,7 +77,12 @@ async fn operator_queries_on_postgres_do_not_read_delivered_messages() {
     insert_delivered_messages(&store).await;
     store.execute("vacuum analyze outbox").await.unwrap();
     let mut connection = store.postgres_connection().await;
-    prepare(&mut connection, "stats (bigint)", include_str!("../../host/store/src/postgres/sql/stats/stats.sql")).await;
+    prepare(
+        &mut connection,
+        "stats (bigint)",
+        include_str!("../../host/store/src/postgres/sql/stats/stats.sql"),
+    )
+    .await;
     let list = include_str!("../../host/store/src/postgres/sql/messages/list_messages.sql");
     prepare(&mut connection, "list (text, text, text, uuid, bigint)", list).await;
     set(&mut connection, "plan_cache_mode", "force_custom_plan").await;
@@ -100,9 +111,13 @@ async fn operator_queries_on_sqlite_do_not_read_delivered_messages() {
             (include_str!("../../host/store/src/sqlite/sql/messages/list_undelivered.sql"), 5),
         ] {
             let plan = sqlite_plan(&mut connection, text, binds).await;
-            // SQLite's plans name the table by one letter. Scans of the small partial indexes are allowed.
+            // SQLite's plans name the table by one letter. Scans of the small partial indexes are
+            // allowed.
             let mut scans = plan.iter().filter(|step| {
-                matches!(step.split(' ').collect::<Vec<_>>()[..], ["SCAN", "m" | "o" | "main.outbox", ..])
+                matches!(
+                    step.split(' ').collect::<Vec<_>>()[..],
+                    ["SCAN", "m" | "o" | "main.outbox", ..]
+                )
             });
             let whole = scans.find(|step| !step.contains("INDEX outbox_"));
             assert_eq!(whole, None, "{plan:#?}");
@@ -116,7 +131,10 @@ async fn a_large_backlog_is_estimated_beside_exact_small_ones(store: TestStore) 
     let oldest = store.publish_one(draft("large")).await;
     store.age(std::time::Duration::from_secs(3600)).await;
     store
-        .execute(&format!("insert into outbox (topic, payload) select 'large', '1' from {}", numbers(WAITING)))
+        .execute(&format!(
+            "insert into outbox (topic, payload) select 'large', '1' from {}",
+            numbers(WAITING)
+        ))
         .await
         .unwrap();
     store.publish(vec![draft("small"); 3]).await;
@@ -125,7 +143,10 @@ async fn a_large_backlog_is_estimated_beside_exact_small_ones(store: TestStore) 
     let exact = store.admin.stats().await.unwrap();
 
     assert_eq!(exact[0].pending, WAITING + 1);
-    assert!(bounded[0].is_estimate() && bounded[0].pending.abs_diff(WAITING) < WAITING / 5, "{bounded:?}");
+    assert!(
+        bounded[0].is_estimate() && bounded[0].pending.abs_diff(WAITING) < WAITING / 5,
+        "{bounded:?}"
+    );
     assert!(bounded[0].oldest_due_ms >= Some(3_600_000), "{oldest} is the oldest: {bounded:?}");
     assert_eq!((bounded[1].pending, bounded[1].is_estimate()), (3, false));
 }
@@ -149,19 +170,24 @@ async fn many_dead_letters_are_estimated_beside_a_failing_topic(store: TestStore
     assert!(TopicStats::are_dead_estimated(&stats));
     for topic in &stats[..2] {
         assert!(
-            topic.dead.abs_diff(DEAD / 2) < DEAD / 10 && topic.discarded.abs_diff(DEAD / 6) < DEAD / 30,
+            topic.dead.abs_diff(DEAD / 2) < DEAD / 10
+                && topic.discarded.abs_diff(DEAD / 6) < DEAD / 30,
             "{topic:?}"
         );
         assert_eq!(topic.last_error.as_deref(), Some("old"));
     }
     assert_eq!((stats[2].pending, stats[2].last_error.as_deref()), (2, Some("busy")));
-    assert!(waits.iter().any(|waits| waits.topic == "failing" && waits.failed.is_some()), "{waits:?}");
+    assert!(
+        waits.iter().any(|waits| waits.topic == "failing" && waits.failed.is_some()),
+        "{waits:?}"
+    );
 }
 
 mod after_an_outage {
     use super::*;
 
-    /// Ten topics each have 100,000 dead letters and a backlog of 150,000. The newest dead letters have a history of 20 attempts.
+    /// Ten topics each have 100,000 dead letters and a backlog of 150,000. The newest dead letters
+    /// have a history of 20 attempts.
     async fn counting_ends_within_the_timeout(store: TestStore) {
         let entry = format!(r#"{{"at_ms":1,"result":"retry","error":"{}"}}"#, "x".repeat(250));
         let history = format!("[{}]", vec![entry; 20].join(","));
@@ -172,9 +198,13 @@ mod after_an_outage {
             ("pending", 750_000, "[]"),
         ] {
             let columns = "topic, payload, state, attempts, reason, last_error, history";
-            let values = format!("'topic.' || (n % 10), '1', '{state}', 20, 'retry', 'busy', '{history}'");
+            let values =
+                format!("'topic.' || (n % 10), '1', '{state}', 20, 'retry', 'busy', '{history}'");
             store
-                .execute(&format!("insert into outbox ({columns}) select {values} from {}", numbers(count)))
+                .execute(&format!(
+                    "insert into outbox ({columns}) select {values} from {}",
+                    numbers(count)
+                ))
                 .await
                 .unwrap();
         }
@@ -184,7 +214,10 @@ mod after_an_outage {
 
         assert!(stats.len() == 10 && TopicStats::are_estimated(&stats));
         for topic in &stats {
-            assert!(topic.dead.abs_diff(100_000) < 25_000 && topic.pending.abs_diff(150_000) < 35_000, "{topic:?}");
+            assert!(
+                topic.dead.abs_diff(100_000) < 25_000 && topic.pending.abs_diff(150_000) < 35_000,
+                "{topic:?}"
+            );
         }
     }
 

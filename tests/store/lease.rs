@@ -42,7 +42,8 @@ pub async fn a_lost_lease_is_not_renewed(store: TestStore) {
     store.settle_one(settled, Transition::Delivered).await;
     let kept = fresh.iter().find(|claim| claim.message.id == stale.message.id).unwrap();
 
-    let statuses = store.outbox.renew(&[held(&stale), held(kept), held(settled)], LEASE).await.unwrap();
+    let statuses =
+        store.outbox.renew(&[held(&stale), held(kept), held(settled)], LEASE).await.unwrap();
 
     assert_eq!(statuses, [LeaseStatus::Lost, LeaseStatus::Held, LeaseStatus::Lost]);
 }
@@ -69,7 +70,10 @@ async fn a_release_uses_no_attempt_and_keeps_the_count_of_lease_expiries(store: 
 
     assert_eq!(status, LeaseStatus::Held);
     let shown = store.show(id).await;
-    assert_eq!((shown.summary.state.as_str(), shown.summary.attempts, shown.summary.lapses), ("pending", 1, 1));
+    assert_eq!(
+        (shown.summary.state.as_str(), shown.summary.attempts, shown.summary.lapses),
+        ("pending", 1, 1)
+    );
     assert_eq!(shown.summary.last_error.as_deref(), Some("the relay stops"));
     assert_eq!(shown.history.last().unwrap().result, "released");
     let again = store.claim_one().await;
@@ -155,8 +159,11 @@ async fn an_old_lease_is_lost_even_in_one_settle_with_the_new_one(store: TestSto
     store.age(LEASE).await;
     let fresh = store.claim_one().await;
 
-    let statuses =
-        store.outbox.settle(&[settlement(&stale, dead()), settlement(&fresh, Transition::Delivered)]).await.unwrap();
+    let statuses = store
+        .outbox
+        .settle(&[settlement(&stale, dead()), settlement(&fresh, Transition::Delivered)])
+        .await
+        .unwrap();
 
     assert_eq!(statuses, [LeaseStatus::Lost, LeaseStatus::Held]);
     assert_eq!(store.state_of(fresh.message.id).await, State::Delivered);

@@ -3,10 +3,14 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Claim, KeyPause, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition};
+use outboxd_core::{
+    Claim, KeyPause, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition,
+};
 use outboxd_store::{Changed, KeyState, Selection};
 
-use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
+use crate::backend::{
+    LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement,
+};
 use crate::keys::{BLOCK, key_state};
 
 pub const MINUTE: Duration = Duration::from_secs(60);
@@ -62,7 +66,11 @@ async fn a_limited_key_has_no_more_messages_in_flight_than_its_limit(store: Test
     store.settle_one(&claims[1], Transition::Delivered).await;
 
     let next = store.claim_by_key(9, TWO_PER_KEY).await;
-    assert_eq!((ids(&next), next[0].attempt.0), (published[2..3].to_vec(), 1), "waiting spends no attempt");
+    assert_eq!(
+        (ids(&next), next[0].attempt.0),
+        (published[2..3].to_vec(), 1),
+        "waiting spends no attempt"
+    );
 }
 
 async fn each_key_has_its_own_limit_and_messages_without_a_key_have_none(store: TestStore) {
@@ -132,7 +140,8 @@ async fn messages_that_are_settled_together_each_free_a_slot(store: TestStore) {
     let published = store.publish_keyed(&["a"; 4]).await;
     let claims = store.claim_by_key(9, TWO_PER_KEY).await;
 
-    let settlements: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+    let settlements: Vec<_> =
+        claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
     store.outbox.settle(&settlements).await.unwrap();
 
     assert_eq!(ids(&store.claim_by_key(9, TWO_PER_KEY).await), published[2..]);
@@ -162,7 +171,13 @@ async fn a_limited_key_is_deleted_when_empty_but_kept_while_a_retry_waits(store:
     store.publish_keyed(&["a", "b"]).await;
     let claims = store.claim_by_key(9, TWO_PER_KEY).await;
     store.settle_one(&claims[0], Transition::Delivered).await;
-    store.settle_with(&claims[1], retry(MINUTE), KeyPause { failures: Some(3), ..KeyPause::default() }).await;
+    store
+        .settle_with(
+            &claims[1],
+            retry(MINUTE),
+            KeyPause { failures: Some(3), ..KeyPause::default() },
+        )
+        .await;
 
     assert_eq!(store.claim_by_key(9, TWO_PER_KEY).await, []);
 
@@ -248,13 +263,16 @@ async fn a_discard_after_a_switch_to_ordered_starts_no_second_call_of_the_key(st
     assert_eq!(store.state_of(published[2]).await, State::Held);
 }
 
-async fn discarding_a_delayed_slot_holder_after_a_switch_to_ordered_starts_no_second_call(store: TestStore) {
+async fn discarding_a_delayed_slot_holder_after_a_switch_to_ordered_starts_no_second_call(
+    store: TestStore,
+) {
     let published = store.publish_keyed(&["a"; 3]).await;
     let claims = store.claim_by_key(9, TWO_PER_KEY).await;
     assert_eq!(ids(&claims), published[..2]);
     // Both messages keep their slots when they are released. The second isn't due for a minute.
     for (claim, after) in claims.iter().zip([Duration::ZERO, MINUTE]) {
-        let released = Transition::Released { after, reason: Reason::Interrupted, error: "a stop".into() };
+        let released =
+            Transition::Released { after, reason: Reason::Interrupted, error: "a stop".into() };
         store.outbox.release(&[settlement(claim, released)]).await.unwrap();
     }
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), published[..1]);

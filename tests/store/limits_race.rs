@@ -6,12 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use outboxd_core::{
-    Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, MessageId, Order, Reason, Settlement, Transition,
+    Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, MessageId, Order, Reason, Settlement,
+    Transition,
 };
 use outboxd_store::{KeyFilter, OnDelivered, Selection, Store};
 use sqlx::{Connection as _, PgConnection};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, retry, settlement, write};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, retry, settlement, write,
+};
 
 const PER_KEY: u32 = 2;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
@@ -43,7 +46,11 @@ impl Race {
         let mut in_flight = self.in_flight.lock().unwrap();
         let of_key = in_flight.entry(key).or_default();
         assert!(of_key.insert(claim.message.id), "a message is under way twice");
-        assert!(of_key.len() <= PER_KEY as usize, "{} messages of one key are under way", of_key.len());
+        assert!(
+            of_key.len() <= PER_KEY as usize,
+            "{} messages of one key are under way",
+            of_key.len()
+        );
         self.most.fetch_max(of_key.len() as u64, Relaxed);
     }
 
@@ -63,7 +70,11 @@ impl Race {
             0 => dead(),
             1..=2 => retry(Duration::ZERO),
             3 => retry(Duration::from_millis(fastrand::u64(..5))),
-            4 => Transition::Released { after: Duration::ZERO, reason: Reason::Interrupted, error: "stop".into() },
+            4 => Transition::Released {
+                after: Duration::ZERO,
+                reason: Reason::Interrupted,
+                error: "stop".into(),
+            },
             _ => Transition::Delivered,
         };
         if matches!(transition, Transition::Delivered | Transition::Dead { .. }) {
@@ -86,8 +97,14 @@ impl Race {
     async fn act_as_operator(&self, store: Store, published: Vec<MessageId>) {
         while self.ended.lock().unwrap().len() < published.len() {
             let id = published[fastrand::usize(..published.len())];
-            let waits = store.admin.show(id).await.expect("show").is_some_and(|shown| shown.summary.state == "held");
-            let is_in_flight = |race: &Race| race.in_flight.lock().unwrap().values().any(|ids| ids.contains(&id));
+            let waits = store
+                .admin
+                .show(id)
+                .await
+                .expect("show")
+                .is_some_and(|shown| shown.summary.state == "held");
+            let is_in_flight =
+                |race: &Race| race.in_flight.lock().unwrap().values().any(|ids| ids.contains(&id));
             if waits && !is_in_flight(self) {
                 // A discard by topic and reason would leave running messages alone, but can't
                 // choose one message. So this one is by ID. If the message has started by now, its
@@ -129,7 +146,11 @@ async fn relays_never_exceed_the_limit_of_a_key_nor_forget_one(store: TestStore)
     };
     let in_time = tokio::time::timeout(ENDED_WITHIN, ended).await;
 
-    assert!(in_time.is_ok(), "messages were forgotten: {:?}", store.admin.keys(&KeyFilter::default(), 10).await);
+    assert!(
+        in_time.is_ok(),
+        "messages were forgotten: {:?}",
+        store.admin.keys(&KeyFilter::default(), 10).await
+    );
     assert_eq!(race.most.load(Relaxed), u64::from(PER_KEY), "the limit was reached");
     assert!(race.pauses.load(Relaxed) > 0, "keys had to rest");
     println!("{MESSAGES} messages in {:?}, {} rests", begun.elapsed(), race.pauses.load(Relaxed));
@@ -173,9 +194,14 @@ async fn a_statement_that_frees_slots_locks_their_keys_in_sorted_order() {
                 "settles" => KeyPause { failures: Some(1), ..KeyPause::default() },
                 _ => KeyPause::default(),
             };
-            let ended = |claim| Settlement { rest: rest.clone(), ..settlement(claim, Transition::Delivered) };
+            let ended = |claim| Settlement {
+                rest: rest.clone(),
+                ..settlement(claim, Transition::Delivered)
+            };
             match what {
-                "discards" => _ = admin.discard(&Selection::Ids(published), 9).await.expect("it goes on"),
+                "discards" => {
+                    _ = admin.discard(&Selection::Ids(published), 9).await.expect("it goes on")
+                }
                 _ => drop(write(&*outbox, &claims.iter().map(ended).collect::<Vec<_>>()).await),
             }
         });
@@ -200,9 +226,11 @@ async fn a_slot_stays_free_for_a_message_that_was_locked_during_the_claim() {
     let store = TestStore::postgres().await;
     let published = store.publish_keyed(&["a"; 4]).await;
     let lanes = [Lane::new(TOPIC, 9, Order::Limited { per_key: PER_KEY })];
-    let arranged = async || store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
+    let arranged =
+        async || store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
     let claims = arranged().await;
-    let ended: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+    let ended: Vec<_> =
+        claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
     store.outbox.settle(&ended).await.expect("settle");
     let mut other = store.postgres_connection().await;
     let mut other = other.begin().await.unwrap();
@@ -224,7 +252,11 @@ async fn a_key_is_not_forgotten_while_its_only_message_is_locked() {
     let lanes = [Lane::new(TOPIC, 9, Order::Limited { per_key: PER_KEY })];
     let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
     let rest = KeyPause { failures: Some(3), ..KeyPause::default() };
-    store.outbox.settle(&[Settlement { rest, ..settlement(&claims[0], retry(LEASE)) }]).await.expect("settle");
+    store
+        .outbox
+        .settle(&[Settlement { rest, ..settlement(&claims[0], retry(LEASE)) }])
+        .await
+        .expect("settle");
     let mut other = store.postgres_connection().await;
     let mut other = other.begin().await.unwrap();
     let locks = "select id from shop.outbox where id = $1 for update";

@@ -1,4 +1,5 @@
-//! A key with one message waits neither for other keys' backlogs nor for rows that an application has locked.
+//! A key with one message waits neither for other keys' backlogs nor for rows that an application
+//! has locked.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +7,9 @@ use outboxd_core::{Claim, Lane, Order, Transition};
 use outboxd_test_support::stage::PATIENCE;
 use sqlx::{AssertSqlSafe, Connection as _};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, on_every_database, on_every_server, settlement, write};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, on_every_database, on_every_server, settlement, write,
+};
 use crate::keys::BLOCK;
 use crate::large::numbers;
 
@@ -36,14 +39,25 @@ impl TestStore {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 
-    /// Delivers as a relay does until it has claimed the key `lone`. Returns how many messages came first.
+    /// Delivers as a relay does until it has claimed the key `lone`. Returns how many messages came
+    /// first.
     async fn deliver_until_lone(&self, order: Order) -> usize {
         let began = Instant::now();
         let mut delivered = 0;
         loop {
-            let claims = self.outbox.claim(&[Lane::new(TOPIC, 8, order)], LEASE, LAPSES_MAX).await.unwrap().claims;
-            write(&*self.outbox, &Vec::from_iter(claims.iter().map(|claim| settlement(claim, Transition::Delivered))))
-                .await;
+            let claims = self
+                .outbox
+                .claim(&[Lane::new(TOPIC, 8, order)], LEASE, LAPSES_MAX)
+                .await
+                .unwrap()
+                .claims;
+            write(
+                &*self.outbox,
+                &Vec::from_iter(
+                    claims.iter().map(|claim| settlement(claim, Transition::Delivered)),
+                ),
+            )
+            .await;
             if claims.iter().any(|claim: &Claim| claim.message.key.as_deref() == Some("lone")) {
                 return delivered;
             }
@@ -56,7 +70,9 @@ impl TestStore {
 
 async fn a_lone_message_overtakes_the_backlogs_of_other_keys(store: TestStore) {
     for order in ORDERS {
-        for (backlog, messages_behind, first_max) in [(3000, 0, 1000), (3000, 1000, 1000), (0, 0, 100)] {
+        for (backlog, messages_behind, first_max) in
+            [(3000, 0, 1000), (3000, 1000, 1000), (0, 0, 100)]
+        {
             store.clear().await;
             store.fill_keys("busy", 25, backlog).await;
             // These alone fit into one window.
@@ -67,7 +83,10 @@ async fn a_lone_message_overtakes_the_backlogs_of_other_keys(store: TestStore) {
 
             let first = store.deliver_until_lone(order).await;
 
-            assert!(first < first_max, "{order:?}: it waited for {first} messages, with {messages_behind} behind it");
+            assert!(
+                first < first_max,
+                "{order:?}: it waited for {first} messages, with {messages_behind} behind it"
+            );
         }
     }
 }
@@ -119,7 +138,10 @@ async fn a_message_is_found_between_locked_rows_at_both_ends(store: TestStore) {
 
         let deadline = Instant::now() + PATIENCE;
         while store.claim_ahead(8, order).await.is_empty() {
-            assert!(Instant::now() < deadline, "{order:?}: the unlocked messages are never claimed");
+            assert!(
+                Instant::now() < deadline,
+                "{order:?}: the unlocked messages are never claimed"
+            );
         }
     }
 }

@@ -26,19 +26,28 @@ const ODD: [&str; 14] = [
 /// Publishes, claims, settles and lists in that table, and in no other.
 async fn assert_round_trip(options: &StoreOptions, payload: &str) {
     let name = &options.table;
-    assert_eq!(migrate(options).await.unwrap_or_else(|error| panic!("{name}: {error}")), Migrated { from: 0, to: 8 });
+    assert_eq!(
+        migrate(options).await.unwrap_or_else(|error| panic!("{name}: {error}")),
+        Migrated { from: 0, to: 8 }
+    );
     let store = Store::connect(options).await.unwrap();
     let message = outboxd_client::NewMessage::from_json("t", payload).dedup_key("d");
     for _ in 0..2 {
-        outboxd_client::standalone::publish(&options.url, &name.to_string(), 1 << 20, vec![message.clone()])
-            .await
-            .unwrap();
+        outboxd_client::standalone::publish(
+            &options.url,
+            &name.to_string(),
+            1 << 20,
+            vec![message.clone()],
+        )
+        .await
+        .unwrap();
     }
     assert_eq!(store.outbox.due_topics().await.unwrap().topics.len(), 1, "{name}");
     let claims = store.outbox.claim(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
     assert_eq!(claims.len(), 1, "{name}");
     assert_eq!(claims[0].message.payload.as_bytes(), payload.as_bytes(), "{name}");
-    let settled = store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+    let settled =
+        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
     assert_eq!(settled, [LeaseStatus::Held]);
     store.admin.pause("t").await.unwrap();
     assert_eq!(store.admin.stats().await.unwrap()[0].delivered, 1, "{name}");
@@ -65,7 +74,8 @@ async fn odd_names_work_on_sqlite_beside_each_other() {
     let store = TestStore::sqlite().await;
     // SQLite's names ignore case.
     for name in ODD.iter().copied().filter(|name| !name.eq_ignore_ascii_case("outbox")) {
-        let options = StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() };
+        let options =
+            StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() };
         assert_round_trip(&options, "{\"a\":  1}").await;
     }
 }
@@ -76,9 +86,16 @@ async fn odd_names_work_on_mysql_beside_each_other() {
     let store = TestStore::mysql().await;
     let long = "x".repeat(63);
     // The names of procedures and checks ignore case.
-    for name in ODD.into_iter().filter(|name| !name.eq_ignore_ascii_case("outbox")).chain(["\"a`?1\"", &long]) {
-        assert_round_trip(&StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() }, "[1.0]")
-            .await;
+    for name in ODD
+        .into_iter()
+        .filter(|name| !name.eq_ignore_ascii_case("outbox"))
+        .chain(["\"a`?1\"", &long])
+    {
+        assert_round_trip(
+            &StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() },
+            "[1.0]",
+        )
+        .await;
     }
 }
 
@@ -89,7 +106,11 @@ async fn odd_schemas_work() {
     for schema in ["Sales", "sa.les", "quo\"te", "; drop schema shop cascade; --", "日本"] {
         store.execute(&format!("create schema {}", quoted(schema))).await.unwrap();
         let table = TableName::parse(&format!("{}.outbox", quoted(schema))).unwrap();
-        assert_round_trip(&StoreOptions { table, notify: Notify::PollOnly, ..store.options.clone() }, "1").await;
+        assert_round_trip(
+            &StoreOptions { table, notify: Notify::PollOnly, ..store.options.clone() },
+            "1",
+        )
+        .await;
     }
 }
 
@@ -99,7 +120,11 @@ async fn names_are_quoted_as_the_server_quotes_them() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     for name in ODD.map(|name| TableName::parse(name).unwrap()) {
-        let sql = format!("select {} from (select 1 as {}) as t", quoted(name.table()), quoted(name.table()));
+        let sql = format!(
+            "select {} from (select 1 as {}) as t",
+            quoted(name.table()),
+            quoted(name.table())
+        );
         sqlx::query(AssertSqlSafe(sql)).execute(&mut connection).await.unwrap();
         let (same,): (bool,) = sqlx::query_as("select quote_ident($1) in ($1, $2)")
             .bind(name.table())
@@ -132,7 +157,11 @@ async fn neither_search_path_nor_role_settings_affect_the_store() {
         .unwrap();
     let url = store.options.url.replace("user=postgres", "user=odd");
     let table = TableName::parse("shop.second").unwrap();
-    assert_round_trip(&StoreOptions { url, table, notify: Notify::PollOnly, ..store.options.clone() }, "[1]").await;
+    assert_round_trip(
+        &StoreOptions { url, table, notify: Notify::PollOnly, ..store.options.clone() },
+        "[1]",
+    )
+    .await;
     store.execute("drop owned by odd; drop role odd").await.unwrap();
 }
 
@@ -140,7 +169,8 @@ async fn neither_search_path_nor_role_settings_affect_the_store() {
 #[ignore = "needs PostgreSQL"]
 async fn another_tables_messages_wake_nobody() {
     let store = TestStore::postgres().await;
-    let other = StoreOptions { table: TableName::parse("shop.other").unwrap(), ..store.options.clone() };
+    let other =
+        StoreOptions { table: TableName::parse("shop.other").unwrap(), ..store.options.clone() };
     migrate(&other).await.unwrap();
     let other = Store::connect(&other).await.unwrap();
     while other.admin.listening() != Listening::Yes {
@@ -166,7 +196,11 @@ fn a_password_appears_in_no_error_and_no_debug_output() {
             "oracle://u:hunter2@h/db",
             "hunter2",
         ] {
-            let options = StoreOptions { url: url.into(), notify: Notify::PollOnly, ..StoreOptions::default() };
+            let options = StoreOptions {
+                url: url.into(),
+                notify: Notify::PollOnly,
+                ..StoreOptions::default()
+            };
             assert!(!format!("{options:?}").contains("hunter2"));
             let error = match Store::connect(&options).await {
                 Err(error) => error,

@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use outboxd_core::{Claim, Lane, LeaseStatus, Order, Reason, Settlement, Transition};
-use outboxd_store::{Finished, KeyFilter, MessageFilter, Notify, OnDelivered, Store, StoreOptions, TableName, migrate};
+use outboxd_store::{
+    Finished, KeyFilter, MessageFilter, Notify, OnDelivered, Store, StoreOptions, TableName,
+    migrate,
+};
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, held, settlement};
 
@@ -33,10 +36,25 @@ const POSTGRES: Values = &[
     ("key", &["null", "''", "'odd'", "'odd \u{1f600}'", "repeat('k', 2000)"]),
     ("payload", &["'{}'", "'null'", "'1e400'", "to_json(repeat('x', 3000))"]),
     ("headers", &["'{}'", "'[]'", "'null'", "'{\"a\": {\"b\": null}}'", "null"]),
-    ("state", &["'pending'", "'pending'", "'processing'", "'held'", "'dead'", "'delivered'", "'new'", "null"]),
+    (
+        "state",
+        &[
+            "'pending'",
+            "'pending'",
+            "'processing'",
+            "'held'",
+            "'dead'",
+            "'delivered'",
+            "'new'",
+            "null",
+        ],
+    ),
     ("attempts", &["0", "-1", "2147483647", "null"]),
     ("lapses", &["0", "-1", "2147483647", "null"]),
-    ("available_at", &["now()", "'-infinity'", "'infinity'", "'4713-01-01 BC'", "'294276-01-01'", "null"]),
+    (
+        "available_at",
+        &["now()", "'-infinity'", "'infinity'", "'4713-01-01 BC'", "'294276-01-01'", "null"],
+    ),
     ("expires_at", &["null", "'-infinity'", "'infinity'", "now()"]),
     ("created_at", &["now()", "'-infinity'", "'infinity'", "null"]),
     ("delivered_at", &["null", "'-infinity'", "'infinity'", "now()"]),
@@ -44,7 +62,17 @@ const POSTGRES: Values = &[
     ("lease_id", &["null", "gen_random_uuid()"]),
     ("last_error", &["null", "''", "repeat('e', 9000)"]),
     ("reason", &["null", "'lapsed'", "'no reason of ours'"]),
-    ("history", &["'[]'", "'{}'", "'[null, 1]'", "'[{\"at_ms\": \"x\"}]'", "'[{\"at_ms\": 1e300}]'", "null"]),
+    (
+        "history",
+        &[
+            "'[]'",
+            "'{}'",
+            "'[null, 1]'",
+            "'[{\"at_ms\": \"x\"}]'",
+            "'[{\"at_ms\": 1e300}]'",
+            "null",
+        ],
+    ),
 ];
 
 const SQLITE: Values = &[
@@ -52,18 +80,27 @@ const SQLITE: Values = &[
     ("key", &["null", "''", "'odd'", "cast(x'61ff' as text)", "7"]),
     ("payload", &["'{}'", "'null'", "'1e400'", "x'7b7d'", "7", "1.5"]),
     ("headers", &["'{}'", "'[]'", "x'7b7d'", "'{\"a\": {\"b\": null}}'"]),
-    ("state", &["'pending'", "'pending'", "'processing'", "'held'", "'dead'", "'delivered'", "'new'"]),
+    (
+        "state",
+        &["'pending'", "'pending'", "'processing'", "'held'", "'dead'", "'delivered'", "'new'"],
+    ),
     ("attempts", &["0", "-1", "9223372036854775807", "1.5"]),
     ("lapses", &["0", "2147483647", "9223372036854775807", "'x'"]),
     ("available_at", &["0", "-9223372036854775808", "9223372036854775807", "1.5", "'x'"]),
     ("expires_at", &["null", "-9223372036854775808", "9223372036854775807", "0"]),
     ("created_at", &["0", "-9223372036854775808", "9223372036854775807"]),
-    ("delivered_at", &["null", "-9223372036854775808", "9223372036854775807", "1.5", "'x'", "x'00'"]),
+    (
+        "delivered_at",
+        &["null", "-9223372036854775808", "9223372036854775807", "1.5", "'x'", "x'00'"],
+    ),
     ("dead_at", &["null", "-9223372036854775808", "9223372036854775807", "1.5", "'x'", "x'00'"]),
     ("lease_id", &["null", "'x'", "7", "x'00'"]),
     ("last_error", &["null", "''", "7", "cast(x'ff' as text)", "x'ff'"]),
     ("reason", &["null", "'lapsed'", "7", "x'ff'"]),
-    ("history", &["'[]'", "'[null, 1]'", "x'5b5d'", "'[{\"at_ms\": \"x\"}]'", "'[{\"at_ms\": 1e300}]'"]),
+    (
+        "history",
+        &["'[]'", "'[null, 1]'", "x'5b5d'", "'[{\"at_ms\": \"x\"}]'", "'[{\"at_ms\": 1e300}]'"],
+    ),
 ];
 
 const MYSQL_TIMES: &[&str] =
@@ -74,7 +111,10 @@ const MYSQL: Values = &[
     ("`key`", &["null", "''", "'odd'", "x'61ff'", "repeat('k', 1000)"]),
     ("payload", &["'{}'", "'null'", "'1e400'", "7"]),
     ("headers", &["'{}'", "'[]'", "'{\"a\": {\"b\": null}}'"]),
-    ("state", &["'pending'", "'pending '", "'processing'", "'held'", "'dead'", "'delivered'", "'DEAD'"]),
+    (
+        "state",
+        &["'pending'", "'pending '", "'processing'", "'held'", "'dead'", "'delivered'", "'DEAD'"],
+    ),
     ("attempts", &["0", "-1", "2147483647"]),
     ("lapses", &["0", "-1", "2147483647"]),
     ("available_at", MYSQL_TIMES),
@@ -99,20 +139,27 @@ struct Fixture {
 async fn sqlite(rng: &mut Rng) -> Fixture {
     let store = TestStore::sqlite().await;
     let on_delivered = kept_or_deleted(rng);
-    let outbox = Store::connect(&StoreOptions { on_delivered, ..store.options.clone() }).await.unwrap();
+    let outbox =
+        Store::connect(&StoreOptions { on_delivered, ..store.options.clone() }).await.unwrap();
     Fixture { store, outbox, table: "outbox", values: SQLITE }
 }
 
 async fn postgres(rng: &mut Rng) -> Fixture {
     let store = TestStore::postgres().await;
-    let options =
-        StoreOptions { notify: Notify::PollOnly, on_delivered: kept_or_deleted(rng), ..store.options.clone() };
+    let options = StoreOptions {
+        notify: Notify::PollOnly,
+        on_delivered: kept_or_deleted(rng),
+        ..store.options.clone()
+    };
     let outbox = Store::connect(&options).await.unwrap();
     Fixture { store, outbox, table: "outbox", values: POSTGRES }
 }
 
 async fn mysql(rng: &mut Rng) -> Fixture {
-    let store = TestStore::mysql().await.reconnect(|options| options.on_delivered = kept_or_deleted(rng)).await;
+    let store = TestStore::mysql()
+        .await
+        .reconnect(|options| options.on_delivered = kept_or_deleted(rng))
+        .await;
     store.execute("set sql_mode = 'ANSI_QUOTES'").await.unwrap();
     Fixture { outbox: store.another_relay().await, store, table: "outbox", values: MYSQL }
 }
@@ -134,7 +181,8 @@ async fn adopted(rng: &mut Rng) -> Fixture {
     }
     let table = TableName::parse("shop.by_hand").unwrap();
     let on_delivered = kept_or_deleted(rng);
-    let options = StoreOptions { table, notify: Notify::PollOnly, on_delivered, ..store.options.clone() };
+    let options =
+        StoreOptions { table, notify: Notify::PollOnly, on_delivered, ..store.options.clone() };
     migrate(&options).await.unwrap();
     let outbox = Store::connect(&options).await.unwrap();
     Fixture { store, outbox, table: "by_hand", values: POSTGRES }
@@ -146,7 +194,8 @@ fn kept_or_deleted(rng: &mut Rng) -> OnDelivered {
 
 /// Writes an INSERT with a few odd values.
 fn odd_row(table: &str, values: Values, rng: &mut Rng) -> String {
-    let mut columns = vec![("topic", values[0].1[rng.usize(..values[0].1.len())]), ("payload", "'{}'")];
+    let mut columns =
+        vec![("topic", values[0].1[rng.usize(..values[0].1.len())]), ("payload", "'{}'")];
     for (column, values) in &values[1..] {
         if rng.u8(..4) == 0 {
             columns.retain(|(name, _)| name != column);
@@ -169,8 +218,10 @@ impl Fixture {
         } else {
             "uuid"
         };
-        let invoices =
-            format!("create table invoices (message {id}, foreign key (message) references {} (id))", self.table);
+        let invoices = format!(
+            "create table invoices (message {id}, foreign key (message) references {} (id))",
+            self.table
+        );
         self.store.execute(&invoices).await.unwrap();
         for number in 0..30 {
             // A row that the table refuses fails at its producer, which is fine.
@@ -197,9 +248,12 @@ impl Fixture {
         for _ in 0..ROUNDS {
             self.run_operator_queries().await;
             for claim in self.claim().await {
-                let is_good = good.contains(&*String::from_utf8_lossy(claim.message.payload.as_bytes()));
-                let transition = if is_good { Transition::Delivered } else { random_transition(rng) };
-                let status = self.outbox.outbox.settle(&[settled(&claim, transition)]).await.unwrap();
+                let is_good =
+                    good.contains(&*String::from_utf8_lossy(claim.message.payload.as_bytes()));
+                let transition =
+                    if is_good { Transition::Delivered } else { random_transition(rng) };
+                let status =
+                    self.outbox.outbox.settle(&[settled(&claim, transition)]).await.unwrap();
                 assert_eq!(status, [LeaseStatus::Held]);
                 if is_good {
                     good.remove(&*String::from_utf8_lossy(claim.message.payload.as_bytes()));
@@ -218,12 +272,17 @@ impl Fixture {
 
     async fn claim(&self) -> Vec<Claim> {
         let due = self.outbox.outbox.due_topics().await.unwrap().topics;
-        let order =
-            |topic: &str| TOPICS.iter().find(|(name, _)| *name == topic).map_or(Order::None, |(_, order)| *order);
-        let lanes: Vec<Lane> = due.iter().map(|due| Lane::new(&due.topic, 5, order(&due.topic))).collect();
+        let order = |topic: &str| {
+            TOPICS.iter().find(|(name, _)| *name == topic).map_or(Order::None, |(_, order)| *order)
+        };
+        let lanes: Vec<Lane> =
+            due.iter().map(|due| Lane::new(&due.topic, 5, order(&due.topic))).collect();
         let claims = self.outbox.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
         let leases: Vec<_> = claims.iter().map(held).collect();
-        assert_eq!(self.outbox.outbox.renew(&leases, LEASE).await.unwrap(), vec![LeaseStatus::Held; leases.len()]);
+        assert_eq!(
+            self.outbox.outbox.renew(&leases, LEASE).await.unwrap(),
+            vec![LeaseStatus::Held; leases.len()]
+        );
         claims
     }
 
@@ -295,7 +354,9 @@ odd_row_tests! {
 async fn a_topic_in_latin1_is_dead_lettered(store: TestStore) {
     let topic = if store.is_mysql() { "x'6372e9e9'" } else { "cast(x'6372e9e9' as text)" };
     store
-        .execute(&format!("insert into outbox (topic, payload) values ({topic}, '1'), ('cr\u{fffd}', '2')"))
+        .execute(&format!(
+            "insert into outbox (topic, payload) values ({topic}, '1'), ('cr\u{fffd}', '2')"
+        ))
         .await
         .unwrap();
 

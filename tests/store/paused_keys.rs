@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use outboxd_core::{
-    Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, LeaseStatus, Order, Settlement, State, Transition,
+    Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, LeaseStatus, Order, Settlement, State,
+    Transition,
 };
 use outboxd_store::{Changed, KeyFilter, KeyState};
 
@@ -33,7 +34,11 @@ impl TestStore {
     /// Settles a failed call, records `failures` consecutive failures, and pauses the key for a
     /// minute.
     async fn fail(&self, claim: &Claim, failures: u32) {
-        let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::Failures), failures: Some(failures) };
+        let rest = KeyPause {
+            time: MINUTE,
+            cause: Some(KeyPauseCause::Failures),
+            failures: Some(failures),
+        };
         self.settle_with(claim, retry(Duration::ZERO), rest).await;
     }
 }
@@ -91,7 +96,13 @@ async fn an_open_circuit_breaker_sends_one_probe_and_closes_when_it_succeeds(sto
 
     assert_eq!((ids(&tries), tries[0].key_failures), (vec![published[3]], KEY_FAILURES_MAX));
     assert_eq!(store.claim_by_key(9, TWO_PER_KEY).await, [], "one call tries it alone");
-    store.settle_with(&tries[0], Transition::Delivered, KeyPause { failures: Some(0), ..KeyPause::default() }).await;
+    store
+        .settle_with(
+            &tries[0],
+            Transition::Delivered,
+            KeyPause { failures: Some(0), ..KeyPause::default() },
+        )
+        .await;
     let claims = store.claim_by_key(9, TWO_PER_KEY).await;
     assert_eq!((ids(&claims), claims[0].key_failures), (vec![published[0], published[2]], 0));
 }
@@ -141,11 +152,18 @@ async fn failures_of_concurrent_calls_count_as_one(store: TestStore) {
 async fn an_ordered_key_keeps_its_head_while_its_circuit_breaker_is_open(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
-    let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::Failures), failures: Some(KEY_FAILURES_MAX) };
+    let rest = KeyPause {
+        time: MINUTE,
+        cause: Some(KeyPauseCause::Failures),
+        failures: Some(KEY_FAILURES_MAX),
+    };
     store.settle_with(&claims[0], retry(MINUTE), rest).await;
 
     assert_eq!(store.key_states().await, [key_state("a", KeyState::Paused, 1)]);
-    assert_eq!(store.admin.keys(&KeyFilter::default(), 9).await.unwrap()[0].reason.as_deref(), Some("failures"));
+    assert_eq!(
+        store.admin.keys(&KeyFilter::default(), 9).await.unwrap()[0].reason.as_deref(),
+        Some("failures")
+    );
     assert_eq!(store.admin.resume_key(TOPIC, "a").await.unwrap(), Changed::Yes);
     let again = store.claim_by_key(9, BLOCK).await;
     assert_eq!((ids(&again), again[0].key_failures), (published[..1].to_vec(), KEY_FAILURES_MAX));
@@ -194,18 +212,29 @@ async fn results_of_a_key_that_are_settled_together_are_combined(store: TestStor
     assert_eq!(keys[0].reason.as_deref(), Some("plugin"), "the longest rest says why");
     store.age(2 * MINUTE).await;
     let next = store.claim_by_key(9, TWO_PER_KEY).await;
-    assert_eq!(next.iter().map(|claim| claim.key_failures).collect::<Vec<_>>(), [0, 0], "one success ends the row");
+    assert_eq!(
+        next.iter().map(|claim| claim.key_failures).collect::<Vec<_>>(),
+        [0, 0],
+        "one success ends the row"
+    );
 }
 
 async fn a_key_reports_the_cause_of_its_longest_pause(store: TestStore) {
     store.publish_keyed(&["a"; 3]).await;
     let claims = store.claim_by_key(9, TWO_PER_KEY).await;
     let rest = |time, cause| KeyPause { time, cause: Some(cause), failures: Some(0) };
-    store.settle_with(&claims[0], Transition::Delivered, rest(MINUTE, KeyPauseCause::RetryAfter)).await;
+    store
+        .settle_with(&claims[0], Transition::Delivered, rest(MINUTE, KeyPauseCause::RetryAfter))
+        .await;
 
-    store.settle_with(&claims[1], Transition::Delivered, rest(MINUTE / 2, KeyPauseCause::Rate)).await;
+    store
+        .settle_with(&claims[1], Transition::Delivered, rest(MINUTE / 2, KeyPauseCause::Rate))
+        .await;
 
-    assert_eq!(store.admin.keys(&KeyFilter::default(), 9).await.unwrap()[0].reason.as_deref(), Some("retry-after"));
+    assert_eq!(
+        store.admin.keys(&KeyFilter::default(), 9).await.unwrap()[0].reason.as_deref(),
+        Some("retry-after")
+    );
     assert_eq!(store.admin.stats().await.unwrap()[0].resting_keys, 1);
     assert_eq!(store.admin.spaced().await.unwrap(), []);
 }
@@ -215,7 +244,8 @@ async fn topics_that_wait_only_for_a_per_key_rate_limit_are_listed(store: TestSt
     store.publish_keyed(&["a", "a", "b", "c", "c"]).await;
     let claims = store.claim_by_key(9, ONE_PER_KEY).await;
     let spaced = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::Rate), failures: Some(0) };
-    let asked = KeyPause { time: MINUTE / 2, cause: Some(KeyPauseCause::Plugin), failures: Some(0) };
+    let asked =
+        KeyPause { time: MINUTE / 2, cause: Some(KeyPauseCause::Plugin), failures: Some(0) };
     // The second key has no message left, and the third is paused at its plugin's request.
     for (claim, rest) in claims.iter().zip([spaced.clone(), spaced, asked]) {
         store.settle_with(claim, Transition::Delivered, rest).await;
@@ -225,7 +255,8 @@ async fn topics_that_wait_only_for_a_per_key_rate_limit_are_listed(store: TestSt
 
     assert!(rate_limited.len() == 1 && rate_limited[0].topic == TOPIC, "{rate_limited:?}");
     assert!(
-        rate_limited[0].wait > MINUTE / 2 && rate_limited[0].wait <= MINUTE + Duration::from_millis(1),
+        rate_limited[0].wait > MINUTE / 2
+            && rate_limited[0].wait <= MINUTE + Duration::from_millis(1),
         "{rate_limited:?}"
     );
     store.admin.pause(TOPIC).await.unwrap();
@@ -238,7 +269,9 @@ async fn topics_that_wait_only_for_a_per_key_rate_limit_are_listed(store: TestSt
 async fn a_fenced_settle_does_not_advance_a_key_whose_pause_has_ended(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let first = &store.claim_by_key(9, SKIP).await[0];
-    store.settle_with(first, Transition::Delivered, KeyPause { time: MINUTE, ..KeyPause::default() }).await;
+    store
+        .settle_with(first, Transition::Delivered, KeyPause { time: MINUTE, ..KeyPause::default() })
+        .await;
     store.age(2 * MINUTE).await;
 
     assert_eq!(store.settle_one(first, Transition::Delivered).await, LeaseStatus::Lost);

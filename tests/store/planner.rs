@@ -16,8 +16,8 @@ pub fn rows() -> u64 {
     outboxd_test_support::setting("OUTBOXD_PLANNER_ROWS").unwrap_or(25_000)
 }
 
-/// A database in which a claim of topic `busy` must find a few rows among finished and future ones and those of other
-/// topics. Made once.
+/// A database in which a claim of topic `busy` must find a few rows among finished and future ones
+/// and those of other topics. Made once.
 async fn populated() -> &'static TestStore {
     static STORE: OnceCell<TestStore> = OnceCell::const_new();
     STORE
@@ -59,7 +59,8 @@ pub fn fill_template(text: &str, database: &str, schema: &str) -> String {
         only_on_citus if only_on_citus.ends_with("tenant") => Some(String::new()),
         _ => {
             let read = |folder: &str| {
-                let path = format!("{}/src/{folder}/sql/fragments/{slot}.sql", env!("CARGO_MANIFEST_DIR"));
+                let path =
+                    format!("{}/src/{folder}/sql/fragments/{slot}.sql", env!("CARGO_MANIFEST_DIR"));
                 std::fs::read_to_string(path).ok()
             };
             let fragment = read(database).or_else(|| read("database"))?;
@@ -69,7 +70,10 @@ pub fn fill_template(text: &str, database: &str, schema: &str) -> String {
     let mut parts = text.split('{');
     let start = parts.next().unwrap().to_owned();
     parts.fold(start, |text, part| {
-        text + &part.split_once('}').and_then(|(slot, rest)| Some(value(slot)? + rest)).unwrap_or(format!("{{{part}"))
+        text + &part
+            .split_once('}')
+            .and_then(|(slot, rest)| Some(value(slot)? + rest))
+            .unwrap_or(format!("{{{part}"))
     })
 }
 
@@ -77,11 +81,13 @@ fn statement(text: &str) -> String {
     fill_template(text, "postgres", "shop")
 }
 
-pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, boolean, bigint[], uuid[])";
+pub const CLAIM_HEAD: &str =
+    "claim (text[], bigint[], bigint, bigint, bigint, boolean, bigint[], uuid[])";
 /// The arguments with which one topic is read from its start.
 pub const FROM_START: &str = "'{0}', '{00000000-0000-0000-0000-000000000000}'";
 pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/delivery/claim.sql");
-pub const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/polling/due_topics.sql");
+pub const DUE_TOPICS: &str =
+    include_str!("../../host/store/src/postgres/sql/polling/due_topics.sql");
 pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], bigint, bigint)";
 pub const SETTLE: &str = include_str!("../../host/store/src/postgres/sql/delivery/settle.sql");
 pub const RELEASE: &str = include_str!("../../host/store/src/postgres/sql/delivery/release.sql");
@@ -109,7 +115,8 @@ impl Cost {
     pub async fn of(connection: &mut PgConnection, execute: &str) -> (Cost, Value) {
         let mut transaction = connection.begin().await.unwrap();
         let explain = format!("explain (analyze, buffers, format json, timing off) {execute}");
-        let (plan,): (Value,) = sqlx::query_as(AssertSqlSafe(explain)).fetch_one(&mut *transaction).await.unwrap();
+        let (plan,): (Value,) =
+            sqlx::query_as(AssertSqlSafe(explain)).fetch_one(&mut *transaction).await.unwrap();
         transaction.rollback().await.unwrap();
         let mut cost = Cost::default();
         cost.add(&plan[0]["Plan"]);
@@ -123,8 +130,9 @@ impl Cost {
         let number = |name: &str| node[name].as_f64().unwrap_or(0.0);
         self.mismatches += number("Rows Removed by Join Filter") * number("Actual Loops");
         if kind.ends_with("Scan") {
-            let each =
-                number("Actual Rows") + number("Rows Removed by Filter") + number("Rows Removed by Index Recheck");
+            let each = number("Actual Rows")
+                + number("Rows Removed by Filter")
+                + number("Rows Removed by Index Recheck");
             match node["Relation Name"].as_str() {
                 Some("outbox") => {
                     self.rows_read += each * number("Actual Loops");
@@ -140,7 +148,11 @@ impl Cost {
     }
 
     pub fn assert_reads_at_most(&self, rows: f64, plan: &Value) {
-        assert!(self.rows_read <= rows, "{} rows were read, {rows} expected at most:\n{plan:#}", self.rows_read);
+        assert!(
+            self.rows_read <= rows,
+            "{} rows were read, {rows} expected at most:\n{plan:#}",
+            self.rows_read
+        );
         assert!(!self.scans.contains_key("Seq Scan"), "the whole table was read:\n{plan:#}");
     }
 }
@@ -159,8 +171,8 @@ async fn a_claim_reads_only_the_rows_that_it_takes() {
                 "execute claim ('{{busy,nothing}}', '{{100,100}}', 30000, 1048576, 4294967295, false, {FROM_START})"
             );
             let (cost, plan) = Cost::of(&mut connection, &claim).await;
-            // A claim reads each row once by the index of due messages, and once by id to update it; one more may be
-            // read to see the end.
+            // A claim reads each row once by the index of due messages, and once by id to update
+            // it; one more may be read to see the end.
             cost.assert_reads_at_most(202.0, &plan);
             assert_eq!(
                 plan[0]["Plan"]["Actual Rows"].as_f64(),
@@ -177,10 +189,14 @@ async fn settles_renewals_and_releases_search_by_id() {
     let store = populated().await;
     let mut connection = store.postgres_connection().await;
     prepare(&mut connection, SETTLE_HEAD, SETTLE).await;
-    prepare(&mut connection, "release (uuid[], uuid[], bigint[], text[], text[], text[])", RELEASE).await;
+    prepare(&mut connection, "release (uuid[], uuid[], bigint[], text[], text[], text[])", RELEASE)
+        .await;
     prepare(&mut connection, "renew (uuid[], uuid[], bigint)", RENEW).await;
-    let settles =
-        settles(&mut connection, "select id, gen_random_uuid() from shop.outbox where topic = 'other' limit 100").await;
+    let settles = settles(
+        &mut connection,
+        "select id, gen_random_uuid() from shop.outbox where topic = 'other' limit 100",
+    )
+    .await;
 
     for cache in ["auto", "force_generic_plan"] {
         set(&mut connection, "plan_cache_mode", cache).await;
@@ -237,7 +253,9 @@ async fn purge_and_redrive_read_only_the_rows_that_they_take() {
     let dead: String = sqlx::query_scalar(dead).fetch_one(&mut connection).await.unwrap();
     set(&mut connection, "plan_cache_mode", "force_custom_plan").await;
 
-    for execute in ["execute purge (60000, 100, 0)", &format!("execute redrive ('{dead}', 100, 0, 0)")] {
+    for execute in
+        ["execute purge (60000, 100, 0)", &format!("execute redrive ('{dead}', 100, 0, 0)")]
+    {
         for _ in 0..7 {
             let (cost, plan) = Cost::of(&mut connection, execute).await;
             // Rows of one moment are ordered by id, so a few more may be read.
@@ -246,7 +264,8 @@ async fn purge_and_redrive_read_only_the_rows_that_they_take() {
     }
 }
 
-/// The test tries all combinations of disabled plan nodes, with and without statistics, with generic and custom plans.
+/// The test tries all combinations of disabled plan nodes, with and without statistics, with
+/// generic and custom plans.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn no_planner_setting_makes_a_claim_take_too_many() {
@@ -263,7 +282,10 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
     let store = TestStore::postgres().await;
     store.execute("alter table outbox set (autovacuum_enabled = off)").await.unwrap();
     store.execute("insert into outbox (topic, payload) select 'ab'::char(2)::text || n % 5, '{}' from generate_series(1, 500) n").await.unwrap();
-    store.execute("insert into outbox_control (topic, paused_at) values ('ab4', now())").await.unwrap();
+    store
+        .execute("insert into outbox_control (topic, paused_at) values ('ab4', now())")
+        .await
+        .unwrap();
     let claim = statement(CLAIM);
     let mut claims = 0;
     for statistics in [false, true] {
@@ -275,13 +297,19 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
             connection.clear_cached_statements().await.unwrap();
             sqlx::raw_sql("reset all").execute(&mut connection).await.unwrap();
             set(&mut connection, "jit", "off").await;
-            let off: Vec<_> =
-                (0..SWITCHES.len()).filter(|bit| switches & 1 << bit != 0).map(|bit| SWITCHES[bit]).collect();
+            let off: Vec<_> = (0..SWITCHES.len())
+                .filter(|bit| switches & 1 << bit != 0)
+                .map(|bit| SWITCHES[bit])
+                .collect();
             for switch in &off {
                 set(&mut connection, switch, "off").await;
             }
-            set(&mut connection, "plan_cache_mode", if switches % 2 == 0 { "force_generic_plan" } else { "auto" })
-                .await;
+            set(
+                &mut connection,
+                "plan_cache_mode",
+                if switches % 2 == 0 { "force_generic_plan" } else { "auto" },
+            )
+            .await;
             let mut transaction = connection.begin().await.unwrap();
             for round in 0..6i64 {
                 let slots = vec![3 + round, 0, 1, 2, 5];
@@ -304,7 +332,11 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
                 for topic in &topics {
                     taken[topic[2..].parse::<usize>().unwrap()] += 1;
                 }
-                assert_eq!(taken, [slots[0], 0, slots[2], 0, 0], "without {off:?}, statistics {statistics}");
+                assert_eq!(
+                    taken,
+                    [slots[0], 0, slots[2], 0, 0],
+                    "without {off:?}, statistics {statistics}"
+                );
                 claims += 1;
             }
             transaction.rollback().await.unwrap();
@@ -324,17 +356,22 @@ async fn a_large_redrive_and_a_large_purge_stop_at_their_limits() {
     store.execute(fill).await.unwrap();
     let all = Selection::Matching { topic: Some("a".into()), reason: None };
 
-    let redriven = store.admin.redrive(&all, 5_000, Duration::ZERO, Duration::from_millis(50)).await.unwrap();
+    let redriven =
+        store.admin.redrive(&all, 5_000, Duration::ZERO, Duration::from_millis(50)).await.unwrap();
     let purged = store.admin.purge(Finished::Dead, Duration::ZERO, 5_000).await.unwrap();
 
     assert_eq!((redriven, purged), (5_000, 5_000));
     let stats = store.admin.stats().await.unwrap();
     assert_eq!((stats[0].pending, stats[0].dead), (5_000, 10_000));
     // The redrive spreads them over time, 20 a second: most are not due yet.
-    assert!(store.outbox.claim(&[lane("a", 5_000)], LEASE, LAPSES_MAX).await.unwrap().claims.len() < 1_000);
+    assert!(
+        store.outbox.claim(&[lane("a", 5_000)], LEASE, LAPSES_MAX).await.unwrap().claims.len()
+            < 1_000
+    );
 }
 
-/// The EXECUTE text of each statement that settles or renews, for the ids and lease ids that `rows` selects.
+/// The EXECUTE text of each statement that settles or renews, for the ids and lease ids that `rows`
+/// selects.
 pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'static str, String> {
     let mut executes = BTreeMap::new();
     for (statement, arguments) in [
@@ -348,7 +385,10 @@ pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'st
         ("release", "ids, leases, waits, nothing, nothing, entries"),
         ("renew", "ids, leases, 30000"),
     ] {
-        let literals = arguments.split(", ").map(|name| format!("quote_literal({name}::text)")).collect::<Vec<_>>();
+        let literals = arguments
+            .split(", ")
+            .map(|name| format!("quote_literal({name}::text)"))
+            .collect::<Vec<_>>();
         let sql = format!(
             "select concat_ws(', ', {})
              from (
@@ -360,7 +400,8 @@ pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'st
              ) as arrays",
             literals.join(", ")
         );
-        let arguments: String = sqlx::query_scalar(AssertSqlSafe(sql)).fetch_one(&mut *connection).await.unwrap();
+        let arguments: String =
+            sqlx::query_scalar(AssertSqlSafe(sql)).fetch_one(&mut *connection).await.unwrap();
         executes.insert(statement, format!("execute {statement} ({arguments})"));
     }
     executes
@@ -372,5 +413,8 @@ pub async fn prepare(connection: &mut PgConnection, head: &str, text: &str) {
 }
 
 pub async fn set(connection: &mut PgConnection, name: &str, value: &str) {
-    sqlx::raw_sql(AssertSqlSafe(format!("set {name} = {value}"))).execute(connection).await.unwrap();
+    sqlx::raw_sql(AssertSqlSafe(format!("set {name} = {value}")))
+        .execute(connection)
+        .await
+        .unwrap();
 }

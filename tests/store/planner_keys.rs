@@ -4,22 +4,28 @@ use sqlx::PgConnection;
 
 use crate::backend::TestStore;
 use crate::planner::{
-    CLAIM, CLAIM_HEAD, Cost, DUE_TOPICS, FROM_START, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare, rows, set, settles,
+    CLAIM, CLAIM_HEAD, Cost, DUE_TOPICS, FROM_START, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare,
+    rows, set, settles,
 };
 
-const READ_KEY_SLOTS: &str = include_str!("../../host/store/src/postgres/sql/keys/read_key_slots.sql");
-const READ_KEY_SLOTS_HEAD: &str = "read_key_slots (text[], bigint, bigint, boolean, bigint, boolean)";
-const WRITE_KEY_SLOTS: &str = include_str!("../../host/store/src/postgres/sql/keys/write_key_slots.sql");
-const CLAIM_BY_KEY: &str = include_str!("../../host/store/src/postgres/sql/delivery/claim_by_key.sql");
-const CLAIM_BY_KEY_HEAD: &str =
-    "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean, bigint[], uuid[])";
-const SETTLE_DELETE: &str = include_str!("../../host/store/src/postgres/sql/delivery/settle_delete.sql");
+const READ_KEY_SLOTS: &str =
+    include_str!("../../host/store/src/postgres/sql/keys/read_key_slots.sql");
+const READ_KEY_SLOTS_HEAD: &str =
+    "read_key_slots (text[], bigint, bigint, boolean, bigint, boolean)";
+const WRITE_KEY_SLOTS: &str =
+    include_str!("../../host/store/src/postgres/sql/keys/write_key_slots.sql");
+const CLAIM_BY_KEY: &str =
+    include_str!("../../host/store/src/postgres/sql/delivery/claim_by_key.sql");
+const CLAIM_BY_KEY_HEAD: &str = "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean, bigint[], uuid[])";
+const SETTLE_DELETE: &str =
+    include_str!("../../host/store/src/postgres/sql/delivery/settle_delete.sql");
 const SETTLE_DELETE_HEAD: &str = "settle_delete (uuid[], uuid[], bigint, bigint)";
 const SETTLE_DELETE_KEYLESS: &str =
     include_str!("../../host/store/src/postgres/sql/delivery/settle_delete_keyless.sql");
 const SETTLE_UPDATE_KEYLESS: &str =
     include_str!("../../host/store/src/postgres/sql/delivery/settle_update_keyless.sql");
-const FREE_DISCARDED_SLOTS: &str = include_str!("../../host/store/src/postgres/sql/keys/free_discarded_slots.sql");
+const FREE_DISCARDED_SLOTS: &str =
+    include_str!("../../host/store/src/postgres/sql/keys/free_discarded_slots.sql");
 const UNHOLD_TOPIC: &str = include_str!("../../host/store/src/postgres/sql/keys/unhold_topic.sql");
 
 /// Many messages are held for blocked or paused keys, while other keys are free.
@@ -58,9 +64,11 @@ async fn a_claim_by_key_reads_no_held_message() {
         for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
             set(&mut connection, "plan_cache_mode", cache).await;
             for _ in 0..7 {
-                let (cost, plan) =
-                    Cost::of(&mut connection, &executes(READ_KEY_SLOTS_HEAD, "'{busy}', 200, 16, true, 2, false"))
-                        .await;
+                let (cost, plan) = Cost::of(
+                    &mut connection,
+                    &executes(READ_KEY_SLOTS_HEAD, "'{busy}', 200, 16, true, 2, false"),
+                )
+                .await;
                 // The claim reads the due messages. For each of their keys, it also reads the
                 // message that has the slot and the first one that waits.
                 cost.assert_reads_at_most(700.0, &plan);
@@ -96,7 +104,8 @@ async fn write_key_slots(connection: &mut PgConnection, is_ordered: bool) -> Str
              select o.id from shop.outbox as o where o.topic = k.topic and o.key = k.key order by o.seq limit 1
          ) as first"
     );
-    let keys: String = sqlx::query_scalar(sqlx::AssertSqlSafe(keys)).fetch_one(connection).await.unwrap();
+    let keys: String =
+        sqlx::query_scalar(sqlx::AssertSqlSafe(keys)).fetch_one(connection).await.unwrap();
     format!("execute write_key_slots ('{keys}')")
 }
 
@@ -121,7 +130,8 @@ async fn unholding_a_topic_reads_only_the_messages_that_are_still_held() {
     for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
         set(&mut connection, "plan_cache_mode", cache).await;
         for _ in 0..7 {
-            let (cost, plan) = Cost::of(&mut connection, "execute unhold_topic ('busy', 1000)").await;
+            let (cost, plan) =
+                Cost::of(&mut connection, "execute unhold_topic ('busy', 1000)").await;
             // Each message is found, locked and changed.
             cost.assert_reads_at_most(3100.0, &plan);
         }
@@ -180,11 +190,14 @@ async fn freeing_slots_reads_only_their_keys() {
 
     for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
         set(&mut connection, "plan_cache_mode", cache).await;
-        for (statement, arguments) in
-            [("settle", &arguments.0), ("settle_delete", &arguments.1), ("free_discarded_slots", &arguments.2)]
-        {
+        for (statement, arguments) in [
+            ("settle", &arguments.0),
+            ("settle_delete", &arguments.1),
+            ("free_discarded_slots", &arguments.2),
+        ] {
             for _ in 0..7 {
-                let (cost, plan) = Cost::of(&mut connection, &format!("execute {statement} ({arguments})")).await;
+                let (cost, plan) =
+                    Cost::of(&mut connection, &format!("execute {statement} ({arguments})")).await;
                 cost.assert_reads_at_most(500.0, &plan);
                 // Each key is read once to lock it; the primary key finds it again for the change.
                 assert_eq!(cost.keys_read, 100.0, "{statement}:\n{plan:#}");
@@ -211,7 +224,8 @@ async fn new_keys_without_statistics_cause_no_quadratic_join() {
     prepare(&mut connection, SETTLE_DELETE_HEAD, SETTLE_DELETE).await;
 
     let write = write_key_slots(&mut connection, true).await;
-    for execute in [&executes(READ_KEY_SLOTS_HEAD, "'{busy}', 1000, 1000, true, 1, false"), &write] {
+    for execute in [&executes(READ_KEY_SLOTS_HEAD, "'{busy}', 1000, 1000, true, 1, false"), &write]
+    {
         let (cost, plan) = Cost::of(&mut connection, execute).await;
         assert!(cost.keys_read <= 4000.0 && cost.mismatches <= 1000.0, "{cost:?}:\n{plan:#}");
     }
@@ -224,7 +238,9 @@ async fn new_keys_without_statistics_cause_no_quadratic_join() {
         sqlx::query_as(leases).fetch_one(&mut connection).await.unwrap();
     // The settings are those of the connections that settle.
     set(&mut connection, "enable_nestloop", "off").await;
-    let settle = format!("execute settle_delete ('{ids}', '{leases}', 30000, 1048576, '{{busy}}', null, '{in_order}')");
+    let settle = format!(
+        "execute settle_delete ('{ids}', '{leases}', 30000, 1048576, '{{busy}}', null, '{in_order}')"
+    );
     let (cost, plan) = Cost::of(&mut connection, &settle).await;
     // Each key is read to lock it, and the 200 whose slots are freed again to delete them.
     assert!(cost.keys_read <= 1200.0 && cost.mismatches == 0.0, "{cost:?}:\n{plan:#}");
@@ -236,7 +252,10 @@ async fn new_keys_without_statistics_cause_no_quadratic_join() {
 async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     let store = TestStore::postgres().await;
     for table in ["outbox", "outbox_keys"] {
-        store.execute(&format!("alter table {table} set (autovacuum_enabled = off)")).await.unwrap();
+        store
+            .execute(&format!("alter table {table} set (autovacuum_enabled = off)"))
+            .await
+            .unwrap();
     }
     let mut claims = store.postgres_connection().await;
     let mut ends = store.postgres_connection().await;
@@ -246,8 +265,14 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     set(&mut ends, "enable_nestloop", "off").await;
     let claiming = [
         (CLAIM_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, false"),
-        (CLAIM_BY_KEY_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}', false"),
-        (CLAIM_BY_KEY_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{false}', false"),
+        (
+            CLAIM_BY_KEY_HEAD,
+            "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}', false",
+        ),
+        (
+            CLAIM_BY_KEY_HEAD,
+            "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{false}', false",
+        ),
         (READ_KEY_SLOTS_HEAD, "'{busy}', 200, 16, true, 2, false"),
     ];
     prepare(&mut claims, CLAIM_HEAD, CLAIM).await;
@@ -260,18 +285,22 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
         (SETTLE_HEAD, SETTLE),
         (SETTLE_DELETE_HEAD, SETTLE_DELETE),
         ("settle_delete_keyless (uuid[], uuid[])", SETTLE_DELETE_KEYLESS),
-        ("settle_update_keyless (uuid[], uuid[], text[], bigint[], text[], text[], text[])", SETTLE_UPDATE_KEYLESS),
+        (
+            "settle_update_keyless (uuid[], uuid[], text[], bigint[], text[], text[], text[])",
+            SETTLE_UPDATE_KEYLESS,
+        ),
         ("release (uuid[], uuid[], bigint[], text[], text[], text[])", RELEASE),
         ("renew (uuid[], uuid[], bigint)", RENEW),
     ] {
         prepare(&mut ends, head, text).await;
     }
-    for execute in settles(&mut ends, "select gen_random_uuid(), gen_random_uuid()").await.values() {
+    for execute in settles(&mut ends, "select gen_random_uuid(), gen_random_uuid()").await.values()
+    {
         Cost::of(&mut ends, execute).await;
     }
 
-    // The replica role keeps triggers from firing. Disabling them would alter the table, and so invalidate the plans
-    // under test.
+    // The replica role keeps triggers from firing. Disabling them would alter the table, and so
+    // invalidate the plans under test.
     let rows = rows();
     let fill = format!(
         "begin;
@@ -337,14 +366,16 @@ async fn holding_the_backlogs_of_some_keys_reads_no_others() {
          ) as k";
     let changes: String = sqlx::query_scalar(changes).fetch_one(&mut connection).await.unwrap();
 
-    let (cost, plan) = Cost::of(&mut connection, &format!("execute write_key_slots ('{changes}')")).await;
+    let (cost, plan) =
+        Cost::of(&mut connection, &format!("execute write_key_slots ('{changes}')")).await;
 
     // Each of the 90 messages is read to lock it and to change it.
     cost.assert_reads_at_most(200.0, &plan);
     assert!((10.0..=30.0).contains(&cost.keys_read), "{cost:?}\n{plan:#}");
 }
 
-/// Each message of a busy key leaves two old versions of the key's row, which an open snapshot keeps.
+/// Each message of a busy key leaves two old versions of the key's row, which an open snapshot
+/// keeps.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
@@ -367,10 +398,16 @@ async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
     for (head, text, arguments) in [
         ("due (text[])", DUE_TOPICS, "'{busy}'"),
         (READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS, "'{busy}', 200, 16, true, 2, false"),
-        (CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY, "'{busy}', '{1}', 30000, 1048576, 4294967295, 200, 5, '{false}', false"),
+        (
+            CLAIM_BY_KEY_HEAD,
+            CLAIM_BY_KEY,
+            "'{busy}', '{1}', 30000, 1048576, 4294967295, 200, 5, '{false}', false",
+        ),
     ] {
         prepare(&mut connection, head, text).await;
-        let (cost, plan) = Cost::of(&mut connection, &executes(head, arguments).replace("'{0}'", since_2020)).await;
+        let (cost, plan) =
+            Cost::of(&mut connection, &executes(head, arguments).replace("'{0}'", since_2020))
+                .await;
         // The old versions fill 500 pages.
         assert!(cost.keys_read <= 25.0 && cost.pages <= 250.0, "{head}: {cost:?}\n{plan:#}");
     }
@@ -386,5 +423,8 @@ async fn plan_as_a_relay(connection: &mut PgConnection) {
 /// The EXECUTE text of a statement that was prepared with `head`.
 fn executes(head: &str, arguments: &str) -> String {
     let free_keys = if head == READ_KEY_SLOTS_HEAD { ", '{0}', '{true}'" } else { "" };
-    format!("execute {} ({arguments}, {FROM_START}{free_keys})", head.split(' ').next().unwrap_or_default())
+    format!(
+        "execute {} ({arguments}, {FROM_START}{free_keys})",
+        head.split(' ').next().unwrap_or_default()
+    )
 }

@@ -22,29 +22,81 @@ async fn statements_search_by_index() {
         ("claim", include_str!("../../host/store/src/sqlite/sql/delivery/claim.sql"), 6),
         ("due_topics", include_str!("../../host/store/src/sqlite/sql/polling/due_topics.sql"), 0),
         ("renew", include_str!("../../host/store/src/sqlite/sql/delivery/renew.sql"), 2),
-        ("still_leased", include_str!("../../host/store/src/sqlite/sql/delivery/still_leased.sql"), 1),
+        (
+            "still_leased",
+            include_str!("../../host/store/src/sqlite/sql/delivery/still_leased.sql"),
+            1,
+        ),
         ("settle", include_str!("../../host/store/src/sqlite/sql/delivery/settle.sql"), 1),
         (
             "settle_delete_slotless",
             include_str!("../../host/store/src/sqlite/sql/delivery/settle_delete_slotless.sql"),
             1,
         ),
-        ("settle_delete", include_str!("../../host/store/src/sqlite/sql/delivery/settle_delete.sql"), 1),
+        (
+            "settle_delete",
+            include_str!("../../host/store/src/sqlite/sql/delivery/settle_delete.sql"),
+            1,
+        ),
         ("release", include_str!("../../host/store/src/sqlite/sql/delivery/release.sql"), 1),
         ("add_keys", include_str!("../../host/store/src/sqlite/sql/keys/add_keys.sql"), 3),
-        ("claim_by_key", include_str!("../../host/store/src/sqlite/sql/delivery/claim_by_key.sql"), 8),
-        ("claim_successors", include_str!("../../host/store/src/sqlite/sql/delivery/claim_successors.sql"), 5),
-        ("release_successors", include_str!("../../host/store/src/sqlite/sql/delivery/release_successors.sql"), 3),
-        ("read_key_slots", include_str!("../../host/store/src/sqlite/sql/keys/read_key_slots.sql"), 7),
-        ("held_first_attempts", include_str!("../../host/store/src/sqlite/sql/keys/held_first_attempts.sql"), 3),
-        ("delayed_messages", include_str!("../../host/store/src/sqlite/sql/delivery/delayed_messages.sql"), 6),
-        ("make_delayed_due", include_str!("../../host/store/src/sqlite/sql/delivery/make_delayed_due.sql"), 1),
-        ("write_key_slots", include_str!("../../host/store/src/sqlite/sql/keys/write_key_slots.sql"), 1),
+        (
+            "claim_by_key",
+            include_str!("../../host/store/src/sqlite/sql/delivery/claim_by_key.sql"),
+            8,
+        ),
+        (
+            "claim_successors",
+            include_str!("../../host/store/src/sqlite/sql/delivery/claim_successors.sql"),
+            5,
+        ),
+        (
+            "release_successors",
+            include_str!("../../host/store/src/sqlite/sql/delivery/release_successors.sql"),
+            3,
+        ),
+        (
+            "read_key_slots",
+            include_str!("../../host/store/src/sqlite/sql/keys/read_key_slots.sql"),
+            7,
+        ),
+        (
+            "held_first_attempts",
+            include_str!("../../host/store/src/sqlite/sql/keys/held_first_attempts.sql"),
+            3,
+        ),
+        (
+            "delayed_messages",
+            include_str!("../../host/store/src/sqlite/sql/delivery/delayed_messages.sql"),
+            6,
+        ),
+        (
+            "make_delayed_due",
+            include_str!("../../host/store/src/sqlite/sql/delivery/make_delayed_due.sql"),
+            1,
+        ),
+        (
+            "write_key_slots",
+            include_str!("../../host/store/src/sqlite/sql/keys/write_key_slots.sql"),
+            1,
+        ),
         ("delete_keys", include_str!("../../host/store/src/sqlite/sql/keys/delete_keys.sql"), 1),
-        ("hold_messages", include_str!("../../host/store/src/sqlite/sql/keys/hold_messages.sql"), 1),
-        ("unhold_messages", include_str!("../../host/store/src/sqlite/sql/keys/unhold_messages.sql"), 1),
+        (
+            "hold_messages",
+            include_str!("../../host/store/src/sqlite/sql/keys/hold_messages.sql"),
+            1,
+        ),
+        (
+            "unhold_messages",
+            include_str!("../../host/store/src/sqlite/sql/keys/unhold_messages.sql"),
+            1,
+        ),
         ("unhold_topic", include_str!("../../host/store/src/sqlite/sql/keys/unhold_topic.sql"), 2),
-        ("delete_unused_keys", include_str!("../../host/store/src/sqlite/sql/keys/delete_unused_keys.sql"), 2),
+        (
+            "delete_unused_keys",
+            include_str!("../../host/store/src/sqlite/sql/keys/delete_unused_keys.sql"),
+            2,
+        ),
         ("purge_dead", include_str!("../../host/store/src/sqlite/sql/retention/purge_dead.sql"), 3),
         ("redrive", include_str!("../../host/store/src/sqlite/sql/messages/redrive.sql"), 4),
     ] {
@@ -76,15 +128,23 @@ async fn statements_search_by_index() {
             let table = step.split_whitespace().nth(1).unwrap_or_default();
             // The steps of a subquery are in the plan too, and are checked by themselves.
             let is_subquery = table.starts_with("(subquery-");
-            assert!(bounded.contains(&table) || is_subquery, "{name} reads the whole table: {plan:#?}");
+            assert!(
+                bounded.contains(&table) || is_subquery,
+                "{name} reads the whole table: {plan:#?}"
+            );
         }
     }
     let claims = store.outbox.claim(&[lane("busy", 10)], LEASE, LAPSES_MAX).await.unwrap().claims;
     assert_eq!(ids(&claims), mine);
 }
 
-pub async fn sqlite_plan(connection: &mut SqliteConnection, text: &str, binds: usize) -> Vec<String> {
-    let sql = format!("explain query plan {}", crate::planner::fill_template(text, "sqlite", "main"));
+pub async fn sqlite_plan(
+    connection: &mut SqliteConnection,
+    text: &str,
+    binds: usize,
+) -> Vec<String> {
+    let sql =
+        format!("explain query plan {}", crate::planner::fill_template(text, "sqlite", "main"));
     let mut query = sqlx::query_as(AssertSqlSafe(sql));
     for _ in 0..binds {
         query = query.bind("[]");

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use outboxd_client::{NewMessage, Outbox, publish};
 use outboxd_core::{LeaseStatus, Transition};
 use outboxd_store::{
-    Listening, Migrated, Notify, Pooler, Selection, Store, StoreOptions, TableName, Wake, check_version, migrate,
+    Listening, Migrated, Notify, Pooler, Selection, Store, StoreOptions, TableName, Wake,
+    check_version, migrate,
 };
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
@@ -43,14 +44,28 @@ async fn many_relays_share_two_server_connections() {
                 let relay = Store::connect(&options).await.unwrap();
                 let mut mine = Vec::new();
                 loop {
-                    let claims = relay.outbox.claim(&[lane(TOPIC, 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+                    let claims = relay
+                        .outbox
+                        .claim(&[lane(TOPIC, 5)], LEASE, LAPSES_MAX)
+                        .await
+                        .unwrap()
+                        .claims;
                     if claims.is_empty() {
                         return mine;
                     }
                     let held: Vec<_> = claims.iter().map(crate::backend::held).collect();
-                    assert_eq!(relay.outbox.renew(&held, LEASE).await.unwrap(), vec![LeaseStatus::Held; held.len()]);
-                    let settled: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-                    assert_eq!(relay.outbox.settle(&settled).await.unwrap(), vec![LeaseStatus::Held; settled.len()]);
+                    assert_eq!(
+                        relay.outbox.renew(&held, LEASE).await.unwrap(),
+                        vec![LeaseStatus::Held; held.len()]
+                    );
+                    let settled: Vec<_> = claims
+                        .iter()
+                        .map(|claim| settlement(claim, Transition::Delivered))
+                        .collect();
+                    assert_eq!(
+                        relay.outbox.settle(&settled).await.unwrap(),
+                        vec![LeaseStatus::Held; settled.len()]
+                    );
                     mine.extend(claims.into_iter().map(|claim| claim.message.id));
                 }
             })
@@ -67,7 +82,8 @@ async fn many_relays_share_two_server_connections() {
     delivered.extend(store.claim(MESSAGES as u32).await.into_iter().map(|claim| claim.message.id));
     assert_eq!(delivered.len(), MESSAGES);
     let sql = "select count(*) from pg_stat_activity where datname = current_database() and state like 'idle in transaction%'";
-    let (open,): (i64,) = sqlx::query_as(sql).fetch_one(&mut store.postgres_connection().await).await.unwrap();
+    let (open,): (i64,) =
+        sqlx::query_as(sql).fetch_one(&mut store.postgres_connection().await).await.unwrap();
     assert_eq!(open, 0);
 }
 
@@ -75,12 +91,19 @@ async fn many_relays_share_two_server_connections() {
 #[ignore = "needs PostgreSQL and PgBouncer"]
 async fn timeouts_hold_behind_the_pooler() {
     let (store, options) = pooled().await;
-    let relay = Store::connect(&StoreOptions { lock_timeout: Duration::from_millis(200), ..options }).await.unwrap();
+    let relay =
+        Store::connect(&StoreOptions { lock_timeout: Duration::from_millis(200), ..options })
+            .await
+            .unwrap();
     let mut connection = store.postgres_connection().await;
     let mut lock = connection.begin().await.unwrap();
-    sqlx::query("lock table shop.outbox in access exclusive mode").execute(&mut *lock).await.unwrap();
+    sqlx::query("lock table shop.outbox in access exclusive mode")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
 
-    let error = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err().to_string();
+    let error =
+        relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err().to_string();
 
     assert!(error.contains("55P03"), "{error}");
     lock.rollback().await.unwrap();
@@ -93,7 +116,8 @@ async fn timeouts_hold_behind_the_pooler() {
 async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
     let (store, options) = pooled().await;
     let proxy = Proxy::for_socket(TestPgBouncer::shared().socket());
-    let database = options.url.split(['/', '?']).find(|part| part.starts_with("test")).expect("its name");
+    let database =
+        options.url.split(['/', '?']).find(|part| part.starts_with("test")).expect("its name");
     let options = StoreOptions {
         url: proxy.postgres_url(database),
         statement_timeout: Duration::from_secs(3),
@@ -106,11 +130,15 @@ async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
     let mut lock = connection.begin().await.unwrap();
     // Claims read this table. So the claim waits for the lock, and then continues although its
     // client is gone.
-    sqlx::query("lock table shop.outbox_control in access exclusive mode").execute(&mut *lock).await.unwrap();
-    let claim = tokio::spawn(async move { lost.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await });
-    let waiting =
-        "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
-    // The watcher needs its own connection: the transaction that holds the lock always sees the same snapshot.
+    sqlx::query("lock table shop.outbox_control in access exclusive mode")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
+    let claim =
+        tokio::spawn(async move { lost.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await });
+    let waiting = "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
+    // The watcher needs its own connection: the transaction that holds the lock always sees the
+    // same snapshot.
     let mut watcher = store.postgres_connection().await;
     while sqlx::query_scalar::<_, i64>(waiting).fetch_one(&mut watcher).await.unwrap() == 0 {
         if claim.is_finished() {
@@ -155,11 +183,16 @@ async fn operator_commands_and_migrations_work_behind_the_pooler() {
     relay.admin.pause("t").await.unwrap();
     assert!(relay.admin.stats().await.unwrap()[0].paused);
     relay.admin.ping().await.unwrap();
-    let operator = Store::connect(&StoreOptions { table: store.options.table.clone(), ..options }).await.unwrap();
+    let operator = Store::connect(&StoreOptions { table: store.options.table.clone(), ..options })
+        .await
+        .unwrap();
     let waiting = store.publish(vec![draft(TOPIC)]).await;
     assert_eq!(operator.admin.discard(&Selection::Ids(waiting), 1).await.unwrap(), 1);
     let log = TestPostgres::shared().log();
-    assert!(!log.contains("there is already a transaction in progress"), "two statements begin one transaction");
+    assert!(
+        !log.contains("there is already a transaction in progress"),
+        "two statements begin one transaction"
+    );
     drop(store);
 }
 
@@ -207,7 +240,9 @@ async fn a_producer_behind_the_pooler_publishes() {
 async fn a_direct_url_bypasses_the_pooler_for_notifications() {
     let (store, options) = pooled().await;
     let listen_url = Some(store.options.url.clone());
-    let relay = Store::connect(&StoreOptions { notify: Notify::Listen, listen_url, ..options }).await.unwrap();
+    let relay = Store::connect(&StoreOptions { notify: Notify::Listen, listen_url, ..options })
+        .await
+        .unwrap();
 
     assert_is_notified(&store, &relay).await;
 }
@@ -240,8 +275,14 @@ async fn a_direct_url_bypasses_the_pooler_for_vacuum() {
 #[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_pooler_in_session_mode_keeps_notifications_and_vacuum() {
     let store = TestStore::postgres().await;
-    let url = tokio::task::spawn_blocking(TestPgBouncer::session_mode).await.unwrap().url_of(&store.options.url);
-    let relay = Store::connect(&StoreOptions { url, notify: Notify::Listen, ..store.options.clone() }).await.unwrap();
+    let url = tokio::task::spawn_blocking(TestPgBouncer::session_mode)
+        .await
+        .unwrap()
+        .url_of(&store.options.url);
+    let relay =
+        Store::connect(&StoreOptions { url, notify: Notify::Listen, ..store.options.clone() })
+            .await
+            .unwrap();
 
     assert!(crate::vacuum::is_vacuumed_by(&store, &relay).await);
     assert_is_notified(&store, &relay).await;
@@ -268,7 +309,9 @@ async fn session_state(url: &str) -> Vec<String> {
 #[tokio::test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_busy_pooler_gets_no_session_state_whether_or_not_it_is_declared() {
-    for (pooler, listening) in [(Pooler::None, Listening::Lost), (Pooler::Transaction, Listening::Never)] {
+    for (pooler, listening) in
+        [(Pooler::None, Listening::Lost), (Pooler::Transaction, Listening::Never)]
+    {
         let (store, options) = pooled().await;
         let options = StoreOptions { pooler, notify: Notify::Listen, ..options };
         let connect = PgConnectOptions::from_str(&options.url).unwrap().extra_float_digits(None);
@@ -282,8 +325,13 @@ async fn a_busy_pooler_gets_no_session_state_whether_or_not_it_is_declared() {
             for _ in 0..5 {
                 let relay = Store::connect(&options).await.unwrap();
                 store.publish_one(draft(TOPIC)).await;
-                let claims = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
-                let settled = relay.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+                let claims =
+                    relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+                let settled = relay
+                    .outbox
+                    .settle(&[settlement(&claims[0], Transition::Delivered)])
+                    .await
+                    .unwrap();
                 relay.admin.stats().await.unwrap();
                 assert_eq!(settled, [LeaseStatus::Held]);
                 assert_eq!(relay.admin.listening(), listening);

@@ -39,22 +39,29 @@ async fn child_process() {
         "migrate for ever" => loop {
             migrate(&StoreOptions { url: url.clone(), ..StoreOptions::default() }).await.unwrap();
             println!("migrated");
-            let undo = "begin; drop table outbox; drop table outbox_versions; drop table outbox_control;
+            let undo =
+                "begin; drop table outbox; drop table outbox_versions; drop table outbox_control;
                 drop table outbox_keys; commit";
-            sqlx::raw_sql(undo).execute(&mut sqlx::SqliteConnection::connect(&url).await.unwrap()).await.unwrap();
+            sqlx::raw_sql(undo)
+                .execute(&mut sqlx::SqliteConnection::connect(&url).await.unwrap())
+                .await
+                .unwrap();
         },
         other => panic!("{other}"),
     }
 }
 
-/// Publishes as an application does, and prints the time of each commit. Microseconds since the epoch.
+/// Publishes as an application does, and prints the time of each commit. Microseconds since the
+/// epoch.
 async fn produce(url: &str, count: usize, pause: Duration) {
     let options: SqliteConnectOptions = url.parse().unwrap();
     let mut connection = options.busy_timeout(Duration::from_secs(30)).connect().await.unwrap();
     for n in 0..count {
         tokio::time::sleep(pause).await;
         let mut transaction = connection.begin_with("begin immediate").await.unwrap();
-        publish(&mut transaction, &Outbox::default(), NewMessage::from_json(TOPIC, n.to_string())).await.unwrap();
+        publish(&mut transaction, &Outbox::default(), NewMessage::from_json(TOPIC, n.to_string()))
+            .await
+            .unwrap();
         if n % 5 == 4 && pause.is_zero() {
             transaction.rollback().await.unwrap();
             continue;
@@ -66,10 +73,12 @@ async fn produce(url: &str, count: usize, pause: Duration) {
 
 /// Delivers until no message came for a while.
 async fn relay(url: &str) {
-    let store = Store::connect(&StoreOptions { url: url.into(), ..StoreOptions::default() }).await.unwrap();
+    let store =
+        Store::connect(&StoreOptions { url: url.into(), ..StoreOptions::default() }).await.unwrap();
     let mut idle = 0;
     while idle < 8 {
-        let claims = store.outbox.claim(&[lane(TOPIC, 7)], LEASE, LAPSES_MAX).await.expect("claim").claims;
+        let claims =
+            store.outbox.claim(&[lane(TOPIC, 7)], LEASE, LAPSES_MAX).await.expect("claim").claims;
         if claims.is_empty() {
             idle += 1;
             store.outbox.wait_for_work(Duration::from_millis(500)).await;
@@ -78,7 +87,8 @@ async fn relay(url: &str) {
         idle = 0;
         let held: Vec<_> = claims.iter().map(crate::backend::held).collect();
         store.outbox.renew(&held, LEASE).await.expect("renew");
-        let settled: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+        let settled: Vec<_> =
+            claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
         for status in store.outbox.settle(&settled).await.expect("settle") {
             println!("settled {status:?}");
         }
@@ -93,12 +103,15 @@ fn now_us() -> u128 {
 async fn eight_producers_and_two_relays_share_a_file_without_an_error() {
     let store = TestStore::sqlite().await;
     let url = store.options.url.clone();
-    let children: Vec<_> =
-        std::iter::repeat_n("produce", 8).chain(["relay"; 2]).map(|part| child(part, &url)).collect();
+    let children: Vec<_> = std::iter::repeat_n("produce", 8)
+        .chain(["relay"; 2])
+        .map(|part| child(part, &url))
+        .collect();
 
     let mut lines = Vec::new();
     for child in children {
-        let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
+        let output =
+            tokio::task::spawn_blocking(|| child.wait_with_output()).await.unwrap().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{text}");
         lines.extend(text.lines().map(str::to_string));
@@ -119,8 +132,9 @@ async fn another_process_s_commit_is_claimed_at_once_by_an_idle_relay() {
     let output = BufReader::new(producer.stdout.take().unwrap());
     let committed = tokio::task::spawn_blocking(move || {
         let lines = output.lines().map_while(Result::ok);
-        let times =
-            lines.filter_map(|line| line.split_once("committed ").and_then(|(_, time)| time.parse::<u128>().ok()));
+        let times = lines.filter_map(|line| {
+            line.split_once("committed ").and_then(|(_, time)| time.parse::<u128>().ok())
+        });
         times.collect::<Vec<_>>()
     });
 
@@ -136,8 +150,11 @@ async fn another_process_s_commit_is_claimed_at_once_by_an_idle_relay() {
     let committed = committed.await.unwrap();
     producer.wait().unwrap();
     // The producer prints after its commit has returned, so the claim may even come first.
-    let mut waits: Vec<_> =
-        committed.iter().zip(&claimed).map(|(committed, claimed)| claimed.saturating_sub(*committed)).collect();
+    let mut waits: Vec<_> = committed
+        .iter()
+        .zip(&claimed)
+        .map(|(committed, claimed)| claimed.saturating_sub(*committed))
+        .collect();
     waits.sort_unstable();
     println!("from commit to claim, microseconds: {waits:?}");
     // A busy machine may delay some of the messages, but not all. A poll would take ten minutes.
@@ -148,7 +165,8 @@ async fn another_process_s_commit_is_claimed_at_once_by_an_idle_relay() {
 async fn a_migration_that_is_killed_halfway_can_be_run_again() {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", folder.path().join("outbox.db").display());
-    let options = StoreOptions { url: url.clone(), notify: Notify::PollOnly, ..StoreOptions::default() };
+    let options =
+        StoreOptions { url: url.clone(), notify: Notify::PollOnly, ..StoreOptions::default() };
     for round in 0..10u64 {
         let mut migrating = child("migrate for ever", &url);
         // The kill hits a random point after the first migration.
@@ -172,12 +190,17 @@ async fn a_migration_that_is_killed_halfway_can_be_run_again() {
 #[ignore = "needs PostgreSQL"]
 async fn a_terminated_migration_on_postgres_leaves_nothing_behind() {
     let store = TestStore::postgres().await;
-    let options =
-        StoreOptions { table: outboxd_store::TableName::parse("shop.other").unwrap(), ..store.options.clone() };
+    let options = StoreOptions {
+        table: outboxd_store::TableName::parse("shop.other").unwrap(),
+        ..store.options.clone()
+    };
     let mut connection = store.postgres_connection().await;
     // The lock stops the migration at its last statement but one.
     let mut lock = connection.begin().await.unwrap();
-    sqlx::raw_sql("create table shop.other_control (topic text)").execute(&mut *lock).await.unwrap();
+    sqlx::raw_sql("create table shop.other_control (topic text)")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
     let migrating = tokio::spawn({
         let options = options.clone();
         async move { migrate(&options).await }
@@ -215,18 +238,26 @@ async fn a_file_that_cannot_be_used_says_why() {
         (file("folder.db"), "cannot be opened"),
         (file("none/outbox.db"), "check its folder"),
     ] {
-        let store = Store::connect(&StoreOptions { url: url.clone(), ..StoreOptions::default() }).await.unwrap();
+        let store = Store::connect(&StoreOptions { url: url.clone(), ..StoreOptions::default() })
+            .await
+            .unwrap();
         let Err(StoreError::Broken(text)) = store.admin.ping().await else { panic!("{url} works") };
         assert!(text.contains(why), "{url}: {text}");
     }
     for url in ["sqlite::memory:", "sqlite:x?mode=memory"] {
-        assert!(Store::connect(&StoreOptions { url: url.into(), ..StoreOptions::default() }).await.is_err());
+        assert!(
+            Store::connect(&StoreOptions { url: url.into(), ..StoreOptions::default() })
+                .await
+                .is_err()
+        );
     }
     let options = StoreOptions { url: file("good.db"), ..StoreOptions::default() };
     migrate(&options).await.unwrap();
     let read_only = StoreOptions { url: format!("{}?mode=ro", options.url), ..options };
     let store = Store::connect(&read_only).await.unwrap();
-    let Err(StoreError::Broken(text)) = store.outbox.claim(&[lane("a", 1)], LEASE, LAPSES_MAX).await else {
+    let Err(StoreError::Broken(text)) =
+        store.outbox.claim(&[lane("a", 1)], LEASE, LAPSES_MAX).await
+    else {
         panic!("it is read-only")
     };
     assert!(text.contains("read-only"), "{text}");
@@ -240,18 +271,28 @@ async fn a_full_disk_is_reported_and_claims_resume_afterwards() {
     let options = StoreOptions { url, notify: Notify::PollOnly, ..StoreOptions::default() };
     migrate(&options).await.unwrap();
     let store = Store::connect(&options).await.unwrap();
-    outboxd_client::standalone::publish(&options.url, "outbox", 1 << 20, vec![NewMessage::from_json(TOPIC, "{}")])
-        .await
-        .unwrap();
+    outboxd_client::standalone::publish(
+        &options.url,
+        "outbox",
+        1 << 20,
+        vec![NewMessage::from_json(TOPIC, "{}")],
+    )
+    .await
+    .unwrap();
     disk.fill();
 
-    let Err(StoreError::Unavailable(text)) = store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await else {
+    let Err(StoreError::Unavailable(text)) =
+        store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await
+    else {
         panic!("the disk is not full")
     };
     disk.clear();
 
     assert!(text.contains("disk is full") || text.contains("disk may be full"), "{text}");
-    assert_eq!(store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.len(), 1);
+    assert_eq!(
+        store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.len(),
+        1
+    );
 }
 
 #[tokio::test]
@@ -264,7 +305,10 @@ async fn a_file_that_is_replaced_or_removed_while_open_is_noticed() {
     let other = TestStore::sqlite().await;
     let mine = other.publish_one(draft(TOPIC)).await;
     drop(other.another_relay().await);
-    sqlx::raw_sql("pragma wal_checkpoint(truncate)").execute(&mut other.sqlite_connection().await).await.unwrap();
+    sqlx::raw_sql("pragma wal_checkpoint(truncate)")
+        .execute(&mut other.sqlite_connection().await)
+        .await
+        .unwrap();
 
     remove(&path);
     std::fs::copy(other.options.url.strip_prefix("sqlite:").unwrap(), &path).unwrap();
@@ -297,13 +341,16 @@ async fn a_claim_waits_for_a_producers_transaction_and_reports_the_lock_after_it
     let mut said = Vec::new();
     // On a stalled machine SQLite doesn't respond in time, and the store reports that instead.
     while said.len() < 3 && !said.iter().any(|text: &String| text.contains("stayed locked")) {
-        let Err(StoreError::Unavailable(text)) = store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await else {
+        let Err(StoreError::Unavailable(text)) =
+            store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await
+        else {
             panic!("it is locked")
         };
         said.push(text);
     }
     assert!(said.last().is_some_and(|text| text.contains("stayed locked")), "{said:?}");
-    let waiting = tokio::spawn(async move { patient.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await });
+    let waiting =
+        tokio::spawn(async move { patient.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await });
     tokio::time::sleep(Duration::from_millis(200)).await;
     long.rollback().await.unwrap();
 

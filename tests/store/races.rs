@@ -40,8 +40,10 @@ fn publish_beside(store: &TestStore) -> JoinHandle<Published> {
 async fn until_somebody_waits(store: &TestStore) {
     let mut connection = store.postgres_connection().await;
     for _ in 0..500 {
-        let (waiting,): (i64,) =
-            sqlx::query_as("select count(*) from pg_locks where not granted").fetch_one(&mut connection).await.unwrap();
+        let (waiting,): (i64,) = sqlx::query_as("select count(*) from pg_locks where not granted")
+            .fetch_one(&mut connection)
+            .await
+            .unwrap();
         if waiting > 0 {
             return;
         }
@@ -62,7 +64,10 @@ async fn a_duplicate_of_an_uncommitted_message_returns_its_id_after_the_commit()
 
     first.commit().await.unwrap();
 
-    assert_eq!(second.await.unwrap(), Published { id: published.id, insertion: Insertion::Duplicate });
+    assert_eq!(
+        second.await.unwrap(),
+        Published { id: published.id, insertion: Insertion::Duplicate }
+    );
 }
 
 #[tokio::test]
@@ -120,7 +125,8 @@ async fn every_publish_of_a_contended_key_returns_an_id_while_rows_are_deleted()
                     (published.insertion == Insertion::Inserted).then_some(published.id)
                 } else {
                     let sql = "select shop.outbox_publish('a', '{}', dedup_key => 'k')";
-                    let (id,): (Uuid,) = sqlx::query_as(sql).fetch_one(&mut *transaction).await.unwrap();
+                    let (id,): (Uuid,) =
+                        sqlx::query_as(sql).fetch_one(&mut *transaction).await.unwrap();
                     sqlx::query("select 1").execute(&mut *transaction).await.unwrap();
                     Some(id)
                 };
@@ -140,7 +146,10 @@ async fn every_publish_of_a_contended_key_returns_an_id_while_rows_are_deleted()
         assert!(producer.await.unwrap() > 0);
     }
     let mut connection = store.postgres_connection().await;
-    let (rows,): (i64,) = sqlx::query_as("select count(*) from shop.outbox").fetch_one(&mut connection).await.unwrap();
+    let (rows,): (i64,) = sqlx::query_as("select count(*) from shop.outbox")
+        .fetch_one(&mut connection)
+        .await
+        .unwrap();
     assert!(rows <= 1);
 }
 
@@ -149,7 +158,8 @@ async fn every_publish_of_a_contended_key_returns_an_id_while_rows_are_deleted()
 async fn a_repeatable_read_producer_is_told_to_try_again() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
-    let mut snapshot = connection.begin_with("begin isolation level repeatable read").await.unwrap();
+    let mut snapshot =
+        connection.begin_with("begin isolation level repeatable read").await.unwrap();
     sqlx::query("select 1 from shop.outbox").execute(&mut *snapshot).await.unwrap();
     store.publish_one(draft("a").dedup_key("k")).await;
 
@@ -165,13 +175,19 @@ async fn a_message_in_a_rolled_back_transaction_or_savepoint_is_not_published() 
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     let mut transaction = connection.begin().await.unwrap();
-    let kept = publish(&mut transaction, &outbox(), NewMessage::from_json("order.created", "1")).await.unwrap();
+    let kept = publish(&mut transaction, &outbox(), NewMessage::from_json("order.created", "1"))
+        .await
+        .unwrap();
     sqlx::query("savepoint s").execute(&mut *transaction).await.unwrap();
-    publish(&mut transaction, &outbox(), NewMessage::from_json("order.created", "2")).await.unwrap();
+    publish(&mut transaction, &outbox(), NewMessage::from_json("order.created", "2"))
+        .await
+        .unwrap();
     sqlx::query("rollback to s").execute(&mut *transaction).await.unwrap();
     transaction.commit().await.unwrap();
     let mut transaction = connection.begin().await.unwrap();
-    publish(&mut transaction, &outbox(), NewMessage::from_json("order.created", "3")).await.unwrap();
+    publish(&mut transaction, &outbox(), NewMessage::from_json("order.created", "3"))
+        .await
+        .unwrap();
     transaction.rollback().await.unwrap();
 
     let claims = store.claim(10).await;
@@ -203,9 +219,11 @@ async fn a_prepared_transaction_publishes_on_commit_even_while_a_relay_is_idle()
     wake::until_a_relay_is_idle(&store).await;
     // The loop covers the simple protocol and the extended one.
     for (protocol, name) in ["simple", "extended"].iter().zip(["a", "b"]) {
-        for sql in
-            ["begin", "select shop.outbox_publish('order.created', '{}')", &format!("prepare transaction '{name}'")]
-        {
+        for sql in [
+            "begin",
+            "select shop.outbox_publish('order.created', '{}')",
+            &format!("prepare transaction '{name}'"),
+        ] {
             let sql = AssertSqlSafe(sql.to_string());
             match *protocol {
                 "simple" => sqlx::raw_sql(sql).execute(&mut connection).await.unwrap(),

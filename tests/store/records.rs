@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use outboxd_core::{AttemptRecord, Clues, MessageId, OnDead, Order, Reason, Settlement, State, Transition};
+use outboxd_core::{
+    AttemptRecord, Clues, MessageId, OnDead, Order, Reason, Settlement, State, Transition,
+};
 use outboxd_store::{Extent, Intervention, Period, Scanned, Search, Selection, Tally};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, on_every_database, on_every_store, retry};
@@ -27,30 +29,45 @@ mod aged {
 }
 
 async fn each_term_of_a_search_finds_its_messages(store: TestStore) {
-    let delivered = store.publish_one(draft(TOPIC).key("Ann").payload(r#"{"note": "Größe 100%_'\\"}"#)).await;
+    let delivered =
+        store.publish_one(draft(TOPIC).key("Ann").payload(r#"{"note": "Größe 100%_'\\"}"#)).await;
     store.settle_one(&store.claim_one().await, Transition::Delivered).await;
     let died = store.publish_one(draft(TOPIC).headers(&[("tenant", "acmé"), ("a.\"b", "c")])).await;
     store.age(HOUR).await;
     store
-        .settle_one(&store.claim_one().await, Transition::Dead { reason: Reason::Trap, error: "no total".into() })
+        .settle_one(
+            &store.claim_one().await,
+            Transition::Dead { reason: Reason::Trap, error: "no total".into() },
+        )
         .await;
-    let waiting = store.publish_one(draft("mail").key("ann").dedup_key("invoice-7").delay(HOUR)).await;
+    let waiting =
+        store.publish_one(draft("mail").key("ann").dedup_key("invoice-7").delay(HOUR)).await;
     let discarded = store.publish_one(draft("post")).await;
     store.admin.discard(&Selection::Ids(vec![discarded]), 1).await.unwrap();
     let between = store.show(waiting).await.summary.created_at_ms - 1_800_000;
     let any = Search::default;
     let text = |text: &str| Search { text: Some(text.into()), ..any() };
-    let header = |name: &str, value: &str| Search { headers: [(name.into(), value.into())].into(), ..any() };
+    let header =
+        |name: &str, value: &str| Search { headers: [(name.into(), value.into())].into(), ..any() };
 
     for (search, mut expected) in [
         (any(), vec![delivered, died, waiting, discarded]),
-        (Search { states: vec![State::Delivered, State::Pending], ..any() }, vec![delivered, waiting]),
-        (Search { states: vec![State::Dead, State::Processing, State::Held], ..any() }, vec![died, discarded]),
+        (
+            Search { states: vec![State::Delivered, State::Pending], ..any() },
+            vec![delivered, waiting],
+        ),
+        (
+            Search { states: vec![State::Dead, State::Processing, State::Held], ..any() },
+            vec![died, discarded],
+        ),
         (Search { topics: vec!["mail".into(), "post".into()], ..any() }, vec![waiting, discarded]),
         (Search { keys: vec!["ann".into()], ..any() }, vec![waiting]),
         (Search { reasons: vec![Reason::Trap, Reason::Cpu], ..any() }, vec![died]),
         (Search { failed: true, ..any() }, vec![died]),
-        (Search { not_due: true, topics: vec!["mail".into(), "post".into()], ..any() }, vec![waiting]),
+        (
+            Search { not_due: true, topics: vec!["mail".into(), "post".into()], ..any() },
+            vec![waiting],
+        ),
         (Search { ids: died.0..=died.0, ..any() }, vec![died]),
         (Search { id_end: Some(died.to_string().split_off(20)), ..any() }, vec![died]),
         (Search { time_ms: 0..between, ..any() }, vec![delivered]),
@@ -81,7 +98,9 @@ async fn a_text_search_ignores_case_and_escapes_but_not_digits_of_ids(store: Tes
         r#""Анна \u0418ванова, ΟΔΟΣ, \ud83e\udd80, https:\/\/a.example\/7""#,
         &format!("\"{sentence}\""),
     ];
-    let ids = store.publish(payloads.map(|payload| draft(TOPIC).payload(payload.to_owned())).into()).await;
+    let ids = store
+        .publish(payloads.map(|payload| draft(TOPIC).payload(payload.to_owned())).into())
+        .await;
     let id = ids[4].to_string();
 
     for (text, expected) in [
@@ -102,15 +121,25 @@ async fn a_text_search_ignores_case_and_escapes_but_not_digits_of_ids(store: Tes
 
 async fn statuses_report_due_expired_and_blocking_messages(store: TestStore) {
     let blocking = store.publish_one(draft(TOPIC).key("a")).await;
-    store.settle_one(&store.claim_by_key(1, Order::ByKey { on_dead: OnDead::Block }).await[0], dead()).await;
+    store
+        .settle_one(
+            &store.claim_by_key(1, Order::ByKey { on_dead: OnDead::Block }).await[0],
+            dead(),
+        )
+        .await;
     let expired = store.publish_one(draft(TOPIC).expires(HOUR)).await;
     let later = store.publish_one(draft(TOPIC).key("b").delay(HOUR * 3).expires(HOUR * 4)).await;
     store.age(HOUR * 2).await;
 
-    let statuses = store.admin.statuses(&[later, MessageId(uuid::Uuid::max()), expired, blocking]).await.unwrap();
+    let statuses = store
+        .admin
+        .statuses(&[later, MessageId(uuid::Uuid::max()), expired, blocking])
+        .await
+        .unwrap();
 
-    let facts =
-        statuses.iter().map(|one| (one.id, one.state, [one.is_due, one.is_expired, one.is_head, one.may_become_head]));
+    let facts = statuses.iter().map(|one| {
+        (one.id, one.state, [one.is_due, one.is_expired, one.is_head, one.may_become_head])
+    });
     assert_eq!(
         facts.collect::<Vec<_>>(),
         [
@@ -129,9 +158,15 @@ async fn a_search_stops_at_its_window_or_its_limit_and_says_where(store: TestSto
         let search = Search { states, topics: vec!["a".into()], ..Search::default() };
         let scan = async |window, limit| store.admin.scan(&search, window, limit).await.unwrap();
 
-        assert_eq!(scan(4, 9).await, Scanned { ids: vec![ids[4], ids[3]], stopped_at: Some(ids[1]) });
+        assert_eq!(
+            scan(4, 9).await,
+            Scanned { ids: vec![ids[4], ids[3]], stopped_at: Some(ids[1]) }
+        );
         assert_eq!(scan(9, 1).await, Scanned { ids: vec![ids[4]], stopped_at: Some(ids[4]) });
-        assert_eq!(scan(5, 3).await, Scanned { ids: vec![ids[4], ids[3], ids[0]], stopped_at: None });
+        assert_eq!(
+            scan(5, 3).await,
+            Scanned { ids: vec![ids[4], ids[3], ids[0]], stopped_at: None }
+        );
         let oldest_first = Search { oldest_first: true, ..search.clone() };
         let expected = Scanned { ids: vec![ids[0], ids[3]], stopped_at: Some(ids[3]) };
         assert_eq!(store.admin.scan(&oldest_first, 4, 9).await.unwrap(), expected);
@@ -139,24 +174,40 @@ async fn a_search_stops_at_its_window_or_its_limit_and_says_where(store: TestSto
     }
 }
 
-async fn a_listed_message_has_its_failure_cause_and_a_full_read_has_its_large_payload(store: TestStore) {
+async fn a_listed_message_has_its_failure_cause_and_a_full_read_has_its_large_payload(
+    store: TestStore,
+) {
     let payload = format!("\"{}\"", "é".repeat(50_000));
     let id = store.publish_one(draft(TOPIC).payload(payload.clone())).await;
     store.settle_one(&store.claim_one().await, retry(Duration::ZERO)).await;
     let claim = store.claim_one().await;
-    let clues =
-        Clues { request: Some("GET http://a.example/".into()), unanswered: true, trace_id: Some("4bf9".into()) };
+    let clues = Clues {
+        request: Some("GET http://a.example/".into()),
+        unanswered: true,
+        trace_id: Some("4bf9".into()),
+    };
     let record = AttemptRecord { clues: Some(clues.into()), ..AttemptRecord::of(claim.attempt) };
-    store.outbox.settle(&[Settlement { record, ..Settlement::of(&claim, retry(HOUR)) }]).await.unwrap();
+    store
+        .outbox
+        .settle(&[Settlement { record, ..Settlement::of(&claim, retry(HOUR)) }])
+        .await
+        .unwrap();
     let fresh = store.publish_one(draft(TOPIC)).await;
 
-    let listed = store.admin.listed(&[id, MessageId(uuid::Uuid::max()), fresh], Extent::ROWS).await.unwrap();
+    let listed =
+        store.admin.listed(&[id, MessageId(uuid::Uuid::max()), fresh], Extent::ROWS).await.unwrap();
 
     assert!(listed.len() == 2 && listed[0].last.is_none());
     assert_eq!(listed[1].cause(), "no answer from a.example");
-    let (scanned, failures) =
-        store.admin.scan_failures(&Search { failed: true, ..Search::default() }, 2, 9).await.unwrap();
-    assert_eq!((scanned.ids, failures.iter().map(|one| one.cause()).collect()), (vec![id], vec![listed[1].cause()]));
+    let (scanned, failures) = store
+        .admin
+        .scan_failures(&Search { failed: true, ..Search::default() }, 2, 9)
+        .await
+        .unwrap();
+    assert_eq!(
+        (scanned.ids, failures.iter().map(|one| one.cause()).collect()),
+        (vec![id], vec![listed[1].cause()])
+    );
     assert_eq!(listed[1].last.as_ref().unwrap().trace_id.as_deref(), Some("4bf9"));
     assert_eq!(listed[1].payload_start, payload.chars().take(200).collect::<String>());
     assert!(store.admin.listed(&[], Extent::CAUSES).await.unwrap().is_empty());
@@ -170,7 +221,12 @@ async fn a_redrive_can_be_undone_except_where_a_key_would_be_blocked(store: Test
         store.settle_one(&claim, dead()).await;
     }
     ids.push(store.publish_one(draft(TOPIC).key("ordered")).await);
-    store.settle_one(&store.claim_by_key(1, Order::ByKey { on_dead: OnDead::Block }).await[0], dead()).await;
+    store
+        .settle_one(
+            &store.claim_by_key(1, Order::ByKey { on_dead: OnDead::Block }).await[0],
+            dead(),
+        )
+        .await;
     ids.push(store.publish_one(draft(TOPIC).delay(HOUR)).await);
     assert_eq!(store.admin.redrive(&Selection::Ids(ids.clone()), 9, HOUR, HOUR).await.unwrap(), 3);
 
@@ -180,12 +236,16 @@ async fn a_redrive_can_be_undone_except_where_a_key_would_be_blocked(store: Test
         assert_eq!(store.state_of(*id).await, state);
     }
     let back = store.show(ids[0]).await.summary;
-    assert!(back.dead_at_ms.is_some() && back.reason.as_deref() == dead().cause().map(|(reason, _)| reason.as_str()));
+    assert!(
+        back.dead_at_ms.is_some()
+            && back.reason.as_deref() == dead().cause().map(|(reason, _)| reason.as_str())
+    );
 }
 
 async fn audit_entries_are_listed_unchanged_and_newest_first(store: TestStore) {
     let entry = |id: &str, changed| {
-        let [id, who, via, action, what] = [id, "Zoë 🦀", "page", "redrive", "topic \"a'\\\""].map(String::from);
+        let [id, who, via, action, what] =
+            [id, "Zoë 🦀", "page", "redrive", "topic \"a'\\\""].map(String::from);
         Intervention { id, at_ms: 0, who, via, action, what, changed }
     };
     for entry in [entry("a", None), entry("b", None), entry("c", None), entry("b", Some(7))] {
@@ -212,7 +272,11 @@ async fn rollups_of_relays_that_write_at_once_add_up(store: TestStore) {
     for period in Period::ALL {
         let tallies = store.admin.tallies(period).await.unwrap();
         let mut sum = Tally::default();
-        tallies.rows.iter().filter(|(_, tally)| tally.cause == "é").for_each(|(_, tally)| sum.add(tally));
+        tallies
+            .rows
+            .iter()
+            .filter(|(_, tally)| tally.cause == "é")
+            .for_each(|(_, tally)| sum.add(tally));
         assert_eq!((sum.delivered, sum.failed, sum.waited_ms), (20, 30, 9));
         assert!((0..5).contains(&(tallies.slot_now - tallies.rows[0].0)), "{tallies:?}");
     }

@@ -7,7 +7,9 @@ use outboxd_store::{Finished, MessageFilter, OnDelivered, StoreOptions};
 use outboxd_test_support::postgres::TestPostgres;
 use sqlx::{Connection, PgConnection};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, lane, on_every_database, settlement};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, lane, on_every_database, settlement,
+};
 
 on_every_database! {
     a_delivered_message_that_another_table_refers_to_is_kept_and_the_others_are_deleted
@@ -62,13 +64,19 @@ async fn an_error_with_characters_outside_the_encoding_is_escaped_and_its_batch_
     // Characters that the encoding has are kept if nothing else is refused.
     let again = store.claim(2).await;
     store.settle_one(&again[0], failed("caf\u{e9}")).await;
-    assert_eq!(store.show(again[0].message.id).await.summary.last_error.as_deref(), Some("caf\u{e9}"));
+    assert_eq!(
+        store.show(again[0].message.id).await.summary.last_error.as_deref(),
+        Some("caf\u{e9}")
+    );
     let released = Transition::Released {
         after: Duration::ZERO,
         reason: outboxd_core::Reason::Overload,
         error: "\u{20ac}".into(),
     };
-    assert_eq!(store.outbox.release(&[settlement(&again[1], released)]).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(
+        store.outbox.release(&[settlement(&again[1], released)]).await.unwrap(),
+        [LeaseStatus::Held]
+    );
 }
 
 #[tokio::test]
@@ -93,22 +101,33 @@ async fn a_constraint_that_rejects_one_messages_claim_blocks_no_other_message(st
     let good = store.publish_one(draft(TOPIC)).await;
     let other = store.publish_one(draft("other")).await;
     let claim = async || {
-        let claims = store.outbox.claim(&[lane(TOPIC, 5), lane("other", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+        let claims = store
+            .outbox
+            .claim(&[lane(TOPIC, 5), lane("other", 5)], LEASE, LAPSES_MAX)
+            .await
+            .unwrap()
+            .claims;
         claims.iter().map(|claim| claim.message.id).collect::<Vec<_>>()
     };
 
     // PostgreSQL takes the good one of the same topic with its next claim.
-    let expected = if store.is_mysql() { [vec![good, other], vec![]] } else { [vec![other], vec![good]] };
+    let expected =
+        if store.is_mysql() { [vec![good, other], vec![]] } else { [vec![other], vec![good]] };
     assert_eq!([claim().await, claim().await], expected);
 
     let odd = store.show(odd).await.summary;
     assert_eq!(odd.state, "dead");
-    assert!(odd.last_error.is_some_and(|error| error.contains("refuses") && error.contains("seldom")));
+    assert!(
+        odd.last_error.is_some_and(|error| error.contains("refuses") && error.contains("seldom"))
+    );
 }
 
 async fn a_constraint_that_rejects_every_claim_dead_letters_no_message(store: TestStore) {
     store.publish(vec![draft(TOPIC); 3]).await;
-    store.execute("alter table outbox add constraint closed check (state <> 'processing')").await.unwrap();
+    store
+        .execute("alter table outbox add constraint closed check (state <> 'processing')")
+        .await
+        .unwrap();
     assert_eq!(store.claim(5).await.len(), 0);
 
     store.execute("alter table outbox drop constraint closed").await.unwrap();
@@ -117,12 +136,17 @@ async fn a_constraint_that_rejects_every_claim_dead_letters_no_message(store: Te
     assert_eq!(store.claim(5).await.len(), 3);
 }
 
-async fn a_delivered_message_that_another_table_refers_to_is_kept_and_the_others_are_deleted(store: TestStore) {
-    let store = store.reconnect(|options: &mut StoreOptions| options.on_delivered = OnDelivered::Delete).await;
+async fn a_delivered_message_that_another_table_refers_to_is_kept_and_the_others_are_deleted(
+    store: TestStore,
+) {
+    let store = store
+        .reconnect(|options: &mut StoreOptions| options.on_delivered = OnDelivered::Delete)
+        .await;
     let ids = store.publish(vec![draft(TOPIC), draft(TOPIC).key("k"), draft(TOPIC)]).await;
     refer_to(&store, &[ids[1]]).await;
     let claims = store.claim(3).await;
-    let settlements: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+    let settlements: Vec<_> =
+        claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
 
     let statuses = store.outbox.settle(&settlements).await.unwrap();
 
@@ -153,7 +177,12 @@ async fn a_purge_leaves_messages_that_another_table_refers_to_and_takes_the_rest
 async fn odd_values_of_dead_at_and_delivered_at_break_no_listing(store: TestStore) {
     let ids = store.publish(vec![draft(TOPIC); 2]).await;
     for claim in store.claim(2).await {
-        store.settle_one(&claim, if claim.message.id == ids[0] { dead() } else { Transition::Delivered }).await;
+        store
+            .settle_one(
+                &claim,
+                if claim.message.id == ids[0] { dead() } else { Transition::Delivered },
+            )
+            .await;
     }
     let (dead_at, delivered_at) = if store.options.url.starts_with("sqlite") {
         ("'long ago'", "1.5")
@@ -162,8 +191,14 @@ async fn odd_values_of_dead_at_and_delivered_at_break_no_listing(store: TestStor
     } else {
         ("'infinity'", "'-infinity'")
     };
-    store.execute(&format!("update outbox set dead_at = {dead_at} where state = 'dead'")).await.unwrap();
-    store.execute(&format!("update outbox set delivered_at = {delivered_at} where state <> 'dead'")).await.unwrap();
+    store
+        .execute(&format!("update outbox set dead_at = {dead_at} where state = 'dead'"))
+        .await
+        .unwrap();
+    store
+        .execute(&format!("update outbox set delivered_at = {delivered_at} where state <> 'dead'"))
+        .await
+        .unwrap();
 
     assert_eq!(listed(&store).await.len(), 2);
     for id in ids {
@@ -182,11 +217,16 @@ async fn refer_to(store: &TestStore, ids: &[outboxd_core::MessageId]) {
         "uuid"
     };
     store
-        .execute(&format!("create table invoices (message {id}, foreign key (message) references outbox (id))"))
+        .execute(&format!(
+            "create table invoices (message {id}, foreign key (message) references outbox (id))"
+        ))
         .await
         .unwrap();
     for id in ids {
-        store.execute(&format!("insert into invoices values ({})", store.id_in_sql(*id))).await.unwrap();
+        store
+            .execute(&format!("insert into invoices values ({})", store.id_in_sql(*id)))
+            .await
+            .unwrap();
     }
 }
 
@@ -208,12 +248,16 @@ async fn a_failing_trigger_on_mysql_rejects_only_its_row() {
         ("insert into orders values (1, 'unknown')", "1265"),
         ("insert into orders (state) values ('sent')", "1364"),
     ] {
-        let trigger = format!("create trigger write_back after update on outbox for each row {body}");
+        let trigger =
+            format!("create trigger write_back after update on outbox for each row {body}");
         store.execute(&format!("set sql_mode = 'STRICT_ALL_TABLES'; {trigger}")).await.unwrap();
 
         let error = store.outbox.settle(&delivered).await.unwrap_err();
 
-        assert!(matches!(&error, outboxd_store::StoreError::Refused(text) if text.contains(code)), "{error:?}");
+        assert!(
+            matches!(&error, outboxd_store::StoreError::Refused(text) if text.contains(code)),
+            "{error:?}"
+        );
         store.execute("drop trigger write_back").await.unwrap();
     }
 }

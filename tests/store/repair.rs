@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use outboxd_store::{
-    Migrated, NewEndpoint, Store, StoreOptions, TableName, Verdict, check_version, examine, migrate,
-    migrate_explicitly, new_endpoint_secret, repair,
+    Migrated, NewEndpoint, Store, StoreOptions, TableName, Verdict, check_version, examine,
+    migrate, migrate_explicitly, new_endpoint_secret, repair,
 };
 use outboxd_test_support::postgres::TestPostgres;
 
@@ -22,8 +22,9 @@ on_every_database! {
 /// What doctor says about the schema and its indexes.
 async fn doctor_problems(options: &StoreOptions) -> String {
     let findings = examine(options, Duration::MAX).await.unwrap().into_iter();
-    let about_schema = findings
-        .filter(|one| ["schema", "schema details", "indexes"].contains(&one.check) && one.verdict != Verdict::Ok);
+    let about_schema = findings.filter(|one| {
+        ["schema", "schema details", "indexes"].contains(&one.check) && one.verdict != Verdict::Ok
+    });
     about_schema.map(|one| one.found).collect()
 }
 
@@ -91,7 +92,10 @@ async fn each_missing_object_is_named_and_recreated_without_losing_a_message(sto
     };
     let shared = [
         ("alter table outbox drop column checkpoint", "column outbox.checkpoint"),
-        ("alter table outbox_schedules drop column last_tick_ms", "column outbox_schedules.last_tick_ms"),
+        (
+            "alter table outbox_schedules drop column last_tick_ms",
+            "column outbox_schedules.last_tick_ms",
+        ),
         ("drop table outbox_versions", "table outbox_versions is missing"),
         ("drop table outbox_keys", "table outbox_keys is missing"),
         ("drop table outbox_control", "table outbox_control is missing"),
@@ -122,12 +126,22 @@ async fn duplicates_that_prevent_a_repair_are_explained(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     store.publish_one(draft(TOPIC)).await;
     store
-        .execute(if is_mysql { "alter table outbox drop index dedup" } else { "drop index outbox_dedup" })
+        .execute(if is_mysql {
+            "alter table outbox drop index dedup"
+        } else {
+            "drop index outbox_dedup"
+        })
         .await
         .unwrap();
     store.execute("update outbox set dedup_key = 'same'").await.unwrap();
 
-    assert!(repair(&store.options).await.unwrap_err().to_string().contains("set their dedup_key to null"));
+    assert!(
+        repair(&store.options)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("set their dedup_key to null")
+    );
 
     store.execute("update outbox set dedup_key = null").await.unwrap();
     assert!(repaired(&store.options).await.contains("dedup"));
@@ -178,7 +192,10 @@ fn endpoint() -> NewEndpoint {
 
 async fn tenant(store: &TestStore, schema: &str) -> StoreOptions {
     store.execute(&format!("create schema if not exists {schema}")).await.unwrap();
-    StoreOptions { table: TableName::parse(&format!("{schema}.outbox")).unwrap(), ..store.options.clone() }
+    StoreOptions {
+        table: TableName::parse(&format!("{schema}.outbox")).unwrap(),
+        ..store.options.clone()
+    }
 }
 
 const CALLS: [&str; 13] = [
@@ -202,17 +219,24 @@ async fn errors(store: &TestStore, search_path: &str, prefix: &str) -> Vec<Strin
     let mut connection = store.postgres_connection().await;
     let mut errors = Vec::new();
     for call in CALLS {
-        let statements =
-            format!("set search_path = {search_path}; select pg_current_xact_id(); select * from {prefix}{call}");
-        let error = sqlx::raw_sql(sqlx::AssertSqlSafe(statements)).execute(&mut connection).await.err();
-        errors.extend(error.map(|error| error.to_string()).filter(|error| !error.contains("endpoint not found")));
+        let statements = format!(
+            "set search_path = {search_path}; select pg_current_xact_id(); select * from {prefix}{call}"
+        );
+        let error =
+            sqlx::raw_sql(sqlx::AssertSqlSafe(statements)).execute(&mut connection).await.err();
+        errors.extend(
+            error
+                .map(|error| error.to_string())
+                .filter(|error| !error.contains("endpoint not found")),
+        );
     }
     errors
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_routines_of_a_renamed_schema_fail_until_they_are_repaired_even_if_its_name_is_used_again() {
+async fn the_routines_of_a_renamed_schema_fail_until_they_are_repaired_even_if_its_name_is_used_again()
+ {
     for (old, new) in [("acme", "x_acme"), ("\"user\"", "\"It's a.b\"")] {
         let store = TestStore::postgres().await;
         migrate(&tenant(&store, old).await).await.unwrap();
@@ -221,10 +245,13 @@ async fn the_routines_of_a_renamed_schema_fail_until_they_are_repaired_even_if_i
         let renamed = tenant(&store, new).await;
         let qualified = format!("{new}.");
 
-        for (search_path, prefix) in [("public", &*qualified), (old, &qualified), (new, &qualified), (new, "")] {
+        for (search_path, prefix) in
+            [("public", &*qualified), (old, &qualified), (new, &qualified), (new, "")]
+        {
             let errors = errors(&store, search_path, prefix).await;
             assert!(
-                errors.len() == CALLS.len() && errors.iter().all(|error| error.contains("is a copy of")),
+                errors.len() == CALLS.len()
+                    && errors.iter().all(|error| error.contains("is a copy of")),
                 "{errors:?}"
             );
         }
@@ -248,8 +275,11 @@ async fn a_copy_also_fails_after_its_connection_has_changed_to_the_search_path_o
     let mut connection = store.postgres_connection().await;
 
     for path in ["globex", "acme", "public"] {
-        let call = format!("set search_path = {path}; select pg_current_xact_id(), globex.outbox_publish('t', '1')");
-        let error = sqlx::raw_sql(sqlx::AssertSqlSafe(call)).execute(&mut connection).await.unwrap_err();
+        let call = format!(
+            "set search_path = {path}; select pg_current_xact_id(), globex.outbox_publish('t', '1')"
+        );
+        let error =
+            sqlx::raw_sql(sqlx::AssertSqlSafe(call)).execute(&mut connection).await.unwrap_err();
 
         assert!(error.to_string().contains("is a copy of"), "{path}: {error}");
     }
@@ -261,7 +291,8 @@ async fn a_connection_may_change_its_search_path_between_two_tenants() {
     let store = TestStore::postgres().await;
     migrate(&tenant(&store, "acme").await).await.unwrap();
 
-    let calls = "select pg_current_xact_id(); set search_path = acme; select outbox_publish('t', '1');
+    let calls =
+        "select pg_current_xact_id(); set search_path = acme; select outbox_publish('t', '1');
         set search_path = shop; select acme.outbox_publish('t', '2'), outbox_publish('t', '3')";
     store.execute(calls).await.unwrap();
 
@@ -272,13 +303,19 @@ async fn a_connection_may_change_its_search_path_between_two_tenants() {
 #[ignore = "needs PostgreSQL"]
 async fn a_schema_that_is_cloned_by_replacing_its_name_works_at_once() {
     let store = TestStore::postgres().await;
-    let printed =
-        outboxd_store::print_migrations(&tenant(&store, "acme").await, outboxd_store::Printed::Statements).unwrap();
+    let printed = outboxd_store::print_migrations(
+        &tenant(&store, "acme").await,
+        outboxd_store::Printed::Statements,
+    )
+    .unwrap();
     let copy = tenant(&store, "globex").await;
 
     store.execute(&printed.replace("acme.", "globex.")).await.unwrap();
 
-    assert_eq!((errors(&store, "public", "globex.").await, doctor_problems(&copy).await), (vec![], String::new()));
+    assert_eq!(
+        (errors(&store, "public", "globex.").await, doctor_problems(&copy).await),
+        (vec![], String::new())
+    );
 }
 
 #[tokio::test]
@@ -288,9 +325,13 @@ async fn a_repair_keeps_the_grants_and_settings_of_a_routine() {
     let changes = "revoke execute on function outbox_publish from public;
         alter function outbox_publish security definer set search_path = '' set lock_timeout = '1s'";
     store.execute(changes).await.unwrap();
-    let describe = "select concat(proacl, prosecdef, proconfig) from pg_proc where proname = 'outbox_publish'";
+    let describe =
+        "select concat(proacl, prosecdef, proconfig) from pg_proc where proname = 'outbox_publish'";
     let described = async || {
-        sqlx::query_scalar::<_, String>(describe).fetch_one(&mut store.postgres_connection().await).await.unwrap()
+        sqlx::query_scalar::<_, String>(describe)
+            .fetch_one(&mut store.postgres_connection().await)
+            .await
+            .unwrap()
     };
     let before = described().await;
     store.execute("drop function outbox_cancel").await.unwrap();
@@ -312,7 +353,12 @@ async fn endpoints_that_row_security_or_a_restore_may_hide_are_an_error_instead_
     let url = store.options.url.replace("user=postgres", "user=relay");
     let relay = Store::connect(&StoreOptions { url, ..store.options.clone() }).await.unwrap();
     let found = async || {
-        relay.admin.endpoints_of(&["3".into()]).await.map(|found| found.len()).map_err(|error| error.to_string())
+        relay
+            .admin
+            .endpoints_of(&["3".into()])
+            .await
+            .map(|found| found.len())
+            .map_err(|error| error.to_string())
     };
     assert_eq!(found().await, Ok(0));
     store.admin.add_endpoint(&endpoint()).await.unwrap();
@@ -320,7 +366,10 @@ async fn endpoints_that_row_security_or_a_restore_may_hide_are_an_error_instead_
     for (change, error) in [
         ("select", Some("row level security")),
         ("create policy outboxd on outbox_endpoints to relay using (true)", None),
-        ("create policy only_own on outbox_endpoints as restrictive using (false)", Some("row level security")),
+        (
+            "create policy only_own on outbox_endpoints as restrictive using (false)",
+            Some("row level security"),
+        ),
         ("drop policy only_own on outbox_endpoints; delete from outbox_endpoints", None),
         ("alter table outbox_endpoints drop constraint outbox_endpoints_pkey", Some("restore")),
     ] {
@@ -329,7 +378,9 @@ async fn endpoints_that_row_security_or_a_restore_may_hide_are_an_error_instead_
         let found = found().await;
 
         assert!(
-            error.map_or(found == Ok(0), |text| found.as_ref().is_err_and(|error| error.contains(text))),
+            error.map_or(found == Ok(0), |text| found
+                .as_ref()
+                .is_err_and(|error| error.contains(text))),
             "{change}: {found:?}"
         );
     }
@@ -342,14 +393,22 @@ async fn procedures_that_are_copied_to_another_database_use_its_outbox() {
     let copy = TestStore::mysql().await;
     let table = TableName::parse(&format!("{}.outbox", crate::mysql::database(&source))).unwrap();
     let options = StoreOptions { table: table.clone(), ..source.options.clone() };
-    let printed = outboxd_store::print_migrations(&options, outboxd_store::Printed::Statements).unwrap();
+    let printed =
+        outboxd_store::print_migrations(&options, outboxd_store::Printed::Statements).unwrap();
     let qualifier = table.in_mysql("").replace("``", "");
 
     // A dump leaves the database out of each name that it creates, but not out of a body.
     let start = printed.find("create /*M! or replace */").unwrap();
     let end = printed.rfind("\nend;").unwrap();
-    copy.execute("drop procedure outbox_publish; drop procedure outbox_publish_with").await.unwrap();
-    copy.execute(&format!("{}\nend", printed[start..end].replace(&format!("*/ {qualifier}"), "*/ "))).await.unwrap();
+    copy.execute("drop procedure outbox_publish; drop procedure outbox_publish_with")
+        .await
+        .unwrap();
+    copy.execute(&format!(
+        "{}\nend",
+        printed[start..end].replace(&format!("*/ {qualifier}"), "*/ ")
+    ))
+    .await
+    .unwrap();
     copy.execute(&format!("begin; call outbox_publish('{TOPIC}', '1'); commit")).await.unwrap();
 
     assert_eq!((source.claim(9).await.len(), copy.claim(9).await.len()), (0, 1));

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use outboxd_core::{Lane, MessageId, Transition};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry,
+};
 use crate::cancel::{COPIES, MINUTE, claim_copies, fan_out, undelivered_ids};
 use crate::keys::BLOCK;
 
@@ -22,7 +24,10 @@ on_every_store! {
 }
 
 async fn replace(store: &TestStore, delay: u32, max_wait: Option<u32>) -> MessageId {
-    store.replace("r", draft(TOPIC).delay(MINUTE * delay), max_wait.map(|minutes| MINUTE * minutes)).await.unwrap()
+    store
+        .replace("r", draft(TOPIC).delay(MINUTE * delay), max_wait.map(|minutes| MINUTE * minutes))
+        .await
+        .unwrap()
 }
 
 async fn a_replacement_is_a_new_message_and_supersedes_only_its_replace_key(store: TestStore) {
@@ -32,14 +37,19 @@ async fn a_replacement_is_a_new_message_and_supersedes_only_its_replace_key(stor
     let first = store.replace("r", draft(TOPIC).payload("1"), None).await.unwrap();
     assert_eq!(store.show(first).await.summary.key.as_deref(), Some("r"));
 
-    let latest = draft(TOPIC).payload("[2,  \"é\"]").key("tenant").headers(&[("a", "ß")]).expires(MINUTE);
+    let latest =
+        draft(TOPIC).payload("[2,  \"é\"]").key("tenant").headers(&[("a", "ß")]).expires(MINUTE);
     let latest = store.replace("r", latest, None).await.unwrap();
 
     let left = undelivered_ids(&store).await;
     assert!(left.len() == 4 && !left.contains(&first), "{left:?}");
     assert!(store.show(latest).await.summary.expires_at_ms.is_some());
-    let message = store.claim(9).await.into_iter().find(|claim| claim.message.id == latest).unwrap().message;
-    assert_eq!((message.payload.as_bytes(), message.key.as_deref()), ("[2,  \"é\"]".as_bytes(), Some("tenant")));
+    let message =
+        store.claim(9).await.into_iter().find(|claim| claim.message.id == latest).unwrap().message;
+    assert_eq!(
+        (message.payload.as_bytes(), message.key.as_deref()),
+        ("[2,  \"é\"]".as_bytes(), Some("tenant"))
+    );
     assert_eq!(message.headers, [("a".to_owned(), "ß".to_owned())]);
 }
 
@@ -56,7 +66,9 @@ async fn a_delay_starts_again_with_each_replacement(store: TestStore) {
     assert_eq!(ids(&store.claim(9).await), latest);
 }
 
-async fn a_message_that_reaches_its_maximum_wait_is_not_replaced_before_its_first_attempt(store: TestStore) {
+async fn a_message_that_reaches_its_maximum_wait_is_not_replaced_before_its_first_attempt(
+    store: TestStore,
+) {
     let mut overdue = Vec::new();
     for _ in 0..3 {
         assert_eq!(store.claim(9).await, []);
@@ -161,7 +173,10 @@ async fn a_replacement_supersedes_waiting_copies(store: TestStore) {
 
     let copies = claim_copies(&store).await;
 
-    assert_eq!(copies.iter().map(|copy| copy.message.payload.as_bytes()).collect::<Vec<_>>(), [b"3", b"3"]);
+    assert_eq!(
+        copies.iter().map(|copy| copy.message.payload.as_bytes()).collect::<Vec<_>>(),
+        [b"3", b"3"]
+    );
     store.complete_cancellations().await;
     assert_eq!(undelivered_ids(&store).await, ids(&copies));
 }
@@ -188,14 +203,21 @@ mod bad_input {
         let first = replace(&store, 0, None).await;
 
         for (key, message, error) in [
-            ("r", draft(TOPIC).dedup_key("d"), "a replace key cannot be combined with a dedup key; use one of them"),
+            (
+                "r",
+                draft(TOPIC).dedup_key("d"),
+                "a replace key cannot be combined with a dedup key; use one of them",
+            ),
             ("", draft(TOPIC), "the replace key is empty"),
         ] {
             assert_eq!(store.replace(key, message, None).await.unwrap_err().to_string(), error);
         }
-        // These databases keep what a failed statement has done so far, or can be told to skip an invalid row.
+        // These databases keep what a failed statement has done so far, or can be told to skip an
+        // invalid row.
         if store.is_mysql() {
-            let call = format!("begin; call outbox_replace('{TOPIC}', 'r', '{{', null, null, null, null, null)");
+            let call = format!(
+                "begin; call outbox_replace('{TOPIC}', 'r', '{{', null, null, null, null, null)"
+            );
             assert!(store.execute(&call).await.is_err());
             store.execute("commit").await.unwrap();
         } else if store.options.url.starts_with("sqlite") {
@@ -205,7 +227,9 @@ mod bad_input {
             assert!(store.execute(&insert).await.is_err());
         } else {
             let call = format!("select outbox_replace('{TOPIC}', 'r', '1', dedup_key => 'd')");
-            assert!(store.execute(&call).await.unwrap_err().to_string().contains("cannot be combined"));
+            assert!(
+                store.execute(&call).await.unwrap_err().to_string().contains("cannot be combined")
+            );
         }
 
         store.complete_cancellations().await;

@@ -6,7 +6,9 @@ use outboxd_core::{Checkpoint, MessageId, State, Transition};
 use outboxd_store::{Finished, NewCopy, Requeue};
 use uuid::Uuid;
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, ids, lane, on_every_store, retry};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, ids, lane, on_every_store, retry,
+};
 use crate::keys::BLOCK;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -32,12 +34,14 @@ async fn requeue(store: &TestStore, messages: &[Requeue]) -> u64 {
 
 async fn deliver_all(store: &TestStore) {
     let claims = store.claim(1000).await;
-    let delivered = claims.iter().map(|claim| crate::backend::settlement(claim, Transition::Delivered));
+    let delivered =
+        claims.iter().map(|claim| crate::backend::settlement(claim, Transition::Delivered));
     crate::backend::write(&*store.outbox, &Vec::from_iter(delivered)).await;
 }
 
 async fn a_requeued_message_keeps_its_id_bytes_and_dedup_key_and_starts_over(store: TestStore) {
-    let message = draft(TOPIC).binary(&[0, 255, 10], "application/x-test").dedup_key("d").expires(MINUTE);
+    let message =
+        draft(TOPIC).binary(&[0, 255, 10], "application/x-test").dedup_key("d").expires(MINUTE);
     let id = store.publish_one(message.clone()).await;
     store.settle_one(&store.claim_one().await, retry(Duration::ZERO)).await;
     let last = store.claim_one().await;
@@ -62,7 +66,10 @@ async fn a_requeued_message_keeps_its_id_bytes_and_dedup_key_and_starts_over(sto
     assert_eq!(store.publish_one(message).await, id);
     store.age(MINUTE).await;
     let claim = store.claim_one().await;
-    assert_eq!((claim.message.id, claim.attempt.0, claim.message.payload.as_bytes()), (id, 1, &[0, 255, 10][..]));
+    assert_eq!(
+        (claim.message.id, claim.attempt.0, claim.message.payload.as_bytes()),
+        (id, 1, &[0, 255, 10][..])
+    );
 }
 
 async fn only_a_message_in_the_expected_state_is_requeued(store: TestStore) {
@@ -72,10 +79,17 @@ async fn only_a_message_in_the_expected_state_is_requeued(store: TestStore) {
     store.settle_one(&claim, dead()).await;
     assert_eq!(requeue(&store, &[requeue_of(id)]).await, 0);
 
-    assert_eq!(requeue(&store, &[Requeue { state: State::Dead, frees_dedup_key: true, ..requeue_of(id) }]).await, 1);
+    assert_eq!(
+        requeue(&store, &[Requeue { state: State::Dead, frees_dedup_key: true, ..requeue_of(id) }])
+            .await,
+        1
+    );
 
     let message = store.show(id).await;
-    assert_eq!((&*message.summary.state, message.summary.dead_at_ms, message.dedup_key), ("pending", None, None));
+    assert_eq!(
+        (&*message.summary.state, message.summary.dead_at_ms, message.dedup_key),
+        ("pending", None, None)
+    );
 }
 
 async fn requeued_messages_of_an_ordered_key_go_ahead_in_their_order(store: TestStore) {
@@ -99,7 +113,8 @@ async fn requeued_messages_of_an_ordered_key_go_ahead_in_their_order(store: Test
 }
 
 async fn a_copy_is_inserted_once_and_only_while_its_original_exists(store: TestStore) {
-    let original = draft(TOPIC).key("k").headers(&[("a", "b")]).binary(&[0, 255], "application/x-test");
+    let original =
+        draft(TOPIC).key("k").headers(&[("a", "b")]).binary(&[0, 255], "application/x-test");
     let id = store.publish_one(original.dedup_key("d").expires(MINUTE)).await;
     deliver_all(&store).await;
     store.age(MINUTE * 2).await;
@@ -112,22 +127,34 @@ async fn a_copy_is_inserted_once_and_only_while_its_original_exists(store: TestS
         headers: vec![header.clone()],
         after: Duration::ZERO,
     };
-    let copies = [copy(2, id, None), copy(1, id, Some("007")), copy(3, MessageId(Uuid::max()), None)];
+    let copies =
+        [copy(2, id, None), copy(1, id, Some("007")), copy(3, MessageId(Uuid::max()), None)];
     let replays = store.admin.replays().unwrap();
 
-    let counts = [replays.insert_copies(&copies).await.unwrap(), replays.insert_copies(&copies).await.unwrap()];
+    let counts = [
+        replays.insert_copies(&copies).await.unwrap(),
+        replays.insert_copies(&copies).await.unwrap(),
+    ];
 
     assert_eq!(counts, [2, 0]);
     let mut facts = replays.replay_facts(&copies.each_ref().map(|copy| copy.id)).await.unwrap();
     facts.sort_by_key(|facts| facts.seq);
     assert_eq!(Vec::from_iter(facts.iter().map(|facts| facts.id)), [copies[0].id, copies[1].id]);
-    assert!(facts[0].headers.contains(&header) && facts[0].headers.contains(&("a".into(), "b".into())));
+    assert!(
+        facts[0].headers.contains(&header) && facts[0].headers.contains(&("a".into(), "b".into()))
+    );
     let first = store.show(copies[0].id).await.summary;
     let second = store.show(copies[1].id).await.summary;
-    assert_eq!((first.key.as_deref(), second.key.as_deref(), first.expires_at_ms), (Some("k"), Some("007"), None));
+    assert_eq!(
+        (first.key.as_deref(), second.key.as_deref(), first.expires_at_ms),
+        (Some("k"), Some("007"), None)
+    );
     assert_eq!(first.created_at_ms, store.show(id).await.summary.created_at_ms);
     let claims = store.outbox.claim(&[lane(COPIES, 9)], LEASE, LAPSES_MAX).await.unwrap().claims;
-    assert_eq!(Vec::from_iter(claims.iter().map(|claim| claim.message.payload.as_bytes())), [[0, 255]; 2]);
+    assert_eq!(
+        Vec::from_iter(claims.iter().map(|claim| claim.message.payload.as_bytes())),
+        [[0, 255]; 2]
+    );
 }
 
 async fn a_message_is_either_purged_or_requeued(store: TestStore) {
@@ -145,7 +172,8 @@ async fn a_message_is_either_purged_or_requeued(store: TestStore) {
     let replay = async {
         let mut requeued = 0;
         for batch in published.chunks(10) {
-            requeued += requeue(&store, &Vec::from_iter(batch.iter().copied().map(requeue_of))).await;
+            requeued +=
+                requeue(&store, &Vec::from_iter(batch.iter().copied().map(requeue_of))).await;
         }
         requeued
     };
@@ -160,11 +188,16 @@ async fn a_discard_undoes_a_replay_that_has_had_no_attempt(store: TestStore) {
     let published = store.publish_keyed(&["failed", "waiting"]).await;
     deliver_all(&store).await;
     let delivered = store.show(published[1]).await.summary;
-    let requeue_of = |id, after| Requeue { id, state: State::Delivered, frees_dedup_key: false, after };
-    requeue(&store, &[requeue_of(published[0], Duration::ZERO), requeue_of(published[1], LEASE)]).await;
+    let requeue_of =
+        |id, after| Requeue { id, state: State::Delivered, frees_dedup_key: false, after };
+    requeue(&store, &[requeue_of(published[0], Duration::ZERO), requeue_of(published[1], LEASE)])
+        .await;
     store.settle_one(&store.claim_one().await, retry(LEASE)).await;
 
-    assert_eq!(store.admin.discard(&outboxd_store::Selection::Ids(published.clone()), 9).await.unwrap(), 2);
+    assert_eq!(
+        store.admin.discard(&outboxd_store::Selection::Ids(published.clone()), 9).await.unwrap(),
+        2
+    );
 
     let restored = store.show(published[1]).await.summary;
     assert_eq!((&*restored.state, restored.attempts, restored.reason), ("delivered", 1, None));

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use outboxd_core::failure::{Carryover, DelayedMessage, Dependency, Past, Pick, Wait};
 use outboxd_core::{
-    Claim, Draft, KEY_FAILURES_MAX, KeyPause, Lane, LeaseStatus, MessageId, Order, Reason, Settlement, State,
-    Transition,
+    Claim, Draft, KEY_FAILURES_MAX, KeyPause, Lane, LeaseStatus, MessageId, Order, Reason,
+    Settlement, State, Transition,
 };
 use outboxd_store::delivery::{self, Waiting};
 use outboxd_store::{ClaimTerms, Note, Notes, OutboxRetries, Selection, SleeperPage};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement,
+};
 use crate::keys::BLOCK;
 use crate::limits::{MINUTE, TWO_PER_KEY};
 
@@ -36,13 +38,17 @@ impl TestStore {
 
     async fn claim_picking(&self, pick: Pick, slots: u32, order: Order) -> (Vec<Claim>, Vec<Past>) {
         let terms = ClaimTerms { lease: LEASE, lapses_max: LAPSES_MAX, pick };
-        let (claimed, pasts) = self.retries().claim_with(&[Lane::new(TOPIC, slots, order)], terms).await.unwrap();
+        let (claimed, pasts) =
+            self.retries().claim_with(&[Lane::new(TOPIC, slots, order)], terms).await.unwrap();
         (claimed.claims, pasts)
     }
 
     /// Retries or releases a message, with a note of its wait.
     async fn delay_with_wait(&self, claim: &Claim, transition: Transition) -> Wait {
-        let (Transition::Pending { after, .. } | Transition::Released { after, .. }) = transition else { panic!() };
+        let (Transition::Pending { after, .. } | Transition::Released { after, .. }) = transition
+        else {
+            panic!()
+        };
         let wait = Wait {
             cause: Dependency::broker("mail"),
             delay_ms: after.as_millis() as u64,
@@ -59,8 +65,17 @@ impl TestStore {
         wait
     }
 
-    async fn delayed_page(&self, after: Option<&DelayedMessage>, limit: u32) -> Vec<DelayedMessage> {
-        let page = SleeperPage { topic: TOPIC, after: after.map(|last| last.position), within: 60 * MINUTE, limit };
+    async fn delayed_page(
+        &self,
+        after: Option<&DelayedMessage>,
+        limit: u32,
+    ) -> Vec<DelayedMessage> {
+        let page = SleeperPage {
+            topic: TOPIC,
+            after: after.map(|last| last.position),
+            within: 60 * MINUTE,
+            limit,
+        };
         self.retries().sleepers(page).await.unwrap()
     }
 
@@ -70,7 +85,9 @@ impl TestStore {
         while failed.len() < count {
             let claims = self.claim_picking(Pick::OLDEST, 500, order).await.0;
             self.outbox
-                .settle(&Vec::from_iter(claims.iter().map(|claim| settlement(claim, retry(MINUTE)))))
+                .settle(&Vec::from_iter(
+                    claims.iter().map(|claim| settlement(claim, retry(MINUTE))),
+                ))
                 .await
                 .unwrap();
             failed.extend(claims);
@@ -101,21 +118,33 @@ async fn a_claim_of_first_attempts_passes_any_number_of_due_retries(store: TestS
 
         store.release_one(&claims[0], Duration::ZERO).await;
         store.delay_with_wait(&claims[1], released(Duration::ZERO)).await;
-        assert_eq!(ids(&store.claim_picking(Pick::FirstAttempts, 4, order).await.0), new[..1], "{order:?}");
+        assert_eq!(
+            ids(&store.claim_picking(Pick::FirstAttempts, 4, order).await.0),
+            new[..1],
+            "{order:?}"
+        );
         assert!(store.claim_picking(Pick::OLDEST, 1, order).await.1[0].is_retry, "{order:?}");
     }
 }
 
 async fn a_claim_returns_what_the_last_result_noted(store: TestStore) {
     store.publish_one(draft(TOPIC).expires(60 * MINUTE)).await;
-    for (transition, was_fault) in [(retry(Duration::ZERO), false), (released(Duration::ZERO), true)] {
+    for (transition, was_fault) in
+        [(retry(Duration::ZERO), false), (released(Duration::ZERO), true)]
+    {
         let wait = store.delay_with_wait(&store.claim_one().await, transition).await;
 
         let (claims, mut pasts) = store.claim_picking(Pick::OLDEST, 1, Order::None).await;
 
-        let Past { is_retry: true, last: Some(last), expires_in: Some(left) } = pasts.remove(0) else { panic!() };
+        let Past { is_retry: true, last: Some(last), expires_in: Some(left) } = pasts.remove(0)
+        else {
+            panic!()
+        };
         assert_eq!((last.wait, last.was_fault), (Some(wait), was_fault));
-        assert!(last.age < 5 * MINUTE && (55 * MINUTE..=60 * MINUTE).contains(&left), "{last:?} {left:?}");
+        assert!(
+            last.age < 5 * MINUTE && (55 * MINUTE..=60 * MINUTE).contains(&left),
+            "{last:?} {left:?}"
+        );
         store.release_one(&claims[0], Duration::ZERO).await;
     }
 }
@@ -130,7 +159,10 @@ async fn delayed_retries_are_read_in_pages_and_woken_once(store: TestStore) {
 
     let first = store.delayed_page(None, 2).await;
     let second = store.delayed_page(first.last(), 2).await;
-    assert_eq!((delayed_ids(&first), delayed_ids(&second)), (vec![published[2], published[1]], vec![published[0]]));
+    assert_eq!(
+        (delayed_ids(&first), delayed_ids(&second)),
+        (vec![published[2], published[1]], vec![published[0]])
+    );
     assert_eq!(first[0].last.as_ref().unwrap().wait.unwrap().delay_ms, 600_000);
 
     let woken = [first[0].position, first[1].position];
@@ -138,31 +170,42 @@ async fn delayed_retries_are_read_in_pages_and_woken_once(store: TestStore) {
     let claims = store.claim(9).await;
     assert_eq!(ids(&claims), published[1..3]);
     store.delay_with_wait(&claims[0], retry(5 * MINUTE)).await;
-    assert_eq!(store.retries().wake(TOPIC, &woken).await.unwrap(), 0, "one has moved, and one is in flight");
+    assert_eq!(
+        store.retries().wake(TOPIC, &woken).await.unwrap(),
+        0,
+        "one has moved, and one is in flight"
+    );
 }
 
 async fn release_carrying(store: &TestStore, released: Settlement, carryover: Carryover) {
     let Transition::Released { after, .. } = released.transition else { panic!() };
     let wait = Some(Wait { delay_ms: after.as_millis() as u64, ..Wait::default() });
-    let notes = [(released.id, delivery::Note { wait, carryover, ..delivery::Note::default() })].into();
+    let notes =
+        [(released.id, delivery::Note { wait, carryover, ..delivery::Note::default() })].into();
     outboxd_store::adapt(store.outbox.clone()).release(&[released], &notes).await.unwrap();
 }
 
-async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_messages(store: TestStore) {
+async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_messages(
+    store: TestStore,
+) {
     let relay = outboxd_store::adapt(store.outbox.clone());
     let id = store.publish_one(draft(TOPIC)).await;
     store.publish(vec![draft(TOPIC).delay(20 * MINUTE); 2600]).await;
     let carryover = Carryover { held_back: true, throttled: 3, batch_max: None };
     store.release_one(&store.claim_one().await, Duration::ZERO).await;
     for after in [Duration::ZERO, Duration::ZERO, 30 * MINUTE] {
-        let held_back = Transition::Released { after, reason: Reason::Overload, error: "held back".into() };
+        let held_back =
+            Transition::Released { after, reason: Reason::Overload, error: "held back".into() };
         release_carrying(&store, settlement(&store.claim_one().await, held_back), carryover).await;
     }
 
     let bounds = SleeperPage { topic: TOPIC, after: None, within: 60 * MINUTE, limit: 10 };
     let mut page = relay.waiting(Waiting::HeldBack, bounds).await.unwrap();
     if page.next.is_some() {
-        page = relay.waiting(Waiting::HeldBack, SleeperPage { after: page.next, ..bounds }).await.unwrap();
+        page = relay
+            .waiting(Waiting::HeldBack, SleeperPage { after: page.next, ..bounds })
+            .await
+            .unwrap();
     }
 
     assert_eq!((delayed_ids(&page.messages), page.next), (vec![id], None));
@@ -170,7 +213,12 @@ async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_mes
     assert_eq!(store.admin.show(id).await.unwrap().unwrap().history.len(), 2);
     relay.wake(TOPIC, &[page.messages[0].position]).await.unwrap();
     let terms = ClaimTerms { lease: LEASE, lapses_max: LAPSES_MAX, pick: Pick::FirstAttempts };
-    assert_eq!(relay.claim(&[Lane::new(TOPIC, 1, Order::None)], terms).await.unwrap().claims[0].1.carryover, carryover);
+    assert_eq!(
+        relay.claim(&[Lane::new(TOPIC, 1, Order::None)], terms).await.unwrap().claims[0]
+            .1
+            .carryover,
+        carryover
+    );
 }
 
 async fn a_throttled_repeat_pauses_its_ordered_key(store: TestStore) {
@@ -223,7 +271,11 @@ async fn held_retries_leave_half_of_a_keys_slots_to_first_attempts(store: TestSt
     running.extend(store.claim_by_key(9, TWO_PER_KEY).await);
     assert_eq!(ids(&running), [old[0], new[0]]);
 
-    store.outbox.settle(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE))))).await.unwrap();
+    store
+        .outbox
+        .settle(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE)))))
+        .await
+        .unwrap();
 
     assert_eq!(ids(&store.claim_by_key(9, TWO_PER_KEY).await), [old[1], new[1]]);
 }
@@ -259,14 +311,20 @@ async fn a_dead_letter_and_its_event_are_written_together_or_not_at_all(store: T
     let stale = store.claim_one().await;
     store.age(2 * LEASE).await;
     let current = store.claim_one().await;
-    let event = Draft { topic: TOPIC.into(), payload: r#"{"dead":true}"#.into(), ..Draft::default() };
+    let event =
+        Draft { topic: TOPIC.into(), payload: r#"{"dead":true}"#.into(), ..Draft::default() };
     let notes = Notes::from([(id, Note { events: vec![event], ..Note::default() })]);
 
-    for (claim, status) in [(&stale, LeaseStatus::Lost), (&current, LeaseStatus::Held), (&current, LeaseStatus::Lost)] {
+    for (claim, status) in
+        [(&stale, LeaseStatus::Lost), (&current, LeaseStatus::Held), (&current, LeaseStatus::Lost)]
+    {
         let result: [Settlement; 1] = [settlement(claim, dead())];
         assert_eq!(store.retries().settle_with(&result, &notes).await.unwrap(), [status]);
     }
 
     let [event] = &store.claim(9).await[..] else { panic!("one event was published") };
-    assert_eq!((store.state_of(id).await, event.message.payload.as_bytes()), (State::Dead, &br#"{"dead":true}"#[..]));
+    assert_eq!(
+        (store.state_of(id).await, event.message.payload.as_bytes()),
+        (State::Dead, &br#"{"dead":true}"#[..])
+    );
 }

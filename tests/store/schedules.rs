@@ -23,8 +23,12 @@ mod deleting {
 }
 
 fn tick(at_ms: i64) -> Tick {
-    let message =
-        Draft { topic: TOPIC.into(), key: Some(NAME.into()), payload: "[1.0, \"ü\"]".into(), ..Draft::default() };
+    let message = Draft {
+        topic: TOPIC.into(),
+        key: Some(NAME.into()),
+        payload: "[1.0, \"ü\"]".into(),
+        ..Draft::default()
+    };
     Tick { schedule: NAME.into(), at_ms, message, expires_at_ms: None }
 }
 
@@ -55,7 +59,10 @@ async fn registering_keeps_the_last_tick_and_restarts_only_a_changed_timetable(s
     let changed = after.get(NAME).unwrap();
     assert_eq!((&*changed.timetable, changed.last_tick_ms), ("@hourly (UTC)", Some(1000)));
     assert!(changed.since_ms > since_ms);
-    assert_eq!(["Report", "report"].map(|name| after.get(name).unwrap().last_tick_ms), [None, None]);
+    assert_eq!(
+        ["Report", "report"].map(|name| after.get(name).unwrap().last_tick_ms),
+        [None, None]
+    );
 }
 
 async fn a_tick_is_an_ordinary_message(store: TestStore) {
@@ -72,15 +79,22 @@ async fn a_tick_is_an_ordinary_message(store: TestStore) {
 }
 
 async fn only_one_of_several_racing_relays_publishes_a_tick(store: TestStore) {
-    let registered = join_all((0..4).map(|_| store.admin.register_schedule(NAME, "@daily (UTC)"))).await;
+    let registered =
+        join_all((0..4).map(|_| store.admin.register_schedule(NAME, "@daily (UTC)"))).await;
     registered.into_iter().for_each(Result::unwrap);
 
     for tick in (1..=10).map(tick) {
         let published = join_all((0..4).map(|_| store.admin.publish_tick(&tick))).await;
-        assert_eq!(published.into_iter().map(Result::unwrap).filter(|published| *published).count(), 1);
+        assert_eq!(
+            published.into_iter().map(Result::unwrap).filter(|published| *published).count(),
+            1
+        );
     }
 
-    assert!(!store.admin.publish_tick(&tick(5)).await.unwrap(), "an earlier tick is never published");
+    assert!(
+        !store.admin.publish_tick(&tick(5)).await.unwrap(),
+        "an earlier tick is never published"
+    );
     assert_eq!(count(&store).await, 10);
 }
 

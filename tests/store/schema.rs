@@ -1,6 +1,8 @@
 //! Migrations, and the rows that the table's constraints reject.
 
-use outboxd_store::{Migrated, Printed, Store, StoreError, StoreOptions, check_version, migrate, print_migrations};
+use outboxd_store::{
+    Migrated, Printed, Store, StoreError, StoreOptions, check_version, migrate, print_migrations,
+};
 use sqlx::Connection as _;
 
 use crate::backend::{TestStore, on_every_database};
@@ -22,7 +24,9 @@ async fn a_second_migration_has_nothing_to_do(store: TestStore) {
 }
 
 async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
-    let table = outboxd_store::TableName::parse(if is_postgres(&store) { "shop.fresh" } else { "fresh" }).unwrap();
+    let table =
+        outboxd_store::TableName::parse(if is_postgres(&store) { "shop.fresh" } else { "fresh" })
+            .unwrap();
     let options = StoreOptions { table, ..store.options.clone() };
     let relays: Vec<_> = (0..10)
         .map(|_| {
@@ -42,9 +46,15 @@ async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
 }
 
 async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: TestStore) {
-    store.execute("insert into outbox_versions (version, works_with) values (42, 41)").await.unwrap();
+    store
+        .execute("insert into outbox_versions (version, works_with) values (42, 41)")
+        .await
+        .unwrap();
 
-    for error in [migrate(&store.options).await.unwrap_err(), check_version(&store.options).await.unwrap_err()] {
+    for error in [
+        migrate(&store.options).await.unwrap_err(),
+        check_version(&store.options).await.unwrap_err(),
+    ] {
         let text = error.to_string();
         assert!(matches!(error, StoreError::Broken(_)), "{text}");
         assert!(text.contains("version 42") && text.contains("supports schema 8:"), "{text}");
@@ -88,7 +98,9 @@ async fn invalid_rows_are_rejected_on_insert(store: TestStore) {
 async fn a_plain_insert_needs_only_topic_and_payload(store: TestStore) {
     for n in 0..3 {
         store
-            .execute(&format!("insert into outbox (topic, payload) values ('order.created', '{{\"n\": {n}}}')"))
+            .execute(&format!(
+                "insert into outbox (topic, payload) values ('order.created', '{{\"n\": {n}}}')"
+            ))
             .await
             .unwrap();
     }
@@ -113,14 +125,17 @@ async fn a_table_that_is_missing_says_what_to_do(store: TestStore) {
 
     assert!(matches!(error, StoreError::Broken(_)));
     assert!(error.to_string().contains("run \"outboxd migrate\""), "{error}");
-    assert!(check_version(&options).await.unwrap_err().to_string().contains("run \"outboxd migrate\""));
+    assert!(
+        check_version(&options).await.unwrap_err().to_string().contains("run \"outboxd migrate\"")
+    );
 }
 
 async fn back_to_version_2(store: &TestStore) {
     if is_postgres(store) {
         // The index goes with the column.
         store.execute("alter table outbox_keys drop column is_free").await.unwrap();
-        let index = "create index outbox_free on outbox_keys (topic, free_at, key) where head is null";
+        let index =
+            "create index outbox_free on outbox_keys (topic, free_at, key) where head is null";
         store.execute(index).await.unwrap();
     }
     for undo in [
@@ -167,8 +182,8 @@ async fn a_migration_does_not_deadlock_with_relays_that_hold_locks() {
     for (first, then) in [(one, another), (another, one)] {
         let mut relay = store.postgres_connection().await;
         let mut relay = relay.begin().await.unwrap();
-        // A session that waits for longer than deadlock_timeout looks for a deadlock, and would end itself; this one
-        // must not.
+        // A session that waits for longer than deadlock_timeout looks for a deadlock, and would end
+        // itself; this one must not.
         sqlx::query("set local deadlock_timeout = '1min'").execute(&mut *relay).await.unwrap();
         sqlx::query(first).execute(&mut *relay).await.unwrap();
         let options = store.options.clone();
@@ -188,7 +203,10 @@ async fn a_migration_does_not_deadlock_with_relays_that_hold_locks() {
 #[ignore = "needs PostgreSQL"]
 async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
     let store = TestStore::postgres().await;
-    store.execute("create table by_hand (id uuid primary key, topic text not null, payload json)").await.unwrap();
+    store
+        .execute("create table by_hand (id uuid primary key, topic text not null, payload json)")
+        .await
+        .unwrap();
     let mut reader = store.postgres_connection().await;
     let mut reader = reader.begin().await.unwrap();
     sqlx::query("select from shop.by_hand").execute(&mut *reader).await.unwrap();
@@ -199,7 +217,10 @@ async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
     wait_until_one_waits_for_a_lock(&mut producer).await;
 
     sqlx::raw_sql("set lock_timeout = '20s'").execute(&mut producer).await.unwrap();
-    sqlx::query("select from shop.by_hand for share").execute(&mut producer).await.expect("it passes");
+    sqlx::query("select from shop.by_hand for share")
+        .execute(&mut producer)
+        .await
+        .expect("it passes");
 
     assert!(!migrating.is_finished());
     reader.commit().await.unwrap();
@@ -246,14 +267,20 @@ async fn the_printed_migrations_create_the_table() {
     let options = StoreOptions { table, ..store.options.clone() };
 
     let printed = print_migrations(&options, Printed::Transaction).unwrap();
-    sqlx::raw_sql(sqlx::AssertSqlSafe(printed)).execute(&mut store.postgres_connection().await).await.unwrap();
+    sqlx::raw_sql(sqlx::AssertSqlSafe(printed))
+        .execute(&mut store.postgres_connection().await)
+        .await
+        .unwrap();
 
     assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 8, to: 8 });
     let store = TestStore::sqlite().await;
     let table = outboxd_store::TableName::parse("printed").unwrap();
     let options = StoreOptions { table, ..store.options.clone() };
     let printed = print_migrations(&options, Printed::Transaction).unwrap();
-    sqlx::raw_sql(sqlx::AssertSqlSafe(printed)).execute(&mut store.sqlite_connection().await).await.unwrap();
+    sqlx::raw_sql(sqlx::AssertSqlSafe(printed))
+        .execute(&mut store.sqlite_connection().await)
+        .await
+        .unwrap();
     assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 8, to: 8 });
 }
 
@@ -279,7 +306,8 @@ async fn a_table_of_version_1_is_ordered_by_id_and_its_relays_may_use_the_new_ta
 
     let new = store.publish_one(keyed()).await;
     for id in [old[0], old[1], new] {
-        let claims = store.claim_by_key(9, outboxd_core::Order::ByKey { on_dead: Default::default() }).await;
+        let claims =
+            store.claim_by_key(9, outboxd_core::Order::ByKey { on_dead: Default::default() }).await;
         assert_eq!(crate::backend::ids(&claims), [id]);
         store.settle_one(&claims[0], outboxd_core::Transition::Delivered).await;
     }

@@ -38,7 +38,10 @@ async fn a_delivered_message_is_final(store: TestStore) {
     let shown = store.show(id).await;
     assert_eq!(shown.summary.state, "delivered");
     assert!(shown.summary.delivered_at_ms.is_some());
-    assert_eq!((shown.summary.reason, shown.summary.last_error, shown.summary.dead_at_ms), (None, None, None));
+    assert_eq!(
+        (shown.summary.reason, shown.summary.last_error, shown.summary.dead_at_ms),
+        (None, None, None)
+    );
     store.age(LEASE * 2).await;
     assert!(store.claim(10).await.is_empty());
 }
@@ -51,7 +54,10 @@ pub async fn a_retry_is_due_after_its_delay_and_keeps_its_attempt(store: TestSto
 
     let shown = store.show(id).await.summary;
     assert_eq!((shown.state.as_str(), shown.attempts), ("pending", 1));
-    assert_eq!((shown.reason.as_deref(), shown.last_error.as_deref()), (Some("retry"), Some("try later")));
+    assert_eq!(
+        (shown.reason.as_deref(), shown.last_error.as_deref()),
+        (Some("retry"), Some("try later"))
+    );
     assert!(store.claim(1).await.is_empty());
     store.age(MINUTE).await;
     let again = store.claim_one().await;
@@ -104,7 +110,8 @@ async fn thousands_of_results_are_settled_before_their_statement_times_out(store
     store.publish(vec![draft(TOPIC); 6000]).await;
     for transition in [retry(Duration::ZERO), Transition::Delivered] {
         let claims = store.claim(6000).await;
-        let settlements: Vec<_> = claims.iter().map(|claim| settlement(claim, transition.clone())).collect();
+        let settlements: Vec<_> =
+            claims.iter().map(|claim| settlement(claim, transition.clone())).collect();
 
         let statuses = store.outbox.settle(&settlements).await.unwrap();
 
@@ -166,11 +173,18 @@ async fn delivered_rows_are_deleted_if_asked(store: TestStore) {
     let ids = store.publish(vec![draft(TOPIC); 3]).await;
     // The messages of one claim may share their lease id.
     let claims = [store.claim(2).await, store.claim(1).await].concat();
-    let stale = Settlement { lease_id: claims[0].lease_id, ..settlement(&claims[2], Transition::Delivered) };
+    let stale = Settlement {
+        lease_id: claims[0].lease_id,
+        ..settlement(&claims[2], Transition::Delivered)
+    };
 
     let statuses = store
         .outbox
-        .settle(&[settlement(&claims[0], Transition::Delivered), settlement(&claims[1], dead()), stale])
+        .settle(&[
+            settlement(&claims[0], Transition::Delivered),
+            settlement(&claims[1], dead()),
+            stale,
+        ])
         .await
         .unwrap();
 
@@ -184,7 +198,8 @@ async fn a_row_to_delete_whose_lease_was_lost_is_kept(store: TestStore) {
     let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
     let ids = store.publish(vec![draft(TOPIC), draft(TOPIC).key("k"), draft(TOPIC)]).await;
     let claims = [store.claim(2).await, store.claim(1).await].concat();
-    let [first, second, third] = [0, 1, 2].map(|n: usize| settlement(&claims[n], Transition::Delivered));
+    let [first, second, third] =
+        [0, 1, 2].map(|n: usize| settlement(&claims[n], Transition::Delivered));
     let stale = Settlement { lease_id: claims[0].lease_id, ..third };
 
     let statuses = store.outbox.settle(&[first, second, stale]).await.unwrap();
@@ -209,26 +224,52 @@ async fn history_keeps_the_last_twenty_attempts_and_stays_small(store: TestStore
             digest: Some("sha256:0123".into()),
             clues: None,
         };
-        let transition = Transition::Pending { after: Duration::ZERO, reason: Reason::Deadline, error: error.clone() };
-        store.outbox.settle(&[Settlement { record, ..Settlement::of(&claim, transition) }]).await.unwrap();
+        let transition = Transition::Pending {
+            after: Duration::ZERO,
+            reason: Reason::Deadline,
+            error: error.clone(),
+        };
+        store
+            .outbox
+            .settle(&[Settlement { record, ..Settlement::of(&claim, transition) }])
+            .await
+            .unwrap();
     }
 
     let shown = store.show(id).await;
 
-    assert_eq!(shown.history.iter().map(|entry| entry.attempt).collect::<Vec<_>>(), (6..=25).collect::<Vec<_>>());
+    assert_eq!(
+        shown.history.iter().map(|entry| entry.attempt).collect::<Vec<_>>(),
+        (6..=25).collect::<Vec<_>>()
+    );
     let last = shown.history.last().unwrap();
     assert_eq!((last.took_ms, last.result.as_str(), last.http_status), (31, "retry", Some(503)));
-    assert_eq!((last.reason.as_deref(), last.digest.as_deref()), (Some("deadline"), Some("sha256:0123")));
+    assert_eq!(
+        (last.reason.as_deref(), last.digest.as_deref()),
+        (Some("deadline"), Some("sha256:0123"))
+    );
     assert!(last.at_ms > 1_700_000_000_000 && last.error.is_some() && last.response.is_some());
-    let size = serde_json::to_string(&shown.history).unwrap().len() + shown.summary.last_error.unwrap().len();
+    let size = serde_json::to_string(&shown.history).unwrap().len()
+        + shown.summary.last_error.unwrap().len();
     assert!(size < 64 << 10, "{size}");
 }
 
 async fn no_error_text_makes_a_settle_fail(store: TestStore) {
     let id = store.publish_one(draft(TOPIC)).await;
-    for error in ["a\0b", "\u{202e}\u{1b}[31m", "'; drop table outbox; --", "\u{fffd}\u{10ffff}", "\\u0000", ""] {
+    for error in [
+        "a\0b",
+        "\u{202e}\u{1b}[31m",
+        "'; drop table outbox; --",
+        "\u{fffd}\u{10ffff}",
+        "\\u0000",
+        "",
+    ] {
         let claim = store.claim_one().await;
-        let transition = Transition::Pending { after: Duration::ZERO, reason: Reason::Trap, error: error.into() };
+        let transition = Transition::Pending {
+            after: Duration::ZERO,
+            reason: Reason::Trap,
+            error: error.into(),
+        };
         let record = AttemptRecord {
             attempt: claim.attempt,
             took: Duration::ZERO,
@@ -261,7 +302,11 @@ async fn a_huge_delay_does_not_overflow(store: TestStore) {
 async fn releases_and_settles_are_not_mixed_up(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     let claim = store.claim_one().await;
-    let released = Transition::Released { after: Duration::ZERO, reason: Reason::Overload, error: String::new() };
+    let released = Transition::Released {
+        after: Duration::ZERO,
+        reason: Reason::Overload,
+        error: String::new(),
+    };
 
     let settled = store.outbox.settle(&[settlement(&claim, released)]).await;
     let given_back = store.outbox.release(&[settlement(&claim, Transition::Delivered)]).await;
@@ -272,8 +317,12 @@ async fn releases_and_settles_are_not_mixed_up(store: TestStore) {
 
 async fn each_message_of_a_batch_gets_its_own_history_entry(store: TestStore) {
     store.publish(vec![draft(TOPIC); 150]).await;
-    let mut results: Vec<_> =
-        store.claim(150).await.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+    let mut results: Vec<_> = store
+        .claim(150)
+        .await
+        .iter()
+        .map(|claim| settlement(claim, Transition::Delivered))
+        .collect();
     for (took_ms, result) in (0..).zip(&mut results) {
         result.record.took = Duration::from_millis(took_ms);
     }

@@ -16,9 +16,13 @@ async fn only_one_of_several_racing_relays_writes_a_revision(store: TestStore) {
     for revision in 0..4 {
         let mut states = states;
         states.rotate_left(revision as usize);
-        let written = join_all(states.map(|state| limits.write_limit("mail", revision, state))).await;
+        let written =
+            join_all(states.map(|state| limits.write_limit("mail", revision, state))).await;
 
-        let winners = states.iter().zip(written).filter_map(|(state, written)| written.unwrap().then_some(*state));
+        let winners = states
+            .iter()
+            .zip(written)
+            .filter_map(|(state, written)| written.unwrap().then_some(*state));
         let stored = limits.read_limit("mail").await.unwrap();
         assert_eq!(Vec::from_iter(winners), [&stored.state]);
         assert_eq!(stored.revision, revision + 1);
@@ -42,7 +46,10 @@ mod tables {
 
         let error = limits.read_limit("mail").await.unwrap_err().to_string();
 
-        assert!(error.contains("outbox_limits") && error.ends_with("run \"outboxd migrate\""), "{error}");
+        assert!(
+            error.contains("outbox_limits") && error.ends_with("run \"outboxd migrate\""),
+            "{error}"
+        );
         migrate(&store.options).await.unwrap();
         assert!(limits.write_limit("mail", 0, "").await.unwrap());
     }
@@ -53,7 +60,10 @@ mod tables {
 
         let error = migrate(&store.options).await.unwrap_err().to_string();
 
-        assert!(error.contains("outbox_limits") && error.contains("outboxd did not create it"), "{error}");
+        assert!(
+            error.contains("outbox_limits") && error.contains("outboxd did not create it"),
+            "{error}"
+        );
     }
 }
 
@@ -63,13 +73,17 @@ async fn the_upgrade_grants_the_table_to_relays_and_not_to_browsers() {
     let server = outboxd_test_support::postgres::TestPostgres::start();
     let store = TestStore::postgres_on(&server).await;
     back_to_version_7(&store).await;
-    store.execute("create role relay; create role anon; grant all on outbox_control to relay, anon").await.unwrap();
+    store
+        .execute("create role relay; create role anon; grant all on outbox_control to relay, anon")
+        .await
+        .unwrap();
     store.execute("alter default privileges grant all on tables to anon").await.unwrap();
 
     migrate(&store.options).await.unwrap();
 
     for (role, expected) in [("relay", 1), ("anon", 0)] {
-        let may_update = format!("select where has_table_privilege('{role}', 'outbox_limits', 'update')");
+        let may_update =
+            format!("select where has_table_privilege('{role}', 'outbox_limits', 'update')");
         assert_eq!(store.execute(&may_update).await.unwrap(), expected, "{role}");
     }
 }
@@ -89,7 +103,8 @@ async fn a_limit_does_not_wait_for_the_connections_of_operators() {
     sqlx::raw_sql("begin; lock table shop.outbox_schedules").execute(&mut holder).await.unwrap();
     let operators = futures::future::select_all((0..20).map(|_| store.admin.schedules()));
     let limits = store.admin.limits().unwrap();
-    let renewal = async { limits.write_limit("mail", limits.read_limit("mail").await?.revision, "").await };
+    let renewal =
+        async { limits.write_limit("mail", limits.read_limit("mail").await?.revision, "").await };
 
     tokio::select! {
         biased;

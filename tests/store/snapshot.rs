@@ -29,8 +29,13 @@ impl TestStore {
                 continue;
             }
             let claims = self.claim_by_key(200, order).await;
-            write(&*self.outbox, &Vec::from_iter(claims.iter().map(|claim| settlement(claim, Transition::Delivered))))
-                .await;
+            write(
+                &*self.outbox,
+                &Vec::from_iter(
+                    claims.iter().map(|claim| settlement(claim, Transition::Delivered)),
+                ),
+            )
+            .await;
             count -= claims.len();
         }
     }
@@ -40,7 +45,8 @@ fn fill(count: u64) -> String {
     format!("insert into outbox (topic, payload) select '{TOPIC}', '1' from {}", numbers(count))
 }
 
-/// Makes a sweep slow enough for bounds to be used, and returns the session that holds the snapshot.
+/// Makes a sweep slow enough for bounds to be used, and returns the session that holds the
+/// snapshot.
 async fn pile_up_dead_entries(store: &TestStore) -> TestStore {
     let report = TestStore::another_connection(store).await;
     let begin = match store.is_mysql() {
@@ -48,13 +54,20 @@ async fn pile_up_dead_entries(store: &TestStore) -> TestStore {
         false => "begin isolation level repeatable read; select 1",
     };
     report.execute(begin).await.unwrap();
-    store.execute(&format!("{}; update outbox set state = 'delivered'", fill(80_000))).await.unwrap();
+    store
+        .execute(&format!("{}; update outbox set state = 'delivered'", fill(80_000)))
+        .await
+        .unwrap();
     report
 }
 
 async fn a_topic_that_went_quiet_before_the_relay_started_gets_a_bound(store: TestStore) {
     let _report = pile_up_dead_entries(&store).await;
-    store.admin.add_tallies(&[Tally { topic: TOPIC.into(), delivered: 80_000, ..Tally::default() }]).await.unwrap();
+    store
+        .admin
+        .add_tallies(&[Tally { topic: TOPIC.into(), delivered: 80_000, ..Tally::default() }])
+        .await
+        .unwrap();
     let relay = adapt(store.outbox.clone());
 
     for _ in 0..3 {
@@ -74,7 +87,9 @@ async fn messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open
     a_quick_scan_lists_later_messages_unless_they_are_paused(&store).await;
 
     for topic in [TOPIC, "new"] {
-        let old = format!("insert into outbox (topic, payload, available_at) values ('{topic}', '1', '2001-01-01')");
+        let old = format!(
+            "insert into outbox (topic, payload, available_at) values ('{topic}', '1', '2001-01-01')"
+        );
         store.execute(&old).await.unwrap();
     }
     store.publish_one(draft(TOPIC)).await;
@@ -115,7 +130,9 @@ async fn a_replication_slot_that_holds_vacuum_back_is_named_with_its_age() {
     standby.execute("alter system set primary_slot_name = 'replica'");
     standby.execute("select pg_reload_conf()");
     let deadline = Instant::now() + PATIENCE;
-    while store.execute("select from pg_replication_slots where xmin is not null").await.unwrap() == 0 {
+    while store.execute("select from pg_replication_slots where xmin is not null").await.unwrap()
+        == 0
+    {
         assert!(Instant::now() < deadline, "the standby sends no feedback");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -125,7 +142,10 @@ async fn a_replication_slot_that_holds_vacuum_back_is_named_with_its_age() {
     store.execute(delivered).await.unwrap();
     let holder = store.admin.oldest_snapshot().await.unwrap().unwrap();
 
-    assert!(holder.holder.starts_with("the replication slot 'replica'") && holder.age_s >= Some(3600.0), "{holder:?}");
+    assert!(
+        holder.holder.starts_with("the replication slot 'replica'") && holder.age_s >= Some(3600.0),
+        "{holder:?}"
+    );
 }
 
 /// A trigger that sleeps stands in for the dead index entries that make a poll slow.
@@ -137,7 +157,9 @@ async fn a_sweep_that_outlasts_the_timeout_gets_more_time() {
     let slow = "create function slow() returns trigger language plpgsql as $$ begin perform pg_sleep(0.5); return null; end $$;
         create trigger slow before delete on outbox_control for each statement execute function slow()";
     store.execute(slow).await.unwrap();
-    let store = store.reconnect(|options| options.statement_timeout = std::time::Duration::from_millis(400)).await;
+    let store = store
+        .reconnect(|options| options.statement_timeout = std::time::Duration::from_millis(400))
+        .await;
 
     let first = store.outbox.due_topics().await;
     let second = store.outbox.due_topics().await;

@@ -47,7 +47,11 @@ impl SqliteCalls {
     /// Makes one call of this kind fail with an I/O error, after `calls_before` successful ones.
     /// With `None`, it clears the fault and returns whether the fault has happened.
     pub fn fail(&self, call: Call, calls_before: Option<u64>) -> bool {
-        let fault = calls_before.map(|calls_before| Fault { call, database: self.database.clone(), calls_before });
+        let fault = calls_before.map(|calls_before| Fault {
+            call,
+            database: self.database.clone(),
+            calls_before,
+        });
         IS_ARMED.store(fault.is_some(), Ordering::SeqCst);
         let is_disarmed = fault.is_none();
         let left = std::mem::replace(&mut *FAULT.lock().expect("no test panics with it"), fault);
@@ -89,16 +93,25 @@ unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: c_int) -> c_i
 
 unsafe extern "C" fn pread(file: c_int, into: *mut c_void, bytes: usize, at: i64) -> isize {
     // SAFETY: SQLite passes what it would pass to pread().
-    if fails(Call::Read, || path_of(file)) { -1 } else { unsafe { libc::pread64(file, into, bytes, at) } }
+    if fails(Call::Read, || path_of(file)) {
+        -1
+    } else {
+        unsafe { libc::pread64(file, into, bytes, at) }
+    }
 }
 
 unsafe extern "C" fn pwrite(file: c_int, from: *const c_void, bytes: usize, at: i64) -> isize {
     // SAFETY: SQLite passes what it would pass to pwrite().
-    if fails(Call::Write, || path_of(file)) { -1 } else { unsafe { libc::pwrite64(file, from, bytes, at) } }
+    if fails(Call::Write, || path_of(file)) {
+        -1
+    } else {
+        unsafe { libc::pwrite64(file, from, bytes, at) }
+    }
 }
 
 fn replace_all() {
-    // SQLite uses one of the two forms, depending on how it was compiled; on 64 bits they are the same.
+    // SQLite uses one of the two forms, depending on how it was compiled; on 64 bits they are the
+    // same.
     let calls: [(&CStr, *const ()); 5] = [
         (c"open", open as *const ()),
         (c"pread", pread as *const ()),
@@ -106,8 +119,8 @@ fn replace_all() {
         (c"pwrite", pwrite as *const ()),
         (c"pwrite64", pwrite as *const ()),
     ];
-    // SAFETY: each function takes the arguments of the call that it replaces; SQLite stores them as pointers to
-    // functions without arguments.
+    // SAFETY: each function takes the arguments of the call that it replaces; SQLite stores them as
+    // pointers to functions without arguments.
     unsafe {
         let vfs = sqlite3_vfs_find(std::ptr::null());
         let set = (*vfs).xSetSystemCall.expect("SQLite's own way to the system has the hook");

@@ -6,7 +6,9 @@ use std::time::Duration;
 use outboxd_core::{Draft, FollowUp, Lineage, Message, MessageId, Settlement, Transition};
 use outboxd_store::{NewCopy, Tick, enable_features, migrate};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, on_every_database, settlement, write};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, on_every_database, settlement, write,
+};
 use crate::features::back_to_version_7;
 
 const CRM: &str = "crm/orders";
@@ -20,8 +22,11 @@ on_every_database! {
 
 async fn fan_out(store: &TestStore, topic: &str) {
     let delivered = settlement(&store.claim_one().await, Transition::Delivered);
-    write(&*store.outbox, &[Settlement { follow_ups: vec![FollowUp::Copy { topic: topic.into() }], ..delivered }])
-        .await;
+    write(
+        &*store.outbox,
+        &[Settlement { follow_ups: vec![FollowUp::Copy { topic: topic.into() }], ..delivered }],
+    )
+    .await;
 }
 
 async fn claim_copy(store: &TestStore, topic: &str) -> Message {
@@ -33,7 +38,12 @@ async fn lost_copy(store: &TestStore, topic: &str) -> MessageId {
     fan_out(store, topic).await;
     let id = claim_copy(store, topic).await.shown_id();
     store.execute(&format!("delete from outbox where topic = '{topic}'")).await.unwrap();
-    store.execute("update outbox set state = 'pending', delivered_at = null, available_at = created_at").await.unwrap();
+    store
+        .execute(
+            "update outbox set state = 'pending', delivered_at = null, available_at = created_at",
+        )
+        .await
+        .unwrap();
     id
 }
 
@@ -69,7 +79,9 @@ async fn a_copy_is_cancelled_by_its_stable_id(store: TestStore) {
     assert_eq!(store.cancel_id(claim_copy(&store, CRM).await.shown_id()).await.unwrap(), [0, 0, 1]);
 }
 
-async fn an_upgraded_outbox_needs_the_command_and_its_waiting_copies_keep_their_ids(store: TestStore) {
+async fn an_upgraded_outbox_needs_the_command_and_its_waiting_copies_keep_their_ids(
+    store: TestStore,
+) {
     back_to_version_7(&store).await;
     migrate(&store.options).await.unwrap();
     store.publish_one(draft(TOPIC)).await;
@@ -87,12 +99,15 @@ async fn an_upgraded_outbox_needs_the_command_and_its_waiting_copies_keep_their_
 async fn a_ticks_id_depends_on_its_outbox_its_schedule_and_its_time(store: TestStore) {
     let lost_tick = async |outbox: &str, schedule: &str, at_ms| {
         let headers = [("outboxd-scheduled-at".into(), "then".into())].into();
-        let message = Draft { topic: TOPIC.into(), payload: "1".into(), headers, ..Draft::default() };
+        let message =
+            Draft { topic: TOPIC.into(), payload: "1".into(), headers, ..Draft::default() };
         let tick = Tick { schedule: schedule.into(), at_ms, message, expires_at_ms: None };
         // The second time, the message exists although its schedule has forgotten it.
         for _ in 0..2 {
             store.admin.register_schedule(schedule, "@daily").await.unwrap();
-            assert!(store.admin.stable_ids().unwrap().publish_tick_of(outbox, &tick).await.unwrap());
+            assert!(
+                store.admin.stable_ids().unwrap().publish_tick_of(outbox, &tick).await.unwrap()
+            );
             store.execute("delete from outbox_schedules").await.unwrap();
         }
         let ids = [lost_copy(&store, CRM).await, store.claim_one().await.message.id];

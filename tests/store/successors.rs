@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Attempt, Claim, KeyPause, LeaseStatus, MessageId, Settlement, State, Transition};
+use outboxd_core::{
+    Attempt, Claim, KeyPause, LeaseStatus, MessageId, Settlement, State, Transition,
+};
 use outboxd_store::delivery::{Notes, Successors};
 use outboxd_store::{OnDelivered, StoreError, adapt};
 use sqlx::Connection as _;
@@ -22,7 +24,10 @@ on_every_store! {
 }
 
 mod databases {
-    use super::{a_rejected_successor_leaves_the_settle_unwritten, a_settle_that_deletes_claims_successors_too};
+    use super::{
+        a_rejected_successor_leaves_the_settle_unwritten,
+        a_settle_that_deletes_claims_successors_too,
+    };
 
     crate::backend::on_every_database! {
         a_settle_that_deletes_claims_successors_too
@@ -32,7 +37,10 @@ mod databases {
 
 fn successes(claims: &[Claim]) -> Vec<Settlement> {
     let rest = KeyPause { failures: Some(0), ..KeyPause::default() };
-    claims.iter().map(|claim| Settlement { rest: rest.clone(), ..settlement(claim, Transition::Delivered) }).collect()
+    claims
+        .iter()
+        .map(|claim| Settlement { rest: rest.clone(), ..settlement(claim, Transition::Delivered) })
+        .collect()
 }
 
 fn successors_of(claims: &[Claim]) -> Successors {
@@ -40,8 +48,14 @@ fn successors_of(claims: &[Claim]) -> Successors {
 }
 
 impl TestStore {
-    async fn try_deliver(&self, claims: &[Claim], successors: &Successors) -> Result<Vec<Claim>, StoreError> {
-        let settled = adapt(self.outbox.clone()).settle(&successes(claims), &Notes::new(), Some(successors)).await?;
+    async fn try_deliver(
+        &self,
+        claims: &[Claim],
+        successors: &Successors,
+    ) -> Result<Vec<Claim>, StoreError> {
+        let settled = adapt(self.outbox.clone())
+            .settle(&successes(claims), &Notes::new(), Some(successors))
+            .await?;
         assert_eq!(settled.statuses.len(), claims.len());
         Ok(settled.successors.into_iter().map(|(claim, _)| claim).collect())
     }
@@ -54,7 +68,8 @@ impl TestStore {
 async fn a_settle_claims_the_next_message_of_each_key(store: TestStore) {
     let published = store.publish_keyed(&["a", "b", "a", "c"]).await;
     let first = store.claim_by_key(9, BLOCK).await;
-    let later = store.publish_one(draft(TOPIC).key("b").payload("[7]").headers(&[("a", "b")])).await;
+    let later =
+        store.publish_one(draft(TOPIC).key("b").payload("[7]").headers(&[("a", "b")])).await;
 
     let next = store.deliver_and_claim(&first).await;
 
@@ -173,7 +188,8 @@ async fn reject_claims_of(store: &TestStore, id: MessageId) {
     store.execute(&statement).await.unwrap();
 }
 
-/// The settle's statement begins before another relay holds a new message of the key, and gets the key's lock after that.
+/// The settle's statement begins before another relay holds a new message of the key, and gets the
+/// key's lock after that.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_key_is_kept_if_a_message_was_held_during_its_settle() {

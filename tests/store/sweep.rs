@@ -14,10 +14,12 @@ use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::{Behavior, Proxy};
 use outboxd_test_support::setting;
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, lane, retry, settlement};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, lane, retry, settlement,
+};
 
-/// The bytes between two cuts of a request and of a reply, unless `OUTBOXD_SWEEP_BYTES` sets both. Requests are mostly SQL
-/// text, in which one place is like the next.
+/// The bytes between two cuts of a request and of a reply, unless `OUTBOXD_SWEEP_BYTES` sets both.
+/// Requests are mostly SQL text, in which one place is like the next.
 const BYTES_A_STEP: (u64, u64) = (701, 89);
 /// More steps than any operation has.
 const STEPS_MAX: u64 = 1_000;
@@ -94,13 +96,20 @@ impl<'s> Case<'s> {
         let chosen = Selection::Ids(vec![self.id]);
         match self.operation {
             Claim => outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.map(drop),
-            Renew => outbox.renew(&self.claim.iter().map(held).collect::<Vec<_>>(), LEASE).await.map(drop),
+            Renew => outbox
+                .renew(&self.claim.iter().map(held).collect::<Vec<_>>(), LEASE)
+                .await
+                .map(drop),
             Deliver => outbox.settle(&to(Transition::Delivered)).await.map(drop),
             Retry => outbox.settle(&to(retry(LEASE))).await.map(drop),
             DeadLetter => outbox.settle(&to(dead())).await.map(drop),
             Release => {
                 let error = "the relay stops".into();
-                let released = Transition::Released { after: Duration::ZERO, reason: Reason::Interrupted, error };
+                let released = Transition::Released {
+                    after: Duration::ZERO,
+                    reason: Reason::Interrupted,
+                    error,
+                };
                 outbox.release(&to(released)).await.map(drop)
             }
             Discard => admin.discard(&chosen, 1).await.map(drop),
@@ -121,14 +130,19 @@ impl<'s> Case<'s> {
     async fn describe(&self) -> String {
         let topics = self.store.admin.stats().await.expect("stats");
         let is_paused = topics.iter().any(|topic| topic.paused);
-        let Some(shown) = self.store.admin.show(self.id).await.expect("show") else { return "gone".into() };
+        let Some(shown) = self.store.admin.show(self.id).await.expect("show") else {
+            return "gone".into();
+        };
         let row = shown.summary;
-        // The time from publishing until the message is due, or its lease ends, in steps of 15 seconds. The rounding
-        // allows up to ten seconds more on a busy machine.
+        // The time from publishing until the message is due, or its lease ends, in steps of 15
+        // seconds. The rounding allows up to ten seconds more on a busy machine.
         let due = (row.available_at_ms - row.created_at_ms + 5_000) / 15_000 * 15;
         let reason = row.reason.unwrap_or_default();
         let entries = shown.history.len();
-        format!("{} {} {} {reason:?} {due} {entries} {is_paused}", row.state, row.attempts, row.lapses)
+        format!(
+            "{} {} {} {reason:?} {due} {entries} {is_paused}",
+            row.state, row.attempts, row.lapses
+        )
     }
 }
 
@@ -156,7 +170,11 @@ async fn sweep(
     let before = case.describe().await;
     case.perform(&store.another_relay().await).await.expect("undisturbed it works");
     let after = case.describe().await;
-    assert_eq!(before == after, operation == Operation::Read, "{operation:?} changes something: {before}");
+    assert_eq!(
+        before == after,
+        operation == Operation::Read,
+        "{operation:?} changes something: {before}"
+    );
 
     for step in 0..STEPS_MAX {
         let case = Case::prepare(store, operation).await;
@@ -184,10 +202,12 @@ async fn sweep(
         }
         let mut ended = before.clone();
         for _ in 0..if store.options.url.starts_with("sqlite") { 1 } else { 50 } {
-            case.perform(&relay).await.unwrap_or_else(|error| panic!("{at}: the second try: {error}"));
+            case.perform(&relay)
+                .await
+                .unwrap_or_else(|error| panic!("{at}: the second try: {error}"));
             ended = case.describe().await;
-            // The server may not have noticed yet that the first connection is gone, so the second try skips the row
-            // that it has locked.
+            // The server may not have noticed yet that the first connection is gone, so the second
+            // try skips the row that it has locked.
             if ended != before || before == after {
                 break;
             }
@@ -204,7 +224,8 @@ async fn sweep(
 async fn on_postgres_an_operation_cut_off_anywhere_is_atomic_and_a_retry_completes_it() {
     let store = TestStore::postgres().await;
     let proxy = Proxy::for_postgres(TestPostgres::shared().socket_folder());
-    let database = store.options.url.trim_start_matches("postgres:///").split('?').next().expect("a name");
+    let database =
+        store.options.url.trim_start_matches("postgres:///").split('?').next().expect("a name");
     cut_everywhere(&store, &proxy, proxy.postgres_url(database)).await;
 }
 
@@ -218,7 +239,8 @@ async fn on_mysql_an_operation_cut_off_anywhere_is_atomic_and_a_retry_completes_
 
 async fn cut_everywhere(store: &TestStore, proxy: &Proxy, url: String) {
     let by = StoreOptions { url, notify: Notify::PollOnly, ..store.options.clone() };
-    let (of_requests, of_replies) = setting("OUTBOXD_SWEEP_BYTES").map_or(BYTES_A_STEP, |bytes| (bytes, bytes));
+    let (of_requests, of_replies) =
+        setting("OUTBOXD_SWEEP_BYTES").map_or(BYTES_A_STEP, |bytes| (bytes, bytes));
 
     let mut counts = Counts::default();
     for operation in OPERATIONS {
@@ -226,7 +248,9 @@ async fn cut_everywhere(store: &TestStore, proxy: &Proxy, url: String) {
         let replies: fn(u64) -> Behavior = |after_bytes| Behavior::SwallowReplies { after_bytes };
         for (fashion, bytes) in [(requests, of_requests), (replies, of_replies)] {
             let disturb = |step: Option<u64>| {
-                proxy.behave(step.map_or(Behavior::Forward, |step| fashion(bytes / 2 + step * bytes)));
+                proxy.behave(
+                    step.map_or(Behavior::Forward, |step| fashion(bytes / 2 + step * bytes)),
+                );
                 false
             };
             sweep(store, &by, operation, disturb, &mut counts).await;
@@ -247,7 +271,8 @@ async fn on_sqlite_an_operation_whose_system_calls_fail_is_atomic_and_a_retry_co
     for call in CALLS {
         let mut counts = Counts::default();
         for operation in OPERATIONS {
-            sweep(&store, &store.options, operation, |step| calls.fail(call, step), &mut counts).await;
+            sweep(&store, &store.options, operation, |step| calls.fail(call, step), &mut counts)
+                .await;
         }
         println!("{call:?}: {counts:?}");
         assert!(counts.undone + counts.unharmed > 0, "{call:?} never failed");

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use outboxd_client::testing::{
-    Expected, TestConnection, assert_not_published, assert_published, clear_outbox, create_outbox, published,
+    Expected, TestConnection, assert_not_published, assert_published, clear_outbox, create_outbox,
+    published,
 };
 use outboxd_client::{NewMessage, Outbox, OutboxDatabase, PublishError, publish};
 use outboxd_store::{Store, StoreOptions, migrate};
@@ -54,12 +55,20 @@ where
     assert_eq!(migrated.from, migrated.to);
     let store = Store::connect(&options).await.unwrap();
     let lanes = [crate::backend::lane("tëa", 10)];
-    let claimed = store.outbox.claim(&lanes, crate::backend::LEASE, crate::backend::LAPSES_MAX).await.unwrap();
+    let claimed = store
+        .outbox
+        .claim(&lanes, crate::backend::LEASE, crate::backend::LAPSES_MAX)
+        .await
+        .unwrap();
     assert_eq!(claimed.claims.len(), 1);
 
     let mut transaction = connection.begin().await.unwrap();
-    publish(&mut transaction, &outbox, NewMessage::binary("bytes", b"\0\xff", "a/b")).await.unwrap();
-    let binary = assert_published(&mut *transaction, &outbox, Expected::any().binary(b"\0\xff", "a/b")).await;
+    publish(&mut transaction, &outbox, NewMessage::binary("bytes", b"\0\xff", "a/b"))
+        .await
+        .unwrap();
+    let binary =
+        assert_published(&mut *transaction, &outbox, Expected::any().binary(b"\0\xff", "a/b"))
+            .await;
     assert_eq!((binary.bytes, binary.content_type.as_deref()), (Some(vec![0, 255]), Some("a/b")));
     assert_not_published(&mut *transaction, &outbox, Expected::any().binary(b"\0", "a/b")).await;
     transaction.commit().await.unwrap();
@@ -83,7 +92,11 @@ async fn the_helpers_work_on_mysql() {
 #[tokio::test]
 async fn the_helpers_work_on_sqlite() {
     let directory = tempfile::tempdir().unwrap();
-    helpers_work::<SqliteConnection>(format!("sqlite:{}?mode=rwc", directory.path().join("test.db").display())).await;
+    helpers_work::<SqliteConnection>(format!(
+        "sqlite:{}?mode=rwc",
+        directory.path().join("test.db").display()
+    ))
+    .await;
 }
 
 async fn in_memory() -> (SqliteConnection, Outbox) {
@@ -94,7 +107,10 @@ async fn with_an_order() -> (SqliteConnection, Outbox) {
     let (mut connection, outbox) = in_memory().await;
     create_outbox(&mut connection, &outbox).await.unwrap();
     let mut transaction = connection.begin().await.unwrap();
-    let message = NewMessage::from_json("orders.created", r#"{"lines": [{"n": 1, "sku": "tea"}], "note": null}"#);
+    let message = NewMessage::from_json(
+        "orders.created",
+        r#"{"lines": [{"n": 1, "sku": "tea"}], "note": null}"#,
+    );
     publish(&mut transaction, &outbox, message.key("k")).await.unwrap();
     transaction.commit().await.unwrap();
     (connection, outbox)
@@ -112,7 +128,9 @@ async fn objects_match_by_the_given_keys() {
         (json!({ "missing": null }), 0),
         (json!(null), 0),
     ] {
-        let found = published(&mut connection, &outbox, Expected::any().payload(payload.clone())).await.unwrap();
+        let found = published(&mut connection, &outbox, Expected::any().payload(payload.clone()))
+            .await
+            .unwrap();
         assert_eq!(found.len(), matches, "{payload}");
     }
 }
@@ -163,5 +181,8 @@ async fn a_table_of_the_application_is_left_alone() {
 
     let error = create_outbox(&mut connection, &outbox).await.unwrap_err();
 
-    assert!(error.to_string().starts_with("table \"outbox\" exists without \"outbox_versions\""), "{error}");
+    assert!(
+        error.to_string().starts_with("table \"outbox\" exists without \"outbox_versions\""),
+        "{error}"
+    );
 }

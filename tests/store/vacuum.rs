@@ -1,5 +1,5 @@
-//! The store vacuums its table when its own work has made enough rows dead, and leaves it alone if that is not worth it
-//! or not allowed.
+//! The store vacuums its table when its own work has made enough rows dead, and leaves it alone if
+//! that is not worth it or not allowed.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,8 @@ async fn wait_for_statement(connection: &mut PgConnection, before: &mut f64, wor
         "select max(extract(epoch from query_start))::float8 from pg_stat_activity where datname = current_database()
         and application_name = 'outboxd vacuum' and state = 'idle' and strpos(query, $1) > 0";
     loop {
-        let last: Option<f64> = sqlx::query_scalar(sql).bind(words).fetch_one(&mut *connection).await.expect("asked");
+        let last: Option<f64> =
+            sqlx::query_scalar(sql).bind(words).fetch_one(&mut *connection).await.expect("asked");
         if let Some(last) = last.filter(|last| last > before) {
             *before = last;
             return;
@@ -44,7 +45,10 @@ async fn purge(store: &TestStore, admin: &dyn OutboxAdmin, rows: u32) {
          select 'passed', '{{}}', 'delivered', now() from generate_series(1, {rows})"
     );
     store.execute(&sql).await.expect("filled");
-    assert_eq!(admin.purge(Finished::Delivered, Duration::ZERO, rows).await.expect("purged"), u64::from(rows));
+    assert_eq!(
+        admin.purge(Finished::Delivered, Duration::ZERO, rows).await.expect("purged"),
+        u64::from(rows)
+    );
 }
 
 /// Makes a store on a server without autovacuum, and a connection for queries.
@@ -97,7 +101,8 @@ async fn a_snapshot_that_keeps_dead_rows_does_not_cause_constant_vacuums() {
         alter table outbox set (fillfactor = 80)";
     store.execute(fill).await.expect("filled");
     let mut report = store.postgres_connection().await;
-    let mut snapshot = report.begin_with("begin isolation level repeatable read").await.expect("begun");
+    let mut snapshot =
+        report.begin_with("begin isolation level repeatable read").await.expect("begun");
     sqlx::query("select 1").execute(&mut *snapshot).await.expect("a snapshot");
 
     let mut last = 0.0;
@@ -143,7 +148,8 @@ async fn a_vacuuming_session_is_not_named_as_the_holder_of_a_snapshot() {
     let mut other = store.postgres_connection().await;
     let slow = "set application_name = 'slow vacuum'; set vacuum_cost_delay = 100; set vacuum_cost_limit = 1";
     sqlx::raw_sql(slow).execute(&mut other).await.expect("set");
-    let vacuuming = tokio::spawn(async move { sqlx::raw_sql("vacuum shop.outbox").execute(&mut other).await });
+    let vacuuming =
+        tokio::spawn(async move { sqlx::raw_sql("vacuum shop.outbox").execute(&mut other).await });
     let runs = "select count(*) from pg_stat_progress_vacuum where datname = current_database()";
     let deadline = Instant::now() + Duration::from_secs(60);
     while sqlx::query_scalar::<_, i64>(runs).fetch_one(&mut connection).await.expect("asked") == 0 {
@@ -172,7 +178,8 @@ async fn a_role_that_does_not_own_the_table_keeps_working_and_runs_no_vacuum() {
         .await
         .expect("granted");
     let url = store.options.url.replace("user=postgres", "user=vacuum_guest");
-    let guest = Store::connect(&StoreOptions { url, ..store.options.clone() }).await.expect("connected");
+    let guest =
+        Store::connect(&StoreOptions { url, ..store.options.clone() }).await.expect("connected");
 
     purge(&store, &*guest.admin, THRESHOLD).await;
     wait_for_statement(&mut connection, &mut 0.0, SIZE_QUERY).await;
@@ -182,7 +189,8 @@ async fn a_role_that_does_not_own_the_table_keeps_working_and_runs_no_vacuum() {
 
     assert_eq!(vacuums(&mut connection).await, 0);
     store.publish_one(draft(TOPIC)).await;
-    let claims = guest.outbox.claim(&[crate::backend::lane(TOPIC, 1)], crate::backend::LEASE, 3).await;
+    let claims =
+        guest.outbox.claim(&[crate::backend::lane(TOPIC, 1)], crate::backend::LEASE, 3).await;
     assert_eq!(claims.expect("claimed").claims.len(), 1);
     let log = outboxd_test_support::postgres::TestPostgres::shared().log();
     assert!(!log.contains("permission denied to vacuum"));

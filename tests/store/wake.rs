@@ -158,7 +158,10 @@ async fn a_busy_relay_unregisters_and_is_not_notified() {
     while tokio::time::timeout(Duration::from_millis(300), other.recv()).await.is_ok() {}
 
     store.publish(vec![draft(TOPIC); 3]).await;
-    assert!(tokio::time::timeout(Duration::from_millis(300), other.recv()).await.is_err(), "nobody sleeps");
+    assert!(
+        tokio::time::timeout(Duration::from_millis(300), other.recv()).await.is_err(),
+        "nobody sleeps"
+    );
 }
 
 #[tokio::test]
@@ -196,7 +199,10 @@ async fn a_transaction_notifies_once_and_a_delayed_message_does_not_notify() {
     other.listen(&store.options.table.channel()).await.unwrap();
 
     store.publish_one(draft(TOPIC).delay(LONG)).await;
-    assert!(tokio::time::timeout(Duration::from_millis(300), other.recv()).await.is_err(), "it is not due");
+    assert!(
+        tokio::time::timeout(Duration::from_millis(300), other.recv()).await.is_err(),
+        "it is not due"
+    );
     store.publish(vec![draft(TOPIC); 500]).await;
 
     tokio::time::timeout(LONG, other.recv()).await.expect("notified").unwrap();
@@ -248,7 +254,9 @@ async fn a_producer_that_may_not_even_see_the_schema_wakes_a_relay() {
         .await
         .unwrap();
     let mut connection =
-        sqlx::PgConnection::connect(&store.options.url.replace("user=postgres", "user=stranger")).await.unwrap();
+        sqlx::PgConnection::connect(&store.options.url.replace("user=postgres", "user=stranger"))
+            .await
+            .unwrap();
     drain_notifications(&store).await;
     until_a_relay_is_idle(&store).await;
 
@@ -266,9 +274,14 @@ async fn a_producer_that_may_not_even_see_the_schema_wakes_a_relay() {
 async fn a_producer_that_may_only_insert_wakes_a_relay() {
     let store = TestStore::postgres().await;
     store.execute("create role producer login").await.unwrap();
-    store.execute("grant usage on schema shop to producer; grant insert on outbox to producer").await.unwrap();
+    store
+        .execute("grant usage on schema shop to producer; grant insert on outbox to producer")
+        .await
+        .unwrap();
     let mut connection =
-        sqlx::PgConnection::connect(&store.options.url.replace("user=postgres", "user=producer")).await.unwrap();
+        sqlx::PgConnection::connect(&store.options.url.replace("user=postgres", "user=producer"))
+            .await
+            .unwrap();
     drain_notifications(&store).await;
     until_a_relay_is_idle(&store).await;
 
@@ -287,11 +300,15 @@ async fn a_role_with_the_documented_privileges_publishes_by_client_and_by_sql() 
     let (grant, _) = grant.split_once('`').expect("its end");
     let store = TestStore::postgres().await;
     store
-        .execute(&format!("create role seller login; grant usage on schema shop to seller; {grant} to seller"))
+        .execute(&format!(
+            "create role seller login; grant usage on schema shop to seller; {grant} to seller"
+        ))
         .await
         .unwrap();
     let mut connection =
-        sqlx::PgConnection::connect(&store.options.url.replace("user=postgres", "user=seller")).await.unwrap();
+        sqlx::PgConnection::connect(&store.options.url.replace("user=postgres", "user=seller"))
+            .await
+            .unwrap();
 
     let outbox = outboxd_client::Outbox::of(store.options.table.clone());
     let message = || outboxd_client::NewMessage::from_json(TOPIC, "{}").dedup_key("order-7");
@@ -315,7 +332,10 @@ async fn a_role_with_the_documented_privileges_publishes_by_client_and_by_sql() 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "compares times, which needs a quiet machine; tests/long runs it"]
 async fn publishing_beside_a_busy_relay_does_not_notify_in_every_commit() {
-    let slices = std::env::var("OUTBOXD_BENCH_SLICES").ok().and_then(|slices| slices.parse().ok()).unwrap_or(3);
+    let slices = std::env::var("OUTBOXD_BENCH_SLICES")
+        .ok()
+        .and_then(|slices| slices.parse().ok())
+        .unwrap_or(3);
     for count in [16, 64] {
         // Neighbours on the machine may slow one slice; a NOTIFY in every commit slows all of them.
         let mut ratio = 0.0f64;
@@ -337,7 +357,8 @@ async fn relative_commit_rate(count: usize, slices: usize) -> f64 {
     let stores = [TestStore::postgres().await, TestStore::postgres().await];
     stores[1].execute("drop trigger outboxd_wake on outbox").await.unwrap();
     let end = CancellationToken::new();
-    let relays = stores.each_ref().map(|store| tokio::spawn(claim_until(store.outbox.clone(), end.clone())));
+    let relays =
+        stores.each_ref().map(|store| tokio::spawn(claim_until(store.outbox.clone(), end.clone())));
     let mut arms = Vec::new();
     for store in &stores {
         arms.push(Producers::connect(&store.options.url, count).await);
@@ -362,7 +383,10 @@ async fn relative_commit_rate(count: usize, slices: usize) -> f64 {
         let claimed = relay.await.unwrap();
         assert!(claimed > 0, "the relay was at work");
     }
-    println!("{count} producers: {with:.0} commits/s with the wake, {without:.0} without: {:.2}", with / without);
+    println!(
+        "{count} producers: {with:.0} commits/s with the wake, {without:.0} without: {:.2}",
+        with / without
+    );
     with / without
 }
 
@@ -419,8 +443,10 @@ async fn a_relay_that_is_woken_for_other_relays_messages_asks_for_no_notificatio
     let store = TestStore::postgres().await;
     drain_notifications(&store).await;
     until_a_relay_is_idle(&store).await;
-    let notify =
-        format!("select pg_notify('{}', n::text) from generate_series(1, 50) as n", store.options.table.channel());
+    let notify = format!(
+        "select pg_notify('{}', n::text) from generate_series(1, 50) as n",
+        store.options.table.channel()
+    );
     let deadline = Instant::now() + Duration::from_secs(60);
 
     while idle_relays(&store).await > 0 {

@@ -62,7 +62,8 @@ pub struct ActionRequest {
     pub topic: Option<String>,
     /// Short for `where.reason`.
     pub reason: Option<String>,
-    /// Selects the messages of every topic. It is required without a filter, so that an empty request changes nothing.
+    /// Selects the messages of every topic. It is required without a filter, so that an empty
+    /// request changes nothing.
     #[serde(default)]
     pub all: bool,
     #[serde(default, rename = "where", deserialize_with = "deserialize_filters")]
@@ -73,7 +74,8 @@ pub struct ActionRequest {
     /// Also redrives dead letters whose expiry has passed.
     #[serde(default)]
     pub include_expired: bool,
-    /// Makes a discard follow an event's ID, key or topic to its subscribers and endpoints, as the other actions do.
+    /// Makes a discard follow an event's ID, key or topic to its subscribers and endpoints, as the
+    /// other actions do.
     #[serde(default)]
     pub include_recipients: bool,
     /// Counts the messages and changes nothing.
@@ -82,7 +84,8 @@ pub struct ActionRequest {
     /// Adds `selection` to the response of a dry run.
     #[serde(default)]
     pub with_selection: bool,
-    /// The `selection` from a dry run of the same request. Only messages that the dry run counted are changed.
+    /// The `selection` from a dry run of the same request. Only messages that the dry run counted
+    /// are changed.
     pub selection: Option<String>,
 }
 
@@ -95,7 +98,9 @@ pub enum FilterValue {
 }
 
 /// Reads an object as a list, because a map would drop a filter whose name is repeated.
-pub fn deserialize_filters<'de, D: Deserializer<'de>>(object: D) -> Result<Vec<(String, FilterValue)>, D::Error> {
+pub fn deserialize_filters<'de, D: Deserializer<'de>>(
+    object: D,
+) -> Result<Vec<(String, FilterValue)>, D::Error> {
     struct FiltersVisitor;
 
     impl<'de> Visitor<'de> for FiltersVisitor {
@@ -129,15 +134,18 @@ pub fn filters_schema() -> Object {
 pub struct ActionResult {
     #[serde(flatten)]
     pub done: Done,
-    /// Messages that were counted but not changed, because they were locked or no longer matched. Omitted if zero.
+    /// Messages that were counted but not changed, because they were locked or no longer matched.
+    /// Omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub skipped: u64,
     #[serde(flatten)]
     pub caveats: Caveats,
-    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends them. Omitted if zero.
+    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends
+    /// them. Omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub in_doubt_skipped: u64,
-    /// The plugins and tenants whose messages only `include_recipients` would discard. Omitted if there are none.
+    /// The plugins and tenants whose messages only `include_recipients` would discard. Omitted if
+    /// there are none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub left_out: BTreeSet<String>,
 }
@@ -155,9 +163,17 @@ pub struct PreparedAction {
 
 impl ActionRequest {
     /// Validates the request and selects its messages. It changes nothing.
-    pub async fn prepare(&self, admin: &Admin, action: Action) -> Result<PreparedAction, RequestError> {
-        let previewed: Option<Selected> =
-            self.selection.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
+    pub async fn prepare(
+        &self,
+        admin: &Admin,
+        action: Action,
+    ) -> Result<PreparedAction, RequestError> {
+        let previewed: Option<Selected> = self
+            .selection
+            .as_deref()
+            .map(str::parse)
+            .transpose()
+            .map_err(RequestError::BadRequest)?;
         // A filter such as `since=2h` must mean the same as in the preview, so it uses that time.
         let at_ms = previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms);
         let mut plan = self.plan(admin, action, at_ms).await?;
@@ -202,13 +218,15 @@ impl ActionRequest {
             // A caller may know a copy by the ID that its target saw, which is not that of its row.
             Plan::of_ids(action, row_ids(&*admin.store, &ids).await?)
         } else if has_filter {
-            Plan::matching(action, &terms, at_ms, &admin.handlers.routing()).map_err(RequestError::BadRequest)?
+            Plan::matching(action, &terms, at_ms, &admin.handlers.routing())
+                .map_err(RequestError::BadRequest)?
         } else {
             return invalid("no messages are selected; pass ids, a filter or all");
         };
         let rate = self.rate.as_deref().unwrap_or(RATE_DEFAULT);
         // The spacing is the interval between two redriven messages.
-        plan.spacing = spacing(rate).map_err(|why| RequestError::BadRequest(format!("rate {rate:?}: {why}")))?;
+        plan.spacing = spacing(rate)
+            .map_err(|why| RequestError::BadRequest(format!("rate {rate:?}: {why}")))?;
         plan.include_expired |= self.include_expired;
         Ok(plan)
     }
@@ -217,7 +235,8 @@ impl ActionRequest {
     pub fn terms(&self) -> Result<Terms, RequestError> {
         // An empty value usually comes from an unset variable in a script. Treating it as "any"
         // would change too many messages.
-        let empty_error = |name: &str| Err(RequestError::BadRequest(format!("{name} is empty; give it a value")));
+        let empty_error =
+            |name: &str| Err(RequestError::BadRequest(format!("{name} is empty; give it a value")));
         let mut pairs: Vec<(&str, String)> = Vec::new();
         for (name, value) in [("topic", &self.topic), ("reason", &self.reason)] {
             match value.as_deref() {
@@ -236,9 +255,15 @@ impl ActionRequest {
                 FilterValue::Flag(flag) if name == "failed" || name == "in_doubt" => {
                     pairs.push((name, flag.to_string()))
                 }
-                FilterValue::Flag(_) => return Err(RequestError::BadRequest(format!("where.{name} must be a string"))),
-                FilterValue::Several(values) if values.is_empty() => return empty_error(&format!("where.{name}")),
-                FilterValue::Several(values) => pairs.extend(values.iter().map(|value| (name.as_str(), value.clone()))),
+                FilterValue::Flag(_) => {
+                    return Err(RequestError::BadRequest(format!("where.{name} must be a string")));
+                }
+                FilterValue::Several(values) if values.is_empty() => {
+                    return empty_error(&format!("where.{name}"));
+                }
+                FilterValue::Several(values) => {
+                    pairs.extend(values.iter().map(|value| (name.as_str(), value.clone())))
+                }
             }
         }
         Ok(pairs.into_iter().collect())
@@ -246,9 +271,14 @@ impl ActionRequest {
 }
 
 impl PreparedAction {
-    pub async fn carry_out(&self, admin: &Admin, operator: &Person) -> Result<ActionResult, RequestError> {
+    pub async fn carry_out(
+        &self,
+        admin: &Admin,
+        operator: &Person,
+    ) -> Result<ActionResult, RequestError> {
         let ignore_progress = |_: u64| {};
-        let done = self.plan.carry_out(&*admin.store, &self.selected, operator, &ignore_progress).await?;
+        let done =
+            self.plan.carry_out(&*admin.store, &self.selected, operator, &ignore_progress).await?;
         let skipped = (self.previewed_count as u64).saturating_sub(done.changed);
         Ok(ActionResult {
             done,
@@ -289,13 +319,19 @@ pub async fn act_on_topic(
     let routing = admin.handlers.routing();
     let changed = match action {
         TopicAction::Pause => pauses::pause_topic(&*admin.store, operator, topic, &routing).await?,
-        TopicAction::Resume => pauses::resume_topic(&*admin.store, operator, topic, &routing).await?,
+        TopicAction::Resume => {
+            pauses::resume_topic(&*admin.store, operator, topic, &routing).await?
+        }
     };
     admin.snapshot.rcu(|last| {
         let mut snapshot = Snapshot { changed_at: Some(Instant::now()), ..Snapshot::clone(last) };
         match snapshot.topics.iter_mut().find(|stats| stats.topic == topic) {
             Some(stats) => stats.paused = paused,
-            None if paused => snapshot.topics.push(TopicStats { topic: topic.into(), paused, ..TopicStats::default() }),
+            None if paused => snapshot.topics.push(TopicStats {
+                topic: topic.into(),
+                paused,
+                ..TopicStats::default()
+            }),
             None => {}
         }
         Arc::new(snapshot)
@@ -317,13 +353,17 @@ pub async fn act_on_plugin(
             let plugin = find_plugin(name, &routing).map_err(RequestError::BadRequest)?;
             pauses::pause_plugin(&*admin.store, operator, plugin).await?
         }
-        TopicAction::Resume => pauses::resume_plugin(&*admin.store, operator, name, &routing).await?,
+        TopicAction::Resume => {
+            pauses::resume_plugin(&*admin.store, operator, name, &routing).await?
+        }
     };
     if let Ok(fresh_stats) = admin.store.bounded_stats().await {
         admin.snapshot.rcu(|last| {
-            let mut snapshot = Snapshot { changed_at: Some(Instant::now()), ..Snapshot::clone(last) };
+            let mut snapshot =
+                Snapshot { changed_at: Some(Instant::now()), ..Snapshot::clone(last) };
             for stats in &mut snapshot.topics {
-                stats.paused = fresh_stats.iter().any(|fresh| fresh.paused && fresh.topic == stats.topic);
+                stats.paused =
+                    fresh_stats.iter().any(|fresh| fresh.paused && fresh.topic == stats.topic);
             }
             Arc::new(snapshot)
         });

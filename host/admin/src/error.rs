@@ -21,12 +21,14 @@ impl RequestError {
         match self {
             RequestError::BadRequest(_) => StatusCode::BAD_REQUEST,
             RequestError::NotFound(_) => StatusCode::NOT_FOUND,
-            RequestError::Store(ChangeError { error: StoreError::Unavailable(_) | StoreError::Locked(_), .. }) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            RequestError::Store(ChangeError { error: StoreError::Broken(_) | StoreError::Refused(_), .. }) => {
-                StatusCode::INTERNAL_SERVER_ERROR
-            }
+            RequestError::Store(ChangeError {
+                error: StoreError::Unavailable(_) | StoreError::Locked(_),
+                ..
+            }) => StatusCode::SERVICE_UNAVAILABLE,
+            RequestError::Store(ChangeError {
+                error: StoreError::Broken(_) | StoreError::Refused(_),
+                ..
+            }) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 

@@ -39,7 +39,9 @@ pub fn fleet_router(fleet: FleetAdmin) -> Router {
     };
     let routes = Routes {
         single_outbox: ui::router(fleet.relay()).merge(api::router()),
-        several_outboxes: ui::fleet::router(fleet.relay()).nest("/api", api::fleet::router()).with_state(fleet.clone()),
+        several_outboxes: ui::fleet::router(fleet.relay())
+            .nest("/api", api::fleet::router())
+            .with_state(fleet.clone()),
         error_page: ui::fleet::error_router(fleet.relay()),
         fleet: fleet.clone(),
     };
@@ -61,7 +63,8 @@ async fn metrics(State(fleet): State<FleetAdmin>) -> String {
 }
 
 async fn ready(State(fleet): State<FleetAdmin>) -> (StatusCode, String) {
-    let all_have_errors = fleet.outboxes.select(None).outboxes.iter().all(|outbox| outbox.error().is_some());
+    let all_have_errors =
+        fleet.outboxes.select(None).outboxes.iter().all(|outbox| outbox.error().is_some());
     let problem = all_have_errors.then(|| "no outbox works; see the relay's log".into());
     crate::readiness(problem, &*fleet.handlers, &(fleet.plugins)())
 }
@@ -95,7 +98,9 @@ impl Routes {
         let outbox = name.as_deref().and_then(|name| self.fleet.outboxes.get(name));
         let router = match &outbox {
             Some(outbox) if !lists_outboxes => {
-                let unavailable = |why: &String| StoreError::Unavailable(format!("outbox {}: {why}", outbox.name));
+                let unavailable = |why: &String| {
+                    StoreError::Unavailable(format!("outbox {}: {why}", outbox.name))
+                };
                 let admin = outbox.admin.as_ref().map_err(unavailable)?;
                 // An outbox of another environment may be read, but not changed.
                 admin.check_environment(request.method())?;
@@ -111,7 +116,8 @@ impl Routes {
                 if let Some(outbox) = &outbox {
                     selection.outboxes = vec![outbox.clone()];
                 }
-                let matches_nothing = selection.outboxes.is_empty() && selection.discovery_errors.is_empty();
+                let matches_nothing =
+                    selection.outboxes.is_empty() && selection.discovery_errors.is_empty();
                 if matches_nothing && let Some(name) = &name {
                     return Err(RequestError::NotFound(format!("there is no outbox {name:?}")));
                 }
@@ -125,6 +131,9 @@ impl Routes {
 }
 
 fn without_outbox(uri: &Uri) -> Uri {
-    let pairs = uri.query().unwrap_or_default().split('&').filter(|pair| !pair.starts_with("outbox="));
-    format!("{}?{}", uri.path(), Vec::from_iter(pairs).join("&")).parse().unwrap_or_else(|_| uri.clone())
+    let pairs =
+        uri.query().unwrap_or_default().split('&').filter(|pair| !pair.starts_with("outbox="));
+    format!("{}?{}", uri.path(), Vec::from_iter(pairs).join("&"))
+        .parse()
+        .unwrap_or_else(|_| uri.clone())
 }

@@ -118,14 +118,17 @@ impl Admin {
             let is_plugin = (self.plugins)().iter().any(|plugin| plugin.name == name);
             is_plugin.then_some(name)
         };
-        let Some(story) = Story::load(&*self.store, id, plugin_of_topic).await? else { return Ok(None) };
+        let Some(story) = Story::load(&*self.store, id, plugin_of_topic).await? else {
+            return Ok(None);
+        };
         FullStory::load(&*self.store, id, story, &self.event_types()).await.map(Some)
     }
 }
 
 /// Routes that are served until the database has responded and the first plugin is live.
 pub fn starting(metrics: PrometheusHandle) -> Router {
-    const STARTING: &str = "not ready: the relay is starting; it waits for the database or loads plugins\n";
+    const STARTING: &str =
+        "not ready: the relay is starting; it waits for the database or loads plugins\n";
     Router::new()
         .route("/healthz", get(healthy))
         // There are no plugins and no problems to report yet.
@@ -169,7 +172,11 @@ async fn ready(State(admin): State<Admin>) -> (StatusCode, String) {
 
 /// Builds the response of `/readyz`. `problem` is the reason why the relay cannot deliver from its
 /// outboxes, if there is one.
-fn readiness(problem: Option<String>, handlers: &dyn Handlers, plugins: &[PluginInfo]) -> (StatusCode, String) {
+fn readiness(
+    problem: Option<String>,
+    handlers: &dyn Handlers,
+    plugins: &[PluginInfo],
+) -> (StatusCode, String) {
     // A plugin can be loaded without being live, for example while a leftover override in
     // `outboxd.toml` blocks it.
     let are_all_blocked = !plugins.is_empty() && !plugins.iter().any(PluginInfo::is_live);

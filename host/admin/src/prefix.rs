@@ -11,7 +11,8 @@ use tower_service::Service as _;
 /// The first path segments of the routes. They are not allowed as a prefix, because the route could
 /// then no longer be requested without the prefix.
 const ROUTES: [&str; 12] = [
-    "api", "assets", "changes", "confirm", "do", "failures", "healthz", "keys", "messages", "metrics", "readyz", "try",
+    "api", "assets", "changes", "confirm", "do", "failures", "healthz", "keys", "messages",
+    "metrics", "readyz", "try",
 ];
 
 /// A path such as `/outbox`, without a trailing slash. The default is empty.
@@ -25,7 +26,8 @@ impl FromStr for Prefix {
         let path = text.strip_suffix('/').unwrap_or(text);
         let is_valid_segment = |segment: &str| {
             let is_empty_or_dots = segment.trim_matches('.').is_empty();
-            !is_empty_or_dots && segment.chars().all(|char| char.is_ascii_alphanumeric() || "-._~".contains(char))
+            !is_empty_or_dots
+                && segment.chars().all(|char| char.is_ascii_alphanumeric() || "-._~".contains(char))
         };
         match path.strip_prefix('/') {
             _ if path.is_empty() => Ok(Prefix::default()),
@@ -33,9 +35,9 @@ impl FromStr for Prefix {
                 Err(format!("{text:?} is one of outboxd's own paths; choose another"))
             }
             Some(segments) if segments.split('/').all(is_valid_segment) => Ok(Prefix(path.into())),
-            _ => {
-                Err(format!("{text:?} is not a path such as \"/outbox\"; use letters, digits and -._~ between slashes"))
-            }
+            _ => Err(format!(
+                "{text:?} is not a path such as \"/outbox\"; use letters, digits and -._~ between slashes"
+            )),
         }
     }
 }
@@ -52,13 +54,15 @@ impl Prefix {
     pub fn mount(&self, router: Router) -> Router {
         let prefix = self.0.clone();
         Router::new().fallback(move |mut request: Request| async move {
-            let requested = request.uri().path_and_query().map_or("/", |requested| requested.as_str());
+            let requested =
+                request.uri().path_and_query().map_or("/", |requested| requested.as_str());
             let path = match requested.strip_prefix(&prefix) {
                 // Relative links only resolve below the prefix if it ends with a slash, so
                 // `/outbox` redirects to `./outbox/`.
                 Some(rest) if rest.is_empty() || rest.starts_with('?') => {
                     let last_segment = prefix.rsplit('/').next().unwrap_or_default();
-                    return Redirect::permanent(&format!("./{last_segment}/{rest}")).into_response();
+                    return Redirect::permanent(&format!("./{last_segment}/{rest}"))
+                        .into_response();
                 }
                 Some(rest) if rest.starts_with('/') => rest,
                 _ => requested,
@@ -79,10 +83,21 @@ mod tests {
 
     #[test]
     fn a_prefix_is_a_plain_path_that_hides_no_route() {
-        for (text, shown) in [("/", "/"), ("", "/"), ("/outbox/", "/outbox"), ("/api/outbox-1.0", "/api/outbox-1.0")] {
+        for (text, shown) in
+            [("/", "/"), ("", "/"), ("/outbox/", "/outbox"), ("/api/outbox-1.0", "/api/outbox-1.0")]
+        {
             assert_eq!(text.parse::<Prefix>().unwrap().to_string(), shown);
         }
-        for text in ["outbox", "https://a.example/outbox", "//a", "/a/../b", "/a b", "/a?b", "/api", "/metrics/"] {
+        for text in [
+            "outbox",
+            "https://a.example/outbox",
+            "//a",
+            "/a/../b",
+            "/a b",
+            "/a?b",
+            "/api",
+            "/metrics/",
+        ] {
             assert!(text.parse::<Prefix>().unwrap_err().contains(text), "{text}");
         }
     }

@@ -102,7 +102,8 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
         }
         // The relay listens for the database's notifications of new messages. An idle outbox's
         // snapshot doesn't follow that connection, so the store's current status overrides it.
-        let has_not_reconnected = snapshot.listening == Listening::Lost && admin.store.listening() != Listening::Yes;
+        let has_not_reconnected =
+            snapshot.listening == Listening::Lost && admin.store.listening() != Listening::Yes;
         if has_not_reconnected || admin.store.listening() == Listening::Lost {
             add(
                 "notifications",
@@ -115,12 +116,18 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
             let consequence = "The database cannot remove deleted rows and gets slower.";
             let age_and_holder = oldest_transaction.told();
             // This kind is named after the transaction's MVCC snapshot, not the cached status.
-            add("snapshot", &format!("{consequence} A transaction has been kept open {age_and_holder}"));
+            add(
+                "snapshot",
+                &format!("{consequence} A transaction has been kept open {age_and_holder}"),
+            );
         }
         problems.extend(from_reports(&admin.recent.reports));
     } else {
         // Everything else in the outbox fails for the same reason, so only the cause is listed.
-        add("database", "The database is unavailable or read-only. The numbers are from the last count.");
+        add(
+            "database",
+            "The database is unavailable or read-only. The numbers are from the last count.",
+        );
     }
     problems.extend(of_topics(&snapshot.topics, |topic| TopicFacts::of(admin, topic)));
     problems
@@ -128,13 +135,20 @@ pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
 
 /// Lists the problems that belong to no outbox: those of brokers, plugins, shared limits and the
 /// process's own tasks.
-pub(crate) fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], brokers: &Brokers) -> Vec<RelayProblem> {
+pub(crate) fn of_process(
+    handlers: &Arc<dyn Handlers>,
+    plugins: &[PluginInfo],
+    brokers: &Brokers,
+) -> Vec<RelayProblem> {
     let down = brokers.list().into_iter().filter(|broker| broker.error.is_some());
     let down = down.map(|broker| {
-        RelayProblem::new("broker", format!("Broker {} is unavailable.", broker.name)).with_page("/#brokers")
+        RelayProblem::new("broker", format!("Broker {} is unavailable.", broker.name))
+            .with_page("/#brokers")
     });
     let mut problems = Vec::from_iter(down);
-    let mut add = |kind, message: String| problems.push(RelayProblem::new(kind, message).with_page("/#plugins"));
+    let mut add = |kind, message: String| {
+        problems.push(RelayProblem::new(kind, message).with_page("/#plugins"))
+    };
     if plugins.is_empty() {
         add("plugin", "This relay has no plugins.".into());
     }
@@ -149,7 +163,10 @@ pub(crate) fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], b
         if let Some(Bottleneck::Shared { name, problem: Some(_) }) = &status.waits_for {
             add(
                 "shared-limit",
-                format!("Plugin {} starts nothing, because its shared limit {name} is unavailable.", status.plugin),
+                format!(
+                    "Plugin {} starts nothing, because its shared limit {name} is unavailable.",
+                    status.plugin
+                ),
             );
         }
     }
@@ -159,12 +176,16 @@ pub(crate) fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], b
 
 /// Converts the failures that background tasks have reported.
 fn from_reports(reports: &Reports) -> impl Iterator<Item = RelayProblem> {
-    reports.current().into_iter().map(|(kind, problem)| RelayProblem::new(kind, sentence(&problem) + "."))
+    reports
+        .current()
+        .into_iter()
+        .map(|(kind, problem)| RelayProblem::new(kind, sentence(&problem) + "."))
 }
 
 /// Lists the problems that follow from the topics' counts.
 pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<RelayProblem> {
-    let mut problems = Vec::from_iter(all.iter().flat_map(|stats| of_topic(stats, facts(&stats.topic))));
+    let mut problems =
+        Vec::from_iter(all.iter().flat_map(|stats| of_topic(stats, facts(&stats.topic))));
     // Discarded messages are dead too. With very many dead messages, their counts are estimates.
     if TopicStats::are_dead_estimated(all) && all.iter().all(|stats| stats.dead_letters() == 0) {
         let message = "So many messages are discarded that the count may miss dead letters. Purge the discarded ones.";
@@ -174,7 +195,8 @@ pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<
 }
 
 fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
-    let page_link = |path: &str, state| link(path, &[("topic", Some(&stats.topic)), ("state", state)]);
+    let page_link =
+        |path: &str, state| link(path, &[("topic", Some(&stats.topic)), ("state", state)]);
     // A producer's topic can look like a fan-out topic, so the name alone doesn't decide.
     let copy_topic = if facts.has_copies { CopyTopic::parse(&stats.topic) } else { None };
     let subject = match copy_topic {
@@ -209,7 +231,8 @@ fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
     }
     // `last_error` may come from a dead message. It is from an unfinished one if such a message is
     // known to have failed, or if the topic has no dead messages.
-    let has_unfinished_failure = stats.last_error.is_some() && (facts.has_failed || stats.dead == 0);
+    let has_unfinished_failure =
+        stats.last_error.is_some() && (facts.has_failed || stats.dead == 0);
     if stats.dead_letters() > 0 {
         add(
             "dead-letters",
@@ -217,7 +240,11 @@ fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
             page_link("/failures", None),
         );
     } else if unfinished > 0 && has_unfinished_failure {
-        add("failing", "has failed messages that are waiting for a retry", page_link("/failures", None));
+        add(
+            "failing",
+            "has failed messages that are waiting for a retry",
+            page_link("/failures", None),
+        );
     }
     problems
 }

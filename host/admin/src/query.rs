@@ -17,7 +17,10 @@ pub struct Fields(Vec<(String, String)>);
 impl Fields {
     /// Leaves out empty values, which a form sends for fields that were not filled in.
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.as_str(), value.as_str()))
+        self.0
+            .iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     pub fn get_all(&self, name: &str) -> Vec<String> {
@@ -33,7 +36,9 @@ impl Fields {
     /// ignored, and match everything. `_` is always allowed, because clients add it to bypass
     /// caches.
     pub fn reject_unknown(&self, allowed: &[&[&str]]) -> Result<(), RequestError> {
-        self.pairs().filter(|(name, _)| *name != "_").try_for_each(|(name, _)| check_name(name, &allowed.concat()))
+        self.pairs()
+            .filter(|(name, _)| *name != "_")
+            .try_for_each(|(name, _)| check_name(name, &allowed.concat()))
     }
 
     /// Returns the message filters among the fields, as the operator typed them.
@@ -57,15 +62,21 @@ impl Fields {
     pub fn period(&self) -> Result<Period, RequestError> {
         let Some(word) = self.get("period") else { return Ok(Period::Hour) };
         let period = Period::ALL.into_iter().find(|period| period.as_str() == word);
-        period.ok_or_else(|| RequestError::BadRequest(format!("period {word:?} is not one of hour, day")))
+        period.ok_or_else(|| {
+            RequestError::BadRequest(format!("period {word:?} is not one of hour, day"))
+        })
     }
 }
 
 pub fn check_name(name: &str, allowed: &[&str]) -> Result<(), RequestError> {
     match allowed {
         _ if allowed.contains(&name) => Ok(()),
-        [] => Err(RequestError::BadRequest(format!("{name:?} is not supported: this URL takes no parameters"))),
-        _ => Err(RequestError::BadRequest(format!("{name:?} is not one of {}", allowed.join(", ")))),
+        [] => Err(RequestError::BadRequest(format!(
+            "{name:?} is not supported: this URL takes no parameters"
+        ))),
+        _ => {
+            Err(RequestError::BadRequest(format!("{name:?} is not one of {}", allowed.join(", "))))
+        }
     }
 }
 
@@ -83,7 +94,8 @@ pub struct KeysQuery {
 
 impl KeysQuery {
     pub fn filter(&self) -> Result<KeyFilter, RequestError> {
-        let state = self.state.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
+        let state =
+            self.state.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
         Ok(KeyFilter { topic: self.topic.clone(), state })
     }
 }

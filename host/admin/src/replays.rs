@@ -11,7 +11,9 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::Admin;
-use crate::actions::{ActionRequest, FilterValue, MESSAGES_MAX, deserialize_filters, filters_schema};
+use crate::actions::{
+    ActionRequest, FilterValue, MESSAGES_MAX, deserialize_filters, filters_schema,
+};
 use crate::error::RequestError;
 use crate::operations::act::{RATE_DEFAULT, spacing};
 use crate::operations::actor::Person;
@@ -31,7 +33,8 @@ pub struct ReplayRequest {
     pub ids: Vec<String>,
     /// Short for `where.topic`.
     pub topic: Option<String>,
-    /// Selects every delivered message. It is required without a filter, so that an empty request sends nothing.
+    /// Selects every delivered message. It is required without a filter, so that an empty request
+    /// sends nothing.
     #[serde(default)]
     pub all: bool,
     #[serde(default, rename = "where", deserialize_with = "deserialize_filters")]
@@ -60,7 +63,8 @@ pub struct ReplayRequest {
     /// Adds `selection` to the response of a dry run.
     #[serde(default)]
     pub with_selection: bool,
-    /// The `selection` from a dry run of the same request. Only messages that the dry run counted are sent.
+    /// The `selection` from a dry run of the same request. Only messages that the dry run counted
+    /// are sent.
     pub selection: Option<String>,
 }
 
@@ -82,8 +86,12 @@ pub struct PreparedReplay {
 impl ReplayRequest {
     /// Validates the request and selects its messages. It changes nothing.
     pub async fn prepare(self, admin: &Admin) -> Result<PreparedReplay, RequestError> {
-        let previewed: Option<Selected> =
-            self.selection.as_deref().map(str::parse).transpose().map_err(RequestError::BadRequest)?;
+        let previewed: Option<Selected> = self
+            .selection
+            .as_deref()
+            .map(str::parse)
+            .transpose()
+            .map_err(RequestError::BadRequest)?;
         // A filter such as `since=2h` must mean the same as in the preview, so it uses that time.
         let at_ms = previewed.as_ref().map_or_else(now_ms, |previewed| previewed.at_ms);
         let missed = self.missed;
@@ -91,8 +99,9 @@ impl ReplayRequest {
         let mut request = self.into_request()?;
         // A subscriber's target sees a different ID than the copy's row has. Accept either.
         request.ids = row_ids(&*admin.store, &request.ids).await?;
-        let mut replay =
-            Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms).await?.with_types(admin.event_types());
+        let mut replay = Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms)
+            .await?
+            .with_types(admin.event_types());
         if includes_recipients {
             replay = replay.with_recipients(&*admin.store).await?;
         }
@@ -104,14 +113,23 @@ impl ReplayRequest {
             selection.narrow_to(&previewed.ids);
             selection.more = previewed.more;
         }
-        let previewed_count = previewed.map_or(selection.count(), |previewed| previewed.ids.len() as u64);
-        Ok(PreparedReplay { replay, previewed_count, is_too_large: selection.more && !missed, selection, at_ms })
+        let previewed_count =
+            previewed.map_or(selection.count(), |previewed| previewed.ids.len() as u64);
+        Ok(PreparedReplay {
+            replay,
+            previewed_count,
+            is_too_large: selection.more && !missed,
+            selection,
+            at_ms,
+        })
     }
 
     fn into_request(self) -> Result<Request, RequestError> {
         let invalid = |why: &str| Err(RequestError::BadRequest(why.into()));
         // The filters follow the same rules as those of an action, so that type validates them.
-        let terms = ActionRequest { topic: self.topic, filters: self.filters, ..ActionRequest::default() }.terms()?;
+        let terms =
+            ActionRequest { topic: self.topic, filters: self.filters, ..ActionRequest::default() }
+                .terms()?;
         let has_ids = !self.ids.is_empty();
         let has_filter = self.all || !terms.is_empty();
         if !has_ids && !has_filter && !self.missed {
@@ -139,8 +157,13 @@ impl ReplayRequest {
 impl PreparedReplay {
     /// Encodes the selected IDs, for the client to send back as `selection`.
     pub fn token(&self) -> String {
-        Selected { ids: self.selection.ids(), more: self.selection.more, at_ms: self.at_ms, ..Selected::default() }
-            .token()
+        Selected {
+            ids: self.selection.ids(),
+            more: self.selection.more,
+            at_ms: self.at_ms,
+            ..Selected::default()
+        }
+        .token()
     }
 
     pub async fn carry_out(&self, admin: &Admin, operator: &Person) -> Result<Done, RequestError> {
@@ -148,13 +171,18 @@ impl PreparedReplay {
             return Err(RequestError::BadRequest(too_large_error()));
         }
         let ignore_progress = |_: u64| {};
-        Ok(self.replay.carry_out(&*admin.store, &self.selection, operator, &ignore_progress).await?)
+        Ok(self
+            .replay
+            .carry_out(&*admin.store, &self.selection, operator, &ignore_progress)
+            .await?)
     }
 }
 
 pub fn too_large_error() -> String {
     let limit = number(MESSAGES_MAX as u64);
-    format!("more than {limit} messages match; split the replay with since and until, or run \"outboxd replay\"")
+    format!(
+        "more than {limit} messages match; split the replay with since and until, or run \"outboxd replay\""
+    )
 }
 
 /// Parses a rate such as `20/s` into the interval between two messages.

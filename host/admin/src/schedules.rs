@@ -24,7 +24,8 @@ pub struct ScheduleStatus {
 pub async fn list(admin: &Admin) -> Result<Vec<ScheduleStatus>, StoreError> {
     let mut schedules = admin.handlers.schedules();
     // On a relay with several outboxes, keep only the schedules that publish to this one.
-    schedules.retain(|schedule| admin.outbox.as_deref().is_none_or(|outbox| schedule.names(outbox)));
+    schedules
+        .retain(|schedule| admin.outbox.as_deref().is_none_or(|outbox| schedule.names(outbox)));
     if schedules.is_empty() {
         return Ok(Vec::new());
     }

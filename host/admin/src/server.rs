@@ -87,7 +87,11 @@ async fn serve_connection(stream: TcpStream, peer: Peer, router: Arc<ArcSwap<Rou
     }
 }
 
-async fn handle_request(router: Arc<Router>, peer: Peer, request: Request<Incoming>) -> Result<Response, Infallible> {
+async fn handle_request(
+    router: Arc<Router>,
+    peer: Peer,
+    request: Request<Incoming>,
+) -> Result<Response, Infallible> {
     let mut request = request.map(Body::new);
     request.extensions_mut().insert(peer);
     Router::clone(&router).call(request).await
@@ -109,7 +113,9 @@ impl ConnectionPermit {
         let mut open = counts.0.lock();
         let network = network(peer);
         let from_network = open.get(&network).copied().unwrap_or(0);
-        if from_network >= CONNECTIONS_PER_PEER_MAX || open.values().sum::<usize>() >= CONNECTIONS_MAX {
+        if from_network >= CONNECTIONS_PER_PEER_MAX
+            || open.values().sum::<usize>() >= CONNECTIONS_MAX
+        {
             return None;
         }
         open.insert(network, from_network + 1);
@@ -135,7 +141,9 @@ mod tests {
     fn one_address_cannot_use_every_connection_and_its_permits_are_released() {
         let counts = Arc::new(ConnectionCounts::default());
         let peer = |n: u8| IpAddr::from([192, 0, 2, n]);
-        let take = |n| std::iter::from_fn(|| ConnectionPermit::acquire(&counts, peer(n))).collect::<Vec<_>>();
+        let take = |n| {
+            std::iter::from_fn(|| ConnectionPermit::acquire(&counts, peer(n))).collect::<Vec<_>>()
+        };
 
         let greedy = take(1);
         let others: Vec<ConnectionPermit> = (2..=9).flat_map(take).collect();
@@ -151,7 +159,8 @@ mod tests {
         let counts = Arc::new(ConnectionCounts::default());
         let peers = (0..=u16::MAX).map(|n| IpAddr::from([0x2001, 0xdb8, 0, 1, 0, 0, 0, n]));
 
-        let permits: Vec<ConnectionPermit> = peers.map_while(|peer| ConnectionPermit::acquire(&counts, peer)).collect();
+        let permits: Vec<ConnectionPermit> =
+            peers.map_while(|peer| ConnectionPermit::acquire(&counts, peer)).collect();
 
         assert_eq!(permits.len(), CONNECTIONS_PER_PEER_MAX);
     }

@@ -16,7 +16,8 @@ use tokio::time::Instant;
 const WRONG_TOKENS_MAX: usize = 10;
 pub const WINDOW: Duration = Duration::from_secs(60);
 
-/// Most peers that are remembered. Guesses from further ones are not counted, so that memory stays bounded.
+/// Most peers that are remembered. Guesses from further ones are not counted, so that memory stays
+/// bounded.
 const PEERS_MAX: usize = 10_000;
 
 /// Wrong tokens by peer.
@@ -32,7 +33,9 @@ impl TokenRateLimit {
     /// Whether `peer` may send another token now.
     pub fn allows(&self, peer: IpAddr) -> bool {
         let peers = self.0.lock();
-        peers.get(&network(peer)).is_none_or(|wrong| wrong.digests.len() < WRONG_TOKENS_MAX || has_expired(wrong))
+        peers
+            .get(&network(peer))
+            .is_none_or(|wrong| wrong.digests.len() < WRONG_TOKENS_MAX || has_expired(wrong))
     }
 
     /// Notes a wrong token of `peer`.
@@ -46,7 +49,8 @@ impl TokenRateLimit {
             return;
         }
         let now = Instant::now();
-        let entry = peers.entry(peer).or_insert(WrongTokens { window_start: now, digests: HashSet::new() });
+        let entry =
+            peers.entry(peer).or_insert(WrongTokens { window_start: now, digests: HashSet::new() });
         if has_expired(entry) {
             *entry = WrongTokens { window_start: now, digests: HashSet::new() };
         }
@@ -62,7 +66,9 @@ fn has_expired(wrong: &WrongTokens) -> bool {
 /// host can use all addresses in it.
 pub(crate) fn network(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
+        IpAddr::V6(address) => {
+            Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into()
+        }
         address => address,
     }
 }

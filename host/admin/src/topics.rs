@@ -23,15 +23,18 @@ pub const READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Topic {
     #[serde(flatten)]
     pub stats: TopicStats,
-    /// False until the first count has succeeded. The counts are then unknown, and their zeros mean nothing.
+    /// False until the first count has succeeded. The counts are then unknown, and their zeros mean
+    /// nothing.
     pub is_counted: bool,
-    /// The counts may be estimates, because the topic or its outbox has over 100,000 undelivered messages.
+    /// The counts may be estimates, because the topic or its outbox has over 100,000 undelivered
+    /// messages.
     pub is_estimate: bool,
     /// The counts are unknown or more than two minutes old, because counting fails or is slow.
     pub is_stale: bool,
     /// No plugin of this relay handles the topic: its messages wait and spend no attempt.
     pub unrouted: bool,
-    /// The plugin keeps failing on this relay. New messages are still tried, and failed ones wait without using attempts.
+    /// The plugin keeps failing on this relay. New messages are still tried, and failed ones wait
+    /// without using attempts.
     pub parked: bool,
 }
 
@@ -60,12 +63,20 @@ impl Topic {
     pub fn urgency(&self) -> (bool, bool, bool, Option<u64>) {
         let has_unfinished_messages = self.stats.live() > 0;
         let is_failing = has_unfinished_messages && self.stats.last_error.is_some();
-        (self.is_stuck(), self.stats.dead_letters() > 0, is_failing, self.stats.oldest_due_ms.filter(|ms| *ms >= 1000))
+        (
+            self.is_stuck(),
+            self.stats.dead_letters() > 0,
+            is_failing,
+            self.stats.oldest_due_ms.filter(|ms| *ms >= 1000),
+        )
     }
 
     /// Whether messages wait until an operator does something.
     pub fn is_stuck(&self) -> bool {
-        self.parked || self.stats.paused || self.stats.blocked_keys > 0 || (self.unrouted && self.stats.live() > 0)
+        self.parked
+            || self.stats.paused
+            || self.stats.blocked_keys > 0
+            || (self.unrouted && self.stats.live() > 0)
     }
 }
 
@@ -107,7 +118,10 @@ pub async fn activity_without_fan_out(admin: &Admin, period: Period) -> Activity
 async fn load_rollups(admin: &Admin, period: Period) -> (Tallies, bool) {
     let recorder = &admin.recent.tallying;
     let is_responding = admin.snapshot.load().answers();
-    if is_responding && let Ok(Some(rollups)) = timeout(READ_TIMEOUT, recorder.of_fleet(&*admin.store, period)).await {
+    if is_responding
+        && let Ok(Some(rollups)) =
+            timeout(READ_TIMEOUT, recorder.of_fleet(&*admin.store, period)).await
+    {
         return (rollups, true);
     }
     (recorder.of_this_relay(period), false)
@@ -115,10 +129,16 @@ async fn load_rollups(admin: &Admin, period: Period) -> (Tallies, bool) {
 
 /// Groups the failures of the topics, plugins and causes in `filter`. It also returns their
 /// attempts over time.
-pub async fn causes(admin: &Admin, period: Period, filter: &Filter) -> Result<(Causes, Activity), StoreError> {
+pub async fn causes(
+    admin: &Admin,
+    period: Period,
+    filter: &Filter,
+) -> Result<(Causes, Activity), StoreError> {
     let (rollups, covers_all_relays) = load_rollups(admin, period).await;
     let activity = causes::activity_of(filter, rollups, period, covers_all_relays);
     let mut found = causes::causes_of(&*admin.store, &activity, filter).await?;
-    found.groups.retain(|group| filter.query.causes.is_empty() || filter.query.causes.contains(&group.cause));
+    found.groups.retain(|group| {
+        filter.query.causes.is_empty() || filter.query.causes.contains(&group.cause)
+    });
     Ok((found, activity))
 }

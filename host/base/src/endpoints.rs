@@ -9,8 +9,9 @@ use outboxd_core::{Contact, Draft};
 use parking_lot::Mutex;
 use secrecy::SecretString;
 
-/// The endpoints of one outbox. Nothing is cached: a result reflects every change that was committed before the call.
-/// The futures are safe to cancel, and an error is one line for the message's history.
+/// The endpoints of one outbox. Nothing is cached: a result reflects every change that was
+/// committed before the call. The futures are safe to cancel, and an error is one line for the
+/// message's history.
 #[async_trait]
 pub trait Endpoints: Send + Sync {
     /// Lists a tenant's endpoints, including the disabled ones.
@@ -27,7 +28,12 @@ pub trait Endpoints: Send + Sync {
 
     /// Disables the endpoint and publishes `notification`, in one transaction. Returns whether this
     /// call disabled it.
-    async fn disable(&self, endpoint: &Recipient, reason: &str, notification: Draft) -> Result<bool, String>;
+    async fn disable(
+        &self,
+        endpoint: &Recipient,
+        reason: &str,
+        notification: Draft,
+    ) -> Result<bool, String>;
 }
 
 /// An endpoint's ID and topic patterns.

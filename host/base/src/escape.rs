@@ -1,5 +1,5 @@
-//! Escapes control characters in each output format, so that text from a message cannot forge a log line or control a
-//! terminal.
+//! Escapes control characters in each output format, so that text from a message cannot forge a log
+//! line or control a terminal.
 
 use std::borrow::Cow;
 

@@ -59,7 +59,9 @@ impl ExactJson {
         Ok(match text.as_bytes().first() {
             Some(b'{') => {
                 let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
-                let fields = fields.into_iter().map(|(name, raw)| parse_child(raw).map(|value| (name, value)));
+                let fields = fields
+                    .into_iter()
+                    .map(|(name, raw)| parse_child(raw).map(|value| (name, value)));
                 ExactJson::Object(fields.collect::<Result<_, _>>()?)
             }
             Some(b'[') => {
@@ -76,14 +78,17 @@ impl ExactJson {
     /// Calls `change` with each value that is not an object or array.
     pub fn each_leaf(&mut self, change: &mut dyn FnMut(&mut ExactJson)) {
         match self {
-            ExactJson::Object(fields) => fields.values_mut().for_each(|value| value.each_leaf(change)),
+            ExactJson::Object(fields) => {
+                fields.values_mut().for_each(|value| value.each_leaf(change))
+            }
             ExactJson::Array(items) => items.iter_mut().for_each(|item| item.each_leaf(change)),
             leaf => change(leaf),
         }
     }
 
-    /// Formats the value as a test case hands it to a plugin: compact, with sorted keys, and each number in its shortest
-    /// form unless that would change its value. Existing test cases expect `12.50` to arrive as `12.5`.
+    /// Formats the value as a test case hands it to a plugin: compact, with sorted keys, and each
+    /// number in its shortest form unless that would change its value. Existing test cases expect
+    /// `12.50` to arrive as `12.5`.
     pub fn normalized(&self) -> String {
         let mut json = self.clone();
         json.each_leaf(&mut |leaf| {
@@ -143,9 +148,13 @@ mod tests {
 
     #[test]
     fn a_number_is_shortened_only_if_its_value_stays() {
-        let json: ExactJson = "[12.50, 1e2, 25000000000000000000, 0.10000000000000000001, 1e400]".parse().unwrap();
+        let json: ExactJson =
+            "[12.50, 1e2, 25000000000000000000, 0.10000000000000000001, 1e400]".parse().unwrap();
 
-        assert_eq!(json.normalized(), "[12.5,100.0,25000000000000000000,0.10000000000000000001,1e400]");
+        assert_eq!(
+            json.normalized(),
+            "[12.5,100.0,25000000000000000000,0.10000000000000000001,1e400]"
+        );
     }
 
     #[test]

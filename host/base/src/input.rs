@@ -1,4 +1,5 @@
-//! Reads files and streams with a size limit, since a wrong path can lead to a huge file or an endless stream.
+//! Reads files and streams with a size limit, since a wrong path can lead to a huge file or an
+//! endless stream.
 
 use std::fs::File;
 use std::io::{self, BufRead, Read};
@@ -42,7 +43,8 @@ pub fn line(stream: impl BufRead, bytes_max: u64) -> io::Result<Option<String>> 
 
 /// Decodes bytes as UTF-8.
 pub fn text(bytes: Vec<u8>) -> io::Result<String> {
-    String::from_utf8(bytes).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not valid UTF-8"))
+    String::from_utf8(bytes)
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not valid UTF-8"))
 }
 
 /// Removes a leading byte order mark. Some editors write one, but JSON does not allow it.
@@ -51,13 +53,23 @@ pub fn without_bom(text: &str) -> &str {
 }
 
 fn check_size(bytes: Vec<u8>, bytes_max: u64) -> io::Result<Vec<u8>> {
-    if bytes.len() as u64 > bytes_max { Err(too_large("too many bytes", bytes_max)) } else { Ok(bytes) }
+    if bytes.len() as u64 > bytes_max {
+        Err(too_large("too many bytes", bytes_max))
+    } else {
+        Ok(bytes)
+    }
 }
 
 fn too_large(size: &str, bytes_max: u64) -> io::Error {
-    let limit =
-        if bytes_max.is_multiple_of(1 << 20) { format!("{} MiB", bytes_max >> 20) } else { bytes_max.to_string() };
-    io::Error::new(io::ErrorKind::FileTooLarge, format!("it has {size}; at most {limit} can be read"))
+    let limit = if bytes_max.is_multiple_of(1 << 20) {
+        format!("{} MiB", bytes_max >> 20)
+    } else {
+        bytes_max.to_string()
+    };
+    io::Error::new(
+        io::ErrorKind::FileTooLarge,
+        format!("it has {size}; at most {limit} can be read"),
+    )
 }
 
 #[cfg(test)]

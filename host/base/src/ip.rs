@@ -4,19 +4,24 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Returns the addresses of a name that may be tried. All of them have passed `check`.
 ///
-/// One refused address refuses the name, since a mix of public and private addresses suggests an attack. The exception
-/// is an internal dual-stack name such as `localhost`: if all its addresses of one family are in granted private networks,
-/// the other family is ignored.
+/// One refused address refuses the name, since a mix of public and private addresses suggests an
+/// attack. The exception is an internal dual-stack name such as `localhost`: if all its addresses
+/// of one family are in granted private networks, the other family is ignored.
 pub fn usable(
     addresses: Vec<SocketAddr>,
     check: impl Fn(SocketAddr) -> Result<(), String>,
 ) -> Result<Vec<SocketAddr>, String> {
-    let (v4, v6): (Vec<_>, Vec<_>) = addresses.iter().partition(|address| address.ip().to_canonical().is_ipv4());
+    let (v4, v6): (Vec<_>, Vec<_>) =
+        addresses.iter().partition(|address| address.ip().to_canonical().is_ipv4());
     let checked = v4.iter().chain(&v6).try_for_each(|address| check(*address));
     let Err(refusal) = checked else { return Ok(addresses) };
     // Try the exception. A private address passes `check` only if its network was granted.
-    let is_granted_private = |address: &SocketAddr| !is_public(address.ip().to_canonical()) && check(*address).is_ok();
-    [v4, v6].into_iter().find(|family| !family.is_empty() && family.iter().all(is_granted_private)).ok_or(refusal)
+    let is_granted_private =
+        |address: &SocketAddr| !is_public(address.ip().to_canonical()) && check(*address).is_ok();
+    [v4, v6]
+        .into_iter()
+        .find(|family| !family.is_empty() && family.iter().all(is_granted_private))
+        .ok_or(refusal)
 }
 
 /// Returns the address itself, and each IPv4 address that a gateway could translate it to. SSRF
@@ -39,9 +44,11 @@ pub fn embedded_ipv4(ip: IpAddr) -> Vec<IpAddr> {
         // 6to4.
         [0x2002, high, next, ..] => vec![ip, ipv4_from_segments(high, next)],
         // Teredo has the server's address, and the client's with its bits inverted.
-        [0x2001, 0, server, next, ..] => {
-            vec![ip, ipv4_from_segments(server, next), ipv4_from_segments(!segments[6], !segments[7])]
-        }
+        [0x2001, 0, server, next, ..] => vec![
+            ip,
+            ipv4_from_segments(server, next),
+            ipv4_from_segments(!segments[6], !segments[7]),
+        ],
         // ISATAP.
         [_, _, _, _, 0 | 0x0200, 0x5efe, ..] => vec![ip, low],
         _ => vec![ip],
@@ -91,7 +98,8 @@ fn is_public_v6(ip: Ipv6Addr) -> bool {
         [0x2001, 1, ..] => false,
         [0x2001, 0xdb8, ..] => false,      // documentation
         [0x3fff, 0..=0x0fff, ..] => false, // documentation
-        // Global unicast. The rest is loopback, unique local, link-local, site-local, multicast or reserved.
+        // Global unicast. The rest is loopback, unique local, link-local, site-local, multicast or
+        // reserved.
         [first, ..] => (0x2000..=0x3fff).contains(&first),
     }
 }

@@ -1,5 +1,6 @@
-//! What the other host crates share: the interface between the relay and its plugins (`plugins`), redaction, the TOML
-//! reader, the differences between operating systems ([`platform`]), and small helpers for input, time and logging.
+//! What the other host crates share: the interface between the relay and its plugins (`plugins`),
+//! redaction, the TOML reader, the differences between operating systems ([`platform`]), and small
+//! helpers for input, time and logging.
 
 pub mod endpoints;
 pub mod escape;

@@ -41,7 +41,9 @@ impl Outage {
 
     /// Records a failure and returns the backoff delay, which doubles from 50 ms up to 1 s.
     pub fn note(&mut self, error: &dyn Display) -> Duration {
-        let delay = Duration::from_millis(50).saturating_mul(1 << self.failures.min(8)).min(Duration::from_secs(1));
+        let delay = Duration::from_millis(50)
+            .saturating_mul(1 << self.failures.min(8))
+            .min(Duration::from_secs(1));
         self.failures = self.failures.saturating_add(1);
         if let Some(report) = &self.report {
             report.set(Some(format!("{} fails: {error}", self.activity)));

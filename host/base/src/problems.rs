@@ -71,7 +71,8 @@ impl Reports {
 impl Report {
     /// Replaces the part's problem. `None` means that the part works.
     pub fn set(&self, problem: Option<String>) {
-        *lock(&self.0.problem) = problem.map(|problem| (redact::text(&problem).into_owned(), Instant::now()));
+        *lock(&self.0.problem) =
+            problem.map(|problem| (redact::text(&problem).into_owned(), Instant::now()));
     }
 }
 

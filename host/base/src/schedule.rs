@@ -41,18 +41,26 @@ impl Schedule {
     /// `ENTRY/NAME`.
     pub fn names(&self, outbox: &str) -> bool {
         let entry = outbox.split_once('/').map(|(entry, _)| entry);
-        self.outbox.as_deref().is_some_and(|configured| configured == outbox || Some(configured) == entry)
+        self.outbox
+            .as_deref()
+            .is_some_and(|configured| configured == outbox || Some(configured) == entry)
     }
 
-    /// Returns the message of one tick. Its key is the schedule's name, so that runs of an ordered plugin never overlap.
+    /// Returns the message of one tick. Its key is the schedule's name, so that runs of an ordered
+    /// plugin never overlap.
     pub fn message(&self, tick_ms: i64) -> Draft {
         let at = self.timetable.local(tick_ms);
-        let default = || serde_json::json!({ "schedule": self.name, "scheduled_at": at }).to_string();
+        let default =
+            || serde_json::json!({ "schedule": self.name, "scheduled_at": at }).to_string();
         Draft {
             topic: self.topic.clone(),
             key: Some(self.name.clone()),
             payload: self.payload.clone().unwrap_or_else(default),
-            headers: [(SCHEDULE_HEADER.into(), self.name.clone()), (SCHEDULED_AT_HEADER.into(), at)].into(),
+            headers: [
+                (SCHEDULE_HEADER.into(), self.name.clone()),
+                (SCHEDULED_AT_HEADER.into(), at),
+            ]
+            .into(),
             ..Draft::default()
         }
     }
@@ -69,17 +77,24 @@ pub struct Timetable {
 impl Timetable {
     /// Parses a cron expression, whose times are in UTC.
     pub fn parse(expression: &str) -> Result<Timetable, String> {
-        const EXAMPLE: &str = "write minute, hour, day, month and weekday, as in \"30 3 * * MON-FRI\"";
+        const EXAMPLE: &str =
+            "write minute, hour, day, month and weekday, as in \"30 3 * * MON-FRI\"";
         if expression.len() > EXPRESSION_BYTES_MAX {
-            return Err(format!("has {} bytes; the limit is {EXPRESSION_BYTES_MAX}", expression.len()));
+            return Err(format!(
+                "has {} bytes; the limit is {EXPRESSION_BYTES_MAX}",
+                expression.len()
+            ));
         }
         let expression = expression.split_whitespace().collect::<Vec<_>>().join(" ");
         if expression.starts_with("TZ=") || expression.starts_with("CRON_TZ=") {
-            return Err(format!("{expression:?} contains a time zone; move it to the key `timezone`"));
+            return Err(format!(
+                "{expression:?} contains a time zone; move it to the key `timezone`"
+            ));
         }
         // By default, croner would skip or repeat `30 2,14 * * *` when the clocks change.
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
-        let parser = parser.seconds(Seconds::Optional).year(Year::Disallowed).sloppy_ranges(true).build();
+        let parser =
+            parser.seconds(Seconds::Optional).year(Year::Disallowed).sloppy_ranges(true).build();
         let cron = parser.parse(&expression).map_err(|error| {
             let why = one_line(error.to_string().trim_end_matches('.'), 200);
             format!("{expression:?} is not a valid cron expression ({why}); {EXAMPLE}")
@@ -87,12 +102,14 @@ impl Timetable {
         let timetable = Timetable { cron, expression, zone: TimeZone::UTC };
         match timetable.next_after(0) {
             Some(_) => Ok(timetable),
-            None => Err(format!("{:?} never matches; check its day and month", timetable.expression)),
+            None => {
+                Err(format!("{:?} never matches; check its day and month", timetable.expression))
+            }
         }
     }
 
-    /// Moves the times to an IANA time zone. The system's rules are preferred, since they are updated more often than
-    /// this binary.
+    /// Moves the times to an IANA time zone. The system's rules are preferred, since they are
+    /// updated more often than this binary.
     pub fn in_zone(self, name: &str) -> Result<Timetable, String> {
         let bundled = TimeZoneDatabase::bundled();
         // Accept only the bundled names. The system's `localtime` could be a different zone on each
@@ -123,7 +140,8 @@ impl Timetable {
         // Pair the fields with their units from the end, because the seconds are optional.
         let expression = &self.expression;
         for (field, (unit, count, period)) in expression.split(' ').rev().zip(units) {
-            let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
+            let mut steps =
+                field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
             if let Some(step) = steps.find(|step| *step > count) {
                 return Some(format!(
                     "{expression:?} does not run every {step} {unit}s, because a step starts again each {period}; list the times instead"
@@ -178,7 +196,11 @@ impl Timetable {
 
     /// Rounds a time down to a whole second, in this zone.
     fn whole_second(&self, ms: i64) -> Option<ZonedDateTime> {
-        Some(Timestamp::from_millisecond(ms - ms.rem_euclid(1000)).ok()?.to_zoned_datetime(self.zone.clone()))
+        Some(
+            Timestamp::from_millisecond(ms - ms.rem_euclid(1000))
+                .ok()?
+                .to_zoned_datetime(self.zone.clone()),
+        )
     }
 }
 
@@ -228,7 +250,10 @@ mod tests {
             ["2026-03-08T03:00:00-04:00", "2026-03-08T14:30:00-04:00"]
         );
         // Chile skips midnight, and Lord Howe Island half an hour.
-        assert_eq!(ticks("@daily", "America/Santiago", "2026-09-05T12:00:00Z", 1), ["2026-09-06T01:00:00-03:00"]);
+        assert_eq!(
+            ticks("@daily", "America/Santiago", "2026-09-05T12:00:00Z", 1),
+            ["2026-09-06T01:00:00-03:00"]
+        );
         assert_eq!(
             ticks("15 2 * * *", "Australia/Lord_Howe", "2026-10-03T00:00:00Z", 1),
             ["2026-10-04T02:30:00+11:00"]
@@ -247,16 +272,26 @@ mod tests {
         );
         // A relay that starts during the repeated hour must not run it again.
         let berlin = timetable("30 2 * * *", "Europe/Berlin");
-        assert_eq!(berlin.latest(ms("2026-10-25T02:30:00+02:00"), ms("2026-10-25T02:45:00+01:00")), None);
+        assert_eq!(
+            berlin.latest(ms("2026-10-25T02:30:00+02:00"), ms("2026-10-25T02:45:00+01:00")),
+            None
+        );
     }
 
     #[test]
     fn an_interval_keeps_its_pace_when_the_clocks_change() {
-        for (cron, step) in [("* * * * *", 60_000), ("*/30 * * * *", 1_800_000), ("@hourly", 3_600_000)] {
+        for (cron, step) in
+            [("* * * * *", 60_000), ("*/30 * * * *", 1_800_000), ("@hourly", 3_600_000)]
+        {
             let timetable = timetable(cron, "America/Los_Angeles");
             for start in ["2026-03-08T08:00:00Z", "2026-11-01T07:00:00Z"].map(ms) {
                 for tick in (start..start + 4 * 3_600_000).step_by(step as usize) {
-                    assert_eq!(timetable.next_after(tick), Some(tick + step), "{cron} at {}", timetable.local(tick));
+                    assert_eq!(
+                        timetable.next_after(tick),
+                        Some(tick + step),
+                        "{cron} at {}",
+                        timetable.local(tick)
+                    );
                 }
             }
         }
@@ -266,7 +301,11 @@ mod tests {
     fn a_step_that_is_longer_than_its_field_gets_a_warning() {
         let warning = |cron| timetable(cron, "UTC").warning();
 
-        assert!(warning("*/90 * * * *").unwrap().contains("every 90 minutes, because a step starts again each hour"));
+        assert!(
+            warning("*/90 * * * *")
+                .unwrap()
+                .contains("every 90 minutes, because a step starts again each hour")
+        );
         assert!(warning("0 0 */36 * * *").unwrap().contains("every 36 hours"));
         assert_eq!([warning("*/60 */24 * * *"), warning("@daily")], [None, None]);
     }
@@ -321,7 +360,10 @@ mod tests {
     fn the_latest_of_a_years_ticks_is_found_without_visiting_them() {
         let now = ms("2026-12-26T10:00:07.900Z");
 
-        assert_eq!(timetable("* * * * * *", "UTC").latest(ms("2025-12-26T00:00:00Z"), now), Some(now - 900));
+        assert_eq!(
+            timetable("* * * * * *", "UTC").latest(ms("2025-12-26T00:00:00Z"), now),
+            Some(now - 900)
+        );
     }
 
     proptest! {

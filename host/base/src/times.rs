@@ -43,7 +43,9 @@ pub fn parse_range_end(text: &str, since: Option<&str>, now_ms: i64) -> Option<i
         // The latest occurrence would end the range before it starts. Use the next one if that
         // is today, or within 12 hours of the start. Otherwise the times are probably swapped,
         // which must stay an error instead of becoming almost a whole day.
-        Some(start) if start >= latest => next / DAY_MS == now_ms / DAY_MS || next - start <= DAY_MS / 2,
+        Some(start) if start >= latest => {
+            next / DAY_MS == now_ms / DAY_MS || next - start <= DAY_MS / 2
+        }
         // Use the next occurrence if it is within an hour. But if the start is a time of day
         // too, the two already form a valid range.
         _ => since.and_then(parse_time_of_day).is_none() && next - now_ms <= HOUR_MS,
@@ -94,7 +96,8 @@ pub fn moment(ms_since_epoch: i64) -> String {
 
 /// Formats a span of time in its two largest units, for example `2h 5m`.
 pub fn span(ms: u64) -> String {
-    let rounded = if ms < 1000 { Duration::from_millis(ms) } else { Duration::from_secs(ms / 1000) };
+    let rounded =
+        if ms < 1000 { Duration::from_millis(ms) } else { Duration::from_secs(ms / 1000) };
     humantime::format_duration(rounded).to_string().split(' ').take(2).collect::<Vec<_>>().join(" ")
 }
 
@@ -119,7 +122,10 @@ mod tests {
         assert_eq!(read("2h").unwrap(), "1970-01-02T01:00:00Z");
         assert_eq!(read("2026-11-30").unwrap(), "2026-11-30T00:00:00Z");
         assert_eq!(read("2026-11-30 02:14").unwrap(), "2026-11-30T02:14:00Z");
-        assert_eq!(["yesterday", "25:00", "2026-11-30T02:14:00+02:00", ""].map(read), [None, None, None, None]);
+        assert_eq!(
+            ["yesterday", "25:00", "2026-11-30T02:14:00+02:00", ""].map(read),
+            [None, None, None, None]
+        );
     }
 
     #[test]
@@ -140,7 +146,11 @@ mod tests {
 
             let end = parse_range_end(until, since, now_ms).map(moment);
 
-            assert_eq!(end, Some(format!("2026-03-{expected}:00Z")), "{since:?} to {until} at {now}");
+            assert_eq!(
+                end,
+                Some(format!("2026-03-{expected}:00Z")),
+                "{since:?} to {until} at {now}"
+            );
         }
     }
 

@@ -100,10 +100,15 @@ impl Broker {
     /// Sends many messages without waiting in between. Returns a result for each, in their order.
     pub async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
         let started = Instant::now();
-        let mut results: Vec<_> = messages.iter().map(|message| self.check_message(message)).collect();
-        // Send only the messages that passed the check, and replace their results with the broker's.
-        let (admitted_results, admitted): (Vec<_>, Vec<_>) =
-            results.iter_mut().zip(messages.iter().copied()).filter(|(result, _)| result.is_ok()).unzip();
+        let mut results: Vec<_> =
+            messages.iter().map(|message| self.check_message(message)).collect();
+        // Send only the messages that passed the check, and replace their results with the
+        // broker's.
+        let (admitted_results, admitted): (Vec<_>, Vec<_>) = results
+            .iter_mut()
+            .zip(messages.iter().copied())
+            .filter(|(result, _)| result.is_ok())
+            .unzip();
         self.connect();
         let sent = self.link.send_all(&admitted).await;
         for (result, sent) in admitted_results.into_iter().zip(sent) {

@@ -17,15 +17,17 @@ pub(crate) const LATE_WRITE_MAX: Duration = Duration::from_secs(300);
 /// One of many messages that are sent together.
 pub struct Pending<'a> {
     pub message: &'a Outgoing,
-    /// Set as soon as it is known, so that a timeout fails only the messages that are still unconfirmed.
+    /// Set as soon as it is known, so that a timeout fails only the messages that are still
+    /// unconfirmed.
     pub result: Option<Result<(), SendError>>,
 }
 
-/// An open connection to a broker, shared by all calls. The caller limits the time of each function, and may drop its
-/// future at any moment.
+/// An open connection to a broker, shared by all calls. The caller limits the time of each
+/// function, and may drop its future at any moment.
 #[async_trait]
 pub trait Connection: Send + Sync {
-    /// Sends a message that passed [`Outgoing::check`], and returns when the broker has confirmed it.
+    /// Sends a message that passed [`Outgoing::check`], and returns when the broker has confirmed
+    /// it.
     async fn send(&self, message: &Outgoing) -> Result<(), SendError>;
 
     /// Sends many messages without waiting in between, and sets the result of each.
@@ -65,7 +67,8 @@ pub trait Connection: Send + Sync {
         false
     }
 
-    /// Whether the connection should be replaced although the broker is available. Sends in flight finish on it.
+    /// Whether the connection should be replaced although the broker is available. Sends in flight
+    /// finish on it.
     fn needs_renewal(&self) -> bool {
         false
     }
@@ -83,7 +86,10 @@ pub trait Connection: Send + Sync {
 
 /// Sends the messages concurrently, each with its own call of `send`. The clients of Kafka and NATS
 /// combine them into large writes.
-pub(crate) async fn send_each(connection: &(impl Connection + ?Sized), batch: Vec<&mut Pending<'_>>) {
+pub(crate) async fn send_each(
+    connection: &(impl Connection + ?Sized),
+    batch: Vec<&mut Pending<'_>>,
+) {
     let mut sends = FuturesUnordered::new();
     for pending in batch {
         sends.push(async move { pending.result = Some(connection.send(pending.message).await) });

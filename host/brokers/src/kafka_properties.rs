@@ -1,5 +1,5 @@
-//! The librdkafka properties that an operator may set. None can weaken acknowledgement, idempotence or TLS, or change
-//! the partition of a key.
+//! The librdkafka properties that an operator may set. None can weaken acknowledgement, idempotence
+//! or TLS, or change the partition of a key.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -35,9 +35,16 @@ pub fn check_kafka_property(name: &str, value: &str, timeout: Duration) -> Resul
         return Err(format!("cannot be set; {}", advice(name)));
     };
     // The number must be written in its plain form: librdkafka would read a leading zero as octal.
-    let number = value.parse::<i64>().ok().filter(|number| range.contains(number) && number.to_string() == value);
+    let number = value
+        .parse::<i64>()
+        .ok()
+        .filter(|number| range.contains(number) && number.to_string() == value);
     let Some(number) = number else {
-        return Err(format!("expected a whole number from {} to {}, found {value:?}", range.start(), range.end()));
+        return Err(format!(
+            "expected a whole number from {} to {}, found {value:?}",
+            range.start(),
+            range.end()
+        ));
     };
     if name == "linger.ms" && number as u128 > timeout.as_millis() / 4 {
         return Err("must not be more than a quarter of the broker's timeout".into());
@@ -54,11 +61,18 @@ fn advice(name: &str) -> String {
         "message.max.bytes" => "message_max",
         _ if name.ends_with("timeout.ms") => "timeout",
         _ if name.starts_with("sasl.") => "user, password and mechanism, or its credential,",
-        _ if name.contains("ssl.") || name == "security.protocol" => "tls, ca, certificate and certificate_key",
+        _ if name.contains("ssl.") || name == "security.protocol" => {
+            "tls, ca, certificate and certificate_key"
+        }
         "acks" | "request.required.acks" | "enable.idempotence" | "retries" => {
             return "outboxd always uses an idempotent producer with acks=all, so remove it".into();
         }
-        _ => return format!("allowed: {ADDRESS_FAMILY}, {}", NUMERIC_PROPERTIES.map(|(name, _)| name).join(", ")),
+        _ => {
+            return format!(
+                "allowed: {ADDRESS_FAMILY}, {}",
+                NUMERIC_PROPERTIES.map(|(name, _)| name).join(", ")
+            );
+        }
     };
     format!("use the broker's {keys} instead")
 }

@@ -60,7 +60,8 @@ pub use connection::{Connection, Pending};
 pub use kafka_properties::check_kafka_property;
 pub use message::{Outgoing, SendError};
 pub use options::{
-    BrokerOptions, KafkaOptions, Login, LoginFile, LoginPart, NatsOptions, Protocol, RedisOptions, Server, SmtpOptions,
+    BrokerOptions, KafkaOptions, Login, LoginFile, LoginPart, NatsOptions, Protocol, RedisOptions,
+    Server, SmtpOptions,
 };
 pub use route::{Guard, Route};
 pub use tls::{Tls, TlsFiles};
@@ -71,9 +72,15 @@ pub use token::{Token, TokenSource};
 pub struct Brokers(Arc<BTreeMap<String, Broker>>);
 
 impl Brokers {
-    /// Prepares the brokers on the current runtime. Each connects at its first message, or at [`Brokers::connect`].
+    /// Prepares the brokers on the current runtime. Each connects at its first message, or at
+    /// [`Brokers::connect`].
     pub fn new(routes: impl IntoIterator<Item = (String, Route)>) -> Brokers {
-        Brokers(Arc::new(routes.into_iter().map(|(name, route)| (name.clone(), Broker::new(name, route))).collect()))
+        Brokers(Arc::new(
+            routes
+                .into_iter()
+                .map(|(name, route)| (name.clone(), Broker::new(name, route)))
+                .collect(),
+        ))
     }
 
     /// Starts connecting to all brokers, so that an outage is reported before a message needs the

@@ -15,7 +15,8 @@ use super::options::Protocol;
 use super::route::Route;
 use super::session::{SendFailure, Session};
 
-/// The shortest wait for a connection. A send that is repeated on a new connection gets this much extra time.
+/// The shortest wait for a connection. A send that is repeated on a new connection gets this much
+/// extra time.
 const CONNECTION_WAIT_MIN: Duration = Duration::from_secs(6);
 /// After a rejected login, a send waits for the next login if that is due within this time.
 /// Otherwise it fails immediately.
@@ -98,7 +99,10 @@ impl Link {
 
     async fn send_once(&self, message: &Outgoing) -> Result<(), SendFailure> {
         let _in_flight = self.in_flight.read().await;
-        let session = self.session().await.map_err(|error| SendFailure { error, connection_was_dead: false })?;
+        let session = self
+            .session()
+            .await
+            .map_err(|error| SendFailure { error, connection_was_dead: false })?;
         session.send(message, self.send_timeout()).await.inspect_err(|failed| {
             if failed.error.is_transient() {
                 self.wake_supervisor.notify_one();
@@ -145,7 +149,10 @@ impl Link {
             }
         };
         let sent = session.send_all(messages, self.send_timeout()).await;
-        if sent.iter().any(|result| result.as_ref().is_err_and(|failed| failed.error.is_transient())) {
+        if sent
+            .iter()
+            .any(|result| result.as_ref().is_err_and(|failed| failed.error.is_transient()))
+        {
             self.wake_supervisor.notify_one();
         }
         sent
@@ -156,9 +163,15 @@ impl Link {
     async fn session(&self) -> Result<Arc<Session>, SendError> {
         let mut changes = self.state.subscribe();
         match self.state() {
-            State::Up(session) if !session.is_lost() && !session.connection.needs_renewal() => return Ok(session),
-            State::Rejected(error, until) if until > Instant::now() + LOGIN_WAIT_MAX => return Err(error),
-            State::Up(_) | State::Down(_) | State::Rejected(..) => self.wake_supervisor.notify_one(),
+            State::Up(session) if !session.is_lost() && !session.connection.needs_renewal() => {
+                return Ok(session);
+            }
+            State::Rejected(error, until) if until > Instant::now() + LOGIN_WAIT_MAX => {
+                return Err(error);
+            }
+            State::Up(_) | State::Down(_) | State::Rejected(..) => {
+                self.wake_supervisor.notify_one()
+            }
             State::Connecting => {}
         }
         let wait = CONNECTION_WAIT_MIN.max(self.route.options.timeout * 3 / 4);
@@ -173,9 +186,10 @@ impl Link {
         match self.state() {
             State::Up(session) if !session.is_lost() => Ok(session),
             State::Down(error) | State::Rejected(error, _) => Err(error),
-            State::Up(_) | State::Connecting => {
-                Err(SendError::Unavailable(format!("no connection in {}", humantime::format_duration(wait))))
-            }
+            State::Up(_) | State::Connecting => Err(SendError::Unavailable(format!(
+                "no connection in {}",
+                humantime::format_duration(wait)
+            ))),
         }
     }
 }

@@ -15,7 +15,8 @@ use super::options::{BrokerOptions, Login, LoginFile, LoginPart};
 pub(crate) struct Fingerprint(u64);
 
 impl BrokerOptions {
-    /// The credentials as they are now. A file that is missing or empty, as during a rotation, keeps its last value.
+    /// The credentials as they are now. A file that is missing or empty, as during a rotation,
+    /// keeps its last value.
     pub(crate) fn current_login(&self) -> Arc<Login> {
         if self.login.load().files.is_empty() {
             return self.login.load_full();
@@ -82,7 +83,16 @@ fn read_regular_file(path: &Path) -> Option<String> {
 
 impl Login {
     pub fn secrets(&self) -> impl Iterator<Item = &SecretString> {
-        let Login { password, token, nkey, credentials, sentinel_password, user: _, sentinel_user: _, files: _ } = self;
+        let Login {
+            password,
+            token,
+            nkey,
+            credentials,
+            sentinel_password,
+            user: _,
+            sentinel_user: _,
+            files: _,
+        } = self;
         [password, token, nkey, credentials, sentinel_password].into_iter().flatten()
     }
 
@@ -124,7 +134,9 @@ mod tests {
         let files = files.map(|part| LoginFile { part, path: file.clone(), is_url: true }).into();
         options.login.store(Arc::new(Login { files, ..Login::clone(&options.login.load()) }));
 
-        for (text, expected) in [("", "u p"), ("amqp://v:q@a\n", "v q"), ("amqp://w:r@b", "v q"), ("no URL", "v q")] {
+        for (text, expected) in
+            [("", "u p"), ("amqp://v:q@a\n", "v q"), ("amqp://w:r@b", "v q"), ("no URL", "v q")]
+        {
             std::fs::write(&file, text).unwrap();
 
             let login = options.current_login();

@@ -1,4 +1,5 @@
-//! A message for a broker, its errors, and the checks that keep it from breaking a shared connection.
+//! A message for a broker, its errors, and the checks that keep it from breaking a shared
+//! connection.
 
 use std::borrow::Cow;
 
@@ -67,7 +68,8 @@ impl SendError {
 
     /// Prefixes the error's text with where it occurred, such as the name of a broker or a server.
     pub fn at(mut self, place: impl std::fmt::Display) -> SendError {
-        let (Self::Denied(why) | Self::Refused(why) | Self::Unavailable(why) | Self::Unknown(why)) = &mut self;
+        let (Self::Denied(why) | Self::Refused(why) | Self::Unavailable(why) | Self::Unknown(why)) =
+            &mut self;
         *why = format!("{place}: {}", safe_text(why, 1000));
         self
     }
@@ -80,7 +82,8 @@ impl Outgoing {
 
     /// The bytes of key and headers.
     pub fn header_bytes(&self) -> usize {
-        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let headers: usize =
+            self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         headers + self.key.as_ref().map_or(0, String::len)
     }
 
@@ -88,19 +91,29 @@ impl Outgoing {
     pub(crate) fn check_envelope(&self, protocol: Protocol) -> Result<(), SendError> {
         if self.headers.len() > HEADERS_MAX || self.header_bytes() > HEADER_BYTES_MAX {
             let kib = HEADER_BYTES_MAX >> 10;
-            let why = format!("a message has at most {HEADERS_MAX} headers, and {kib} KiB of key and headers");
+            let why = format!(
+                "a message has at most {HEADERS_MAX} headers, and {kib} KiB of key and headers"
+            );
             return Err(SendError::Refused(why));
         }
         let header_names = self.headers.iter().map(|(name, _)| ("header name", name));
-        for (what, name) in [("destination", &self.destination), ("id", &self.id)].into_iter().chain(header_names) {
+        for (what, name) in
+            [("destination", &self.destination), ("id", &self.id)].into_iter().chain(header_names)
+        {
             if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
-                return refuse(what, name, &format!("must have 1 to {NAME_BYTES_MAX} bytes and no control character"));
+                return refuse(
+                    what,
+                    name,
+                    &format!("must have 1 to {NAME_BYTES_MAX} bytes and no control character"),
+                );
             }
         }
         if let Some(rule) = broken_destination_rule(protocol, &self.destination) {
             return refuse("destination", &self.destination, rule);
         }
-        if let Some((name, _)) = self.headers.iter().find(|(name, _)| name.starts_with(OPTION_PREFIX)) {
+        if let Some((name, _)) =
+            self.headers.iter().find(|(name, _)| name.starts_with(OPTION_PREFIX))
+        {
             if protocol != Protocol::Kafka {
                 return refuse("option", &name[OPTION_PREFIX.len()..], "is only for Kafka");
             }
@@ -116,7 +129,9 @@ impl Outgoing {
 
     fn check_amqp_properties(&self) -> Result<(), SendError> {
         for (name, value) in &self.headers {
-            if let Some(rule) = AmqpProperty::of_header(name).and_then(|property| property.broken_rule(value)) {
+            if let Some(rule) =
+                AmqpProperty::of_header(name).and_then(|property| property.broken_rule(value))
+            {
                 return refuse(&format!("property {}", &name[AMQP_PREFIX.len()..]), value, rule);
             }
         }
@@ -153,7 +168,8 @@ impl Outgoing {
             Protocol::Kafka => Some(name) == id_name,
             Protocol::Amqp => Some(name) == key_name || matches!(name, "CC" | "BCC"),
             Protocol::Nats => {
-                Some(name) == key_name || name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
+                Some(name) == key_name
+                    || name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
             }
             Protocol::Redis if Some(name) == key_name => self.key.is_some(),
             Protocol::Redis => matches!(name, "id" | "payload"),
@@ -162,7 +178,11 @@ impl Outgoing {
         // The options of a Kafka record only travel as headers, and are not sent.
         let own_headers = self.headers.iter().filter(|(name, _)| !name.starts_with(OPTION_PREFIX));
         let own_headers = own_headers.map(move |(name, value)| {
-            let name = if is_reserved(name) { Cow::from(format!("header-{name}")) } else { Cow::from(name) };
+            let name = if is_reserved(name) {
+                Cow::from(format!("header-{name}"))
+            } else {
+                Cow::from(name)
+            };
             (name, value.as_str())
         });
         let id_header = id_name.map(|name| (Cow::from(name), self.id.as_str()));
@@ -176,7 +196,8 @@ fn refuse(what: &str, text: &str, rule: &str) -> Result<(), SendError> {
     Err(SendError::Refused(format!("{what} {:?} {rule}", safe_text(text, 100))))
 }
 
-/// A message property of RabbitMQ. The plugin contract has no field for it, so it travels as the header `amqp:NAME`.
+/// A message property of RabbitMQ. The plugin contract has no field for it, so it travels as the
+/// header `amqp:NAME`.
 #[derive(Clone, Copy)]
 pub(crate) enum AmqpProperty {
     Type,
@@ -202,10 +223,13 @@ impl AmqpProperty {
         match self {
             _ if value.is_empty() => None,
             _ if value.len() > NAME_BYTES_MAX => Some("must have at most 255 bytes"),
-            AmqpProperty::Priority => value.parse::<u8>().is_err().then_some("must be a whole number from 0 to 255"),
-            AmqpProperty::Expiration => {
-                value.parse::<u32>().is_err().then_some("must be a whole number of milliseconds, up to 4294967295")
+            AmqpProperty::Priority => {
+                value.parse::<u8>().is_err().then_some("must be a whole number from 0 to 255")
             }
+            AmqpProperty::Expiration => value
+                .parse::<u32>()
+                .is_err()
+                .then_some("must be a whole number of milliseconds, up to 4294967295"),
             AmqpProperty::Type | AmqpProperty::CorrelationId => None,
         }
     }
@@ -215,11 +239,13 @@ impl AmqpProperty {
 fn broken_destination_rule(protocol: Protocol, destination: &str) -> Option<&'static str> {
     match protocol {
         Protocol::Kafka => {
-            let is_plain = destination.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-            let is_invalid =
-                !is_plain || destination.len() > KAFKA_TOPIC_BYTES_MAX || matches!(destination, "." | "..");
-            is_invalid
-                .then_some("is not a valid Kafka topic; use at most 249 letters, digits, dots, hyphens and underscores")
+            let is_plain = destination
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+            let is_invalid = !is_plain
+                || destination.len() > KAFKA_TOPIC_BYTES_MAX
+                || matches!(destination, "." | "..");
+            is_invalid.then_some("is not a valid Kafka topic; use at most 249 letters, digits, dots, hyphens and underscores")
         }
         // NATS would execute a message to a subject such as `$JS.API.STREAM.DELETE.NAME` as a
         // command.
@@ -227,9 +253,11 @@ fn broken_destination_rule(protocol: Protocol, destination: &str) -> Option<&'st
             Some("is a subject of NATS itself; use one that a stream listens to")
         }
         Protocol::Nats => {
-            let is_invalid = |word: &str| matches!(word, "" | "*" | ">") || word.contains(char::is_whitespace);
-            (destination.split('.').any(is_invalid))
-                .then_some("is not a valid NATS subject; use words between dots, without spaces and wildcards")
+            let is_invalid =
+                |word: &str| matches!(word, "" | "*" | ">") || word.contains(char::is_whitespace);
+            (destination.split('.').any(is_invalid)).then_some(
+                "is not a valid NATS subject; use words between dots, without spaces and wildcards",
+            )
         }
         Protocol::Amqp | Protocol::Redis | Protocol::Smtp => None,
     }

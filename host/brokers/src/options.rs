@@ -42,7 +42,8 @@ pub struct BrokerOptions {
     pub destinations: Vec<TopicPattern>,
     /// The networks in which servers may have addresses that are not public.
     pub private_networks: Vec<IpNet>,
-    /// RabbitMQ returns a message that no queue accepts. If false, it confirms and drops it. Default true.
+    /// RabbitMQ returns a message that no queue accepts. If false, it confirms and drops it.
+    /// Default true.
     pub mandatory: bool,
     pub kafka: KafkaOptions,
     pub nats: NatsOptions,
@@ -136,13 +137,15 @@ pub struct RedisOptions {
 
 #[derive(Clone, Debug)]
 pub struct SmtpOptions {
-    /// The TLS handshake comes before the server's greeting (`smtps://`), instead of after STARTTLS.
+    /// The TLS handshake comes before the server's greeting (`smtps://`), instead of after
+    /// STARTTLS.
     pub tls_first: bool,
     /// The most connections, and so the most emails in flight. Default 4.
     pub connections: usize,
     /// The relay's name in EHLO. Default: its address.
     pub ehlo_name: Option<String>,
-    /// An email goes to the other recipients if some are rejected permanently. Default false: it goes to nobody.
+    /// An email goes to the other recipients if some are rejected permanently. Default false: it
+    /// goes to nobody.
     pub partial_delivery: bool,
 }
 
@@ -162,10 +165,19 @@ impl BrokerOptions {
             destinations: vec![TopicPattern::Prefix(String::new())],
             private_networks: vec![],
             mandatory: true,
-            kafka: KafkaOptions { client_id: "outboxd".into(), compression: "none", properties: BTreeMap::new() },
+            kafka: KafkaOptions {
+                client_id: "outboxd".into(),
+                compression: "none",
+                properties: BTreeMap::new(),
+            },
             nats: NatsOptions { inbox_prefix: "_INBOX".into(), tls_first: false },
             redis: RedisOptions { database: 0, length: 1_000_000, remember, sentinel: None },
-            smtp: SmtpOptions { tls_first: false, connections: 4, ehlo_name: None, partial_delivery: false },
+            smtp: SmtpOptions {
+                tls_first: false,
+                connections: 4,
+                ehlo_name: None,
+                partial_delivery: false,
+            },
         }
     }
 

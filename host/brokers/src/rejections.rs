@@ -9,7 +9,8 @@ use super::login_backoff::{DELAY_MAX, LoginBackoff};
 use super::message::SendError;
 use super::route::Route;
 
-/// The released `SendError` cannot get a variant for logins, so the clients mark their errors with these words.
+/// The released `SendError` cannot get a variant for logins, so the clients mark their errors with
+/// these words.
 pub(crate) const LOGIN_REFUSED: &str = "the login is refused";
 const SMTP_LOGIN_REJECTED: &str = "the server rejected the login";
 const SMTP_LOGIN_DEFERRED: &str = "the server deferred the login";
@@ -34,7 +35,10 @@ pub(crate) struct SecretsVersion(Fingerprint, Option<u64>);
 
 impl SecretsVersion {
     pub(crate) fn of(route: &Route) -> SecretsVersion {
-        SecretsVersion(route.options.fingerprint(), route.options.credential.as_ref().map(|source| source.revision()))
+        SecretsVersion(
+            route.options.fingerprint(),
+            route.options.credential.as_ref().map(|source| source.revision()),
+        )
     }
 }
 
@@ -48,11 +52,18 @@ pub(crate) struct LoginRejections {
 impl LoginRejections {
     /// Records a failed attempt to connect with `secrets`. If they were rejected, returns when they
     /// may be tried again. Other failures return `None`.
-    pub(crate) fn record(&mut self, route: &Route, secrets: SecretsVersion, error: &SendError) -> Option<Instant> {
+    pub(crate) fn record(
+        &mut self,
+        route: &Route,
+        secrets: SecretsVersion,
+        error: &SendError,
+    ) -> Option<Instant> {
         let delay_max = match error {
             _ if error.is_rejected_login() => DELAY_MAX,
             SendError::Unavailable(why) if why.contains(SMTP_LOGIN_DEFERRED) => DEFERRED_DELAY_MAX,
-            _ if route.options.credential.as_ref().is_some_and(|source| source.is_rejected()) => NO_TOKEN_DELAY_MAX,
+            _ if route.options.credential.as_ref().is_some_and(|source| source.is_rejected()) => {
+                NO_TOKEN_DELAY_MAX
+            }
             _ => return None,
         };
         // New secrets start again with the shortest delay.

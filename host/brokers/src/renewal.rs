@@ -67,7 +67,8 @@ impl RejectedLogin {
 pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session> {
     // Logs when renewals start to fail, and when they work again.
     let mut outage = Outage::new(format!("renewing the connection to broker {name:?}"));
-    let mut dns_histories: Vec<DnsHistory> = look_up(&link.route).await.into_iter().map(DnsHistory::new).collect();
+    let mut dns_histories: Vec<DnsHistory> =
+        look_up(&link.route).await.into_iter().map(DnsHistory::new).collect();
     let mut rejections = LoginRejections::default();
     let mut last_rejected = None::<RejectedLogin>;
     loop {
@@ -84,16 +85,20 @@ pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session
         };
         let secrets = SecretsVersion::of(&link.route);
         let send_count = old.send_count();
-        if !may_replace(old, reason) || last_rejected.as_ref().is_some_and(|login| login.blocks_login(secrets, old)) {
+        if !may_replace(old, reason)
+            || last_rejected.as_ref().is_some_and(|login| login.blocks_login(secrets, old))
+        {
             continue;
         }
         let new = match catch_panic(Session::open(link.route.clone())).await {
             Ok(new) => new,
             Err(error) => {
                 outage.note(&error);
-                // This is `None` unless the login was rejected or deferred, or the credential got no token.
+                // This is `None` unless the login was rejected or deferred, or the credential got
+                // no token.
                 let next_login_at = rejections.record(&link.route, secrets, &error);
-                last_rejected = next_login_at.map(|until| RejectedLogin { secrets, until, send_count });
+                last_rejected =
+                    next_login_at.map(|until| RejectedLogin { secrets, until, send_count });
                 continue;
             }
         };
@@ -124,7 +129,8 @@ async fn hand_over(link: &Link, old: &Session, new: &Arc<Session>, reason: Reaso
     // until none is in flight. New sends are blocked meanwhile, which is why the wait is short.
     let must_drain = old.connection.fences_late_writes();
     let drain_limit = link.route.options.timeout / 2;
-    let drained_guard = if must_drain { timeout(drain_limit, link.in_flight.write()).await.ok() } else { None };
+    let drained_guard =
+        if must_drain { timeout(drain_limit, link.in_flight.write()).await.ok() } else { None };
     let has_failed_to_drain = must_drain && drained_guard.is_none();
     if has_failed_to_drain && reason != Reason::Credentials {
         return false;
@@ -138,7 +144,9 @@ async fn hand_over(link: &Link, old: &Session, new: &Arc<Session>, reason: Reaso
 }
 
 async fn look_up(route: &Route) -> Addresses {
-    let found = join_all(route.options.servers.iter().map(|server| route.limited(route.addresses(server)))).await;
+    let found =
+        join_all(route.options.servers.iter().map(|server| route.limited(route.addresses(server))))
+            .await;
     found.into_iter().map(|lookup| lookup.unwrap_or_default().into_iter().collect()).collect()
 }
 
@@ -162,7 +170,8 @@ impl DnsHistory {
         DnsHistory { first, missing: BTreeSet::new(), has_moved: false }
     }
 
-    /// An address counts as gone after two lookups in a row, since some name servers return a changing subset.
+    /// An address counts as gone after two lookups in a row, since some name servers return a
+    /// changing subset.
     fn record(&mut self, found: &BTreeSet<SocketAddr>) {
         let has_lookup_failed = found.is_empty();
         if has_lookup_failed {
@@ -218,7 +227,8 @@ mod tests {
         let credentials = BrokerOptions::from_url("amqp://a").unwrap().fingerprint();
         let blocked = Session::new(Arc::new(Fake { is_blocked: true }), credentials);
 
-        let allowed = [Reason::Age, Reason::Address, Reason::Credentials].map(|reason| may_replace(&blocked, reason));
+        let allowed = [Reason::Age, Reason::Address, Reason::Credentials]
+            .map(|reason| may_replace(&blocked, reason));
 
         assert_eq!(allowed, [false, true, true]);
     }
@@ -226,12 +236,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_producer_is_kept_while_a_write_may_still_arrive_unless_its_credentials_changed() {
         let options = BrokerOptions::from_url("kafka://127.0.0.1").unwrap();
-        let [old, new] = [(); 2].map(|()| Session::new(Arc::new(Fake { is_blocked: false }), options.fingerprint()));
+        let [old, new] = [(); 2]
+            .map(|()| Session::new(Arc::new(Fake { is_blocked: false }), options.fingerprint()));
         let link = Link::new(Route { options, guard: Arc::new(|_| Ok(())) });
         let message = Outgoing::default();
         link.state.send_replace(State::Up(old.clone()));
 
-        let (_, in_flight) = tokio::join!(biased; link.send(&message), hand_over(&link, &old, &new, Reason::Age));
+        let (_, in_flight) =
+            tokio::join!(biased; link.send(&message), hand_over(&link, &old, &new, Reason::Age));
         let after_timeout = hand_over(&link, &old, &new, Reason::Address).await;
         let for_credentials = hand_over(&link, &old, &new, Reason::Credentials).await;
         sleep(LATE_WRITE_MAX).await;
@@ -242,7 +254,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn rejected_secrets_are_tried_again_only_after_their_delay_and_for_a_connection_in_use() {
-        let route = |url| Route { options: BrokerOptions::from_url(url).unwrap(), guard: Arc::new(|_| Ok(())) };
+        let route = |url| Route {
+            options: BrokerOptions::from_url(url).unwrap(),
+            guard: Arc::new(|_| Ok(())),
+        };
         let wrong = route("amqp://u:wrong@a");
         let changed = route("amqp://u:changed@a");
         let old = Session::new(Arc::new(Fake { is_blocked: false }), wrong.options.fingerprint());
@@ -253,7 +268,10 @@ mod tests {
             until: Instant::now() + delay,
             send_count: 0,
         });
-        assert!(soon.blocks_login(secrets, &old) && !late.blocks_login(SecretsVersion::of(&changed), &old));
+        assert!(
+            soon.blocks_login(secrets, &old)
+                && !late.blocks_login(SecretsVersion::of(&changed), &old)
+        );
 
         old.send(&Outgoing::default(), delay).await.ok();
 
@@ -264,7 +282,9 @@ mod tests {
     fn has_moved(lookups: &[&[u8]]) -> bool {
         let mut history = DnsHistory::new(BTreeSet::new());
         for hosts in lookups {
-            history.record(&hosts.iter().map(|host| SocketAddr::from(([10, 0, 0, *host], 1))).collect());
+            history.record(
+                &hosts.iter().map(|host| SocketAddr::from(([10, 0, 0, *host], 1))).collect(),
+            );
         }
         history.has_moved
     }

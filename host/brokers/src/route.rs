@@ -39,12 +39,17 @@ impl Route {
     }
 
     /// Limits a wait for a server to [`Route::response_limit`].
-    pub async fn limited<T>(&self, response: impl Future<Output = Result<T, SendError>>) -> Result<T, SendError> {
+    pub async fn limited<T>(
+        &self,
+        response: impl Future<Output = Result<T, SendError>>,
+    ) -> Result<T, SendError> {
         with_timeout(self.response_limit(), response).await
     }
 
     #[deprecated = "ignores the broker's timeout; use `Route::limited`"]
-    pub async fn in_time<T>(response: impl Future<Output = Result<T, SendError>>) -> Result<T, SendError> {
+    pub async fn in_time<T>(
+        response: impl Future<Output = Result<T, SendError>>,
+    ) -> Result<T, SendError> {
         with_timeout(Route::ANSWER_WITHIN, response).await
     }
 
@@ -52,17 +57,21 @@ impl Route {
     /// as for HTTP requests, except that on Kafka every address must be allowed.
     pub async fn addresses(&self, server: &Server) -> Result<Vec<SocketAddr>, SendError> {
         let found = tokio::net::lookup_host((server.host.as_str(), server.port)).await;
-        let found = found.map_err(|error| SendError::Unavailable(format!("the name cannot be resolved: {error}")))?;
+        let found = found.map_err(|error| {
+            SendError::Unavailable(format!("the name cannot be resolved: {error}"))
+        })?;
         let allowed = match self.options.protocol {
             // librdkafka looks the name up again, and may dial any of its addresses.
-            Protocol::Kafka => found.map(|address| (self.guard)(address).map(|()| address)).collect(),
+            Protocol::Kafka => {
+                found.map(|address| (self.guard)(address).map(|()| address)).collect()
+            }
             _ => usable(found.collect(), |address| (self.guard)(address)),
         };
         allowed.map_err(SendError::Denied)
     }
 
-    /// Tries each address of each server until `open` succeeds. A denial is reported before other errors, since it needs
-    /// an operator.
+    /// Tries each address of each server until `open` succeeds. A denial is reported before other
+    /// errors, since it needs an operator.
     pub async fn first<T, F>(&self, open: impl Fn(Server, SocketAddr) -> F) -> Result<T, SendError>
     where
         F: Future<Output = Result<T, SendError>>,
@@ -71,7 +80,10 @@ impl Route {
         // A race that fails returns the errors of all its attempts.
         let open = &open;
         let try_server = |server: Server| async move {
-            let addresses = self.limited(self.addresses(&server)).await.map_err(|error| vec![error.at(&server)])?;
+            let addresses = self
+                .limited(self.addresses(&server))
+                .await
+                .map_err(|error| vec![error.at(&server)])?;
             let try_address = |address| {
                 let opened = open(server.clone(), address);
                 let server = server.clone();
@@ -120,7 +132,8 @@ async fn with_timeout<T>(
     limit: Duration,
     response: impl Future<Output = Result<T, SendError>>,
 ) -> Result<T, SendError> {
-    let no_response = |_| SendError::Unavailable(format!("no response in {}", humantime::format_duration(limit)));
+    let no_response =
+        |_| SendError::Unavailable(format!("no response in {}", humantime::format_duration(limit)));
     timeout(limit, response).await.map_err(no_response)?
 }
 
@@ -166,7 +179,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_slow_server_has_the_configured_time() {
         assert_eq!(first_port("127.0.0.1:20", 30).await, Ok(20));
-        assert_eq!(first_port("127.0.0.1:20", 8).await.unwrap_err().to_string(), "127.0.0.1:20: no response in 8s");
+        assert_eq!(
+            first_port("127.0.0.1:20", 8).await.unwrap_err().to_string(),
+            "127.0.0.1:20: no response in 8s"
+        );
     }
 
     #[tokio::test(start_paused = true)]

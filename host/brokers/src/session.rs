@@ -15,8 +15,8 @@ use super::login::Fingerprint;
 use super::message::{Outgoing, SendError};
 use super::route::Route;
 
-/// A connection is replaced after this many denied or unconfirmed sends. Clients keep a little memory for each request
-/// without a response, and for each unknown destination.
+/// A connection is replaced after this many denied or unconfirmed sends. Clients keep a little
+/// memory for each request without a response, and for each unknown destination.
 const FAILURES_MAX: u32 = 10_000;
 
 pub(crate) struct Session {
@@ -69,7 +69,11 @@ impl Session {
         })
     }
 
-    pub(crate) async fn send(&self, message: &Outgoing, limit: Duration) -> Result<(), SendFailure> {
+    pub(crate) async fn send(
+        &self,
+        message: &Outgoing,
+        limit: Duration,
+    ) -> Result<(), SendFailure> {
         let started = Instant::now();
         let confirmed_before = self.confirmed.load(Ordering::Relaxed);
         let guard = UnconfirmedGuard(self);
@@ -88,24 +92,35 @@ impl Session {
     }
 
     /// Sends many messages within one time limit.
-    pub(crate) async fn send_all(&self, messages: &[&Outgoing], limit: Duration) -> Vec<Result<(), SendFailure>> {
+    pub(crate) async fn send_all(
+        &self,
+        messages: &[&Outgoing],
+        limit: Duration,
+    ) -> Vec<Result<(), SendFailure>> {
         let started = Instant::now();
         let confirmed_before = self.confirmed.load(Ordering::Relaxed);
         let guard = UnconfirmedGuard(self);
-        let mut batch: Vec<_> = messages.iter().map(|message| Pending { message, result: None }).collect();
+        let mut batch: Vec<_> =
+            messages.iter().map(|message| Pending { message, result: None }).collect();
         timeout(limit, self.connection.send_all(&mut batch)).await.ok();
         let is_silent = self.confirmed.load(Ordering::Relaxed) == confirmed_before
             && !batch.iter().any(|pending| pending.result == Some(Ok(())));
         let timeout_error = || Err(self.handle_timeout(limit, is_silent));
-        let sent: Vec<_> = batch.into_iter().map(|pending| pending.result.unwrap_or_else(timeout_error)).collect();
-        let any_is_unconfirmed = sent.iter().any(|result| matches!(result, Err(SendError::Unknown(_))));
+        let sent: Vec<_> =
+            batch.into_iter().map(|pending| pending.result.unwrap_or_else(timeout_error)).collect();
+        let any_is_unconfirmed =
+            sent.iter().any(|result| matches!(result, Err(SendError::Unknown(_))));
         if !any_is_unconfirmed {
             std::mem::forget(guard);
         }
         sent.into_iter().map(|result| self.record_result(result, started)).collect()
     }
 
-    fn record_result(&self, sent: Result<(), SendError>, started: Instant) -> Result<(), SendFailure> {
+    fn record_result(
+        &self,
+        sent: Result<(), SendError>,
+        started: Instant,
+    ) -> Result<(), SendFailure> {
         let Err(error) = sent else {
             self.confirmed.fetch_add(1, Ordering::Relaxed);
             return Ok(());

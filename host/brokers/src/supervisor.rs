@@ -27,7 +27,8 @@ use super::session::Session;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The shortest time between two checks.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(200);
-/// The delay between two connection attempts is up to this many times longer while no message waits.
+/// The delay between two connection attempts is up to this many times longer while no message
+/// waits.
 const IDLE_FACTOR: u32 = 5;
 /// Rejected secrets are read again this often.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +43,8 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
     loop {
         health.gauge.set(0.0);
         resumable = resumable.filter(|session| {
-            session.connection.can_resume() && session.credentials == link.route.options.fingerprint()
+            session.connection.can_resume()
+                && session.credentials == link.route.options.fingerprint()
         });
         let secrets_version = SecretsVersion::of(&link.route);
         match catch_panic(open_or_resume(link.route.clone(), resumable.clone())).await {
@@ -72,7 +74,8 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
                     resumable = None;
                 }
                 // A rejected login has its own backoff. Other failures wait for the outage's delay.
-                if let Some(next_login_at) = rejections.record(&link.route, secrets_version, &error) {
+                if let Some(next_login_at) = rejections.record(&link.route, secrets_version, &error)
+                {
                     wait_after_rejection(&link, error, secrets_version, next_login_at).await;
                 } else {
                     link.state.send_replace(State::Down(error));
@@ -83,7 +86,10 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
     }
 }
 
-async fn open_or_resume(route: Route, resumable: Option<Arc<Session>>) -> Result<Arc<Session>, SendError> {
+async fn open_or_resume(
+    route: Route,
+    resumable: Option<Arc<Session>>,
+) -> Result<Arc<Session>, SendError> {
     match resumable {
         Some(session) => session.connection.resume().await.map(|()| session),
         None => Session::open(route).await,
@@ -102,8 +108,8 @@ async fn monitor(link: &Link, session: &Session, health: &mut Health) -> Result<
             let connection = session.connection.clone();
             link.route.limited(catch_panic(async move { connection.check().await })).await?;
             interval = match session.connection.obstacle() {
-                // The connection works, but the broker accepts no messages. Keep the connection, and
-                // check again after the outage's backoff delay.
+                // The connection works, but the broker accepts no messages. Keep the connection,
+                // and check again after the outage's backoff delay.
                 Some(obstacle) => health.report_down(&obstacle).max(CHECK_INTERVAL_MIN),
                 None if session.should_be_replaced() => return Ok(()),
                 None => {
@@ -125,7 +131,12 @@ async fn wait_or_wake(link: &Link, at_least: Duration, at_most: Duration) {
 
 /// Waits after a rejected login. Returns when the secrets have changed, or when `until` has passed
 /// and a message needs a connection.
-async fn wait_after_rejection(link: &Link, error: SendError, secrets_version: SecretsVersion, until: Instant) {
+async fn wait_after_rejection(
+    link: &Link,
+    error: SendError,
+    secrets_version: SecretsVersion,
+    until: Instant,
+) {
     // Discard a pending wake-up. The sends that have asked for a connection so far get this error.
     link.wake_supervisor.notified().now_or_never();
     link.state.send_replace(State::Rejected(error, until));

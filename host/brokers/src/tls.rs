@@ -43,19 +43,29 @@ impl TlsFiles {
         // Add each authority to `roots`. One that rustls rejects is left out of the PEM form too.
         authorities.retain(|authority| roots.add(authority.clone()).is_ok());
         if roots.is_empty() {
-            return Err("found no certificate authority; install ca-certificates, or name a PEM file in ca".into());
+            return Err(
+                "found no certificate authority; install ca-certificates, or name a PEM file in ca"
+                    .into(),
+            );
         }
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+        let builder =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder =
+            builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         let builder = builder.with_root_certificates(roots);
         let authorities_pem = to_pem(&authorities);
         let Some((chain_path, key_path)) = &self.identity else {
-            return Ok(Tls { config: builder.with_no_client_auth(), authorities_pem, identity_pem: None });
+            return Ok(Tls {
+                config: builder.with_no_client_auth(),
+                authorities_pem,
+                identity_pem: None,
+            });
         };
         let chain = read_certificates(chain_path)?;
         let key_pem = read_pem_file(key_path)?;
-        let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes())
-            .map_err(|_| format!("{key_path:?} holds no private key; write it as PEM, without a passphrase"))?;
+        let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|_| {
+            format!("{key_path:?} holds no private key; write it as PEM, without a passphrase")
+        })?;
         let identity_pem = Some((to_pem(&chain), key_pem));
         let config = builder
             .with_client_auth_cert(chain, key)
@@ -69,7 +79,10 @@ pub(crate) fn reword_certificate_errors(error: &str) -> String {
     let marked_as_ca = "the server's certificate is marked as a CA; issue it one with CA:FALSE";
     error
         .replace("Other(OtherError(CaUsedAsEndEntity))", marked_as_ca)
-        .replace("Other(OtherError(UnsupportedCertVersion))", "the server's certificate is not X.509 v3; reissue it")
+        .replace(
+            "Other(OtherError(UnsupportedCertVersion))",
+            "the server's certificate is not X.509 v3; reissue it",
+        )
         .replace("UnknownIssuer", "its issuer is not trusted; set ca to the authority's PEM file")
 }
 
@@ -85,7 +98,8 @@ fn read_pem_file(path: &Path) -> Result<String, String> {
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(read_pem_file(path)?.as_bytes()).collect();
+    let found: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(read_pem_file(path)?.as_bytes()).collect();
     found
         .ok()
         .filter(|found| !found.is_empty())
@@ -96,7 +110,8 @@ fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
     // A line of PEM has 64 characters, which encode 48 bytes.
     const LINE_BYTES: usize = 48;
     let block = |certificate: &CertificateDer<'_>| {
-        let lines: Vec<String> = certificate.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
+        let lines: Vec<String> =
+            certificate.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
         format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
     };
     certificates.iter().map(block).collect()

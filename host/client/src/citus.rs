@@ -14,7 +14,9 @@ use crate::{Insertion, NewMessage, Outbox, PublishError, Published};
 /// Rejects a tenant on a database that would ignore it.
 pub(crate) fn check<DB: Database>(messages: &[NewMessage]) -> Result<(), PublishError> {
     if DB::NAME != Postgres::NAME && messages.iter().any(|message| message.tenant.is_some()) {
-        return Err(PublishError::Invalid("a tenant requires an outbox on Citus; leave it out".into()));
+        return Err(PublishError::Invalid(
+            "a tenant requires an outbox on Citus; leave it out".into(),
+        ));
     }
     Ok(())
 }
@@ -27,10 +29,13 @@ pub(crate) async fn insert(
     rows: &[Row<'_>],
 ) -> Result<HashMap<Uuid, Published>, PublishError> {
     let messages = Value::from_iter(rows.iter().map(as_json)).to_string();
-    let select =
-        format!("select id from {}($1::text::json) as id {IN_TRANSACTION}", outbox.postgres_name("publish_citus"));
+    let select = format!(
+        "select id from {}($1::text::json) as id {IN_TRANSACTION}",
+        outbox.postgres_name("publish_citus")
+    );
     mark_transaction(&mut *connection).await?;
-    let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(messages).persistent(outbox.prepared);
+    let query =
+        sqlx::query_scalar(AssertSqlSafe(select)).bind(messages).persistent(outbox.prepared);
     let ids: Vec<String> = query.fetch_all(connection).await?;
     // `IN_TRANSACTION` is a `where` clause that requires the setting from `mark_transaction`. That
     // lasts only until the transaction ends, so outside one, nothing is inserted or returned.
@@ -66,9 +71,14 @@ mod tests {
 
     #[test]
     fn only_postgres_takes_a_tenant() {
-        let messages = [NewMessage::from_json("a", "1"), NewMessage::from_json("a", "1").tenant(42)];
+        let messages =
+            [NewMessage::from_json("a", "1"), NewMessage::from_json("a", "1").tenant(42)];
 
-        assert!(check::<Postgres>(&messages).is_ok() && check::<sqlx::Sqlite>(&messages[..1]).is_ok());
-        assert!(check::<sqlx::Sqlite>(&messages).is_err() && check::<sqlx::MySql>(&messages).is_err());
+        assert!(
+            check::<Postgres>(&messages).is_ok() && check::<sqlx::Sqlite>(&messages[..1]).is_ok()
+        );
+        assert!(
+            check::<sqlx::Sqlite>(&messages).is_err() && check::<sqlx::MySql>(&messages).is_err()
+        );
     }
 }

@@ -25,14 +25,20 @@ pub(crate) async fn require_features<DB: ChecksFeatures>(
     match DB::has_features(transaction, outbox).await {
         Ok(true) => Ok(()),
         Ok(false) => Err(PublishError::Invalid(NOT_ENABLED.into())),
-        Err(sqlx::Error::Database(error)) if is_missing_table(&*error, &outbox.table.derived("versions")) => {
-            Err(PublishError::Invalid(format!("table {} does not exist; run \"outboxd migrate\"", outbox.table)))
+        Err(sqlx::Error::Database(error))
+            if is_missing_table(&*error, &outbox.table.derived("versions")) =>
+        {
+            Err(PublishError::Invalid(format!(
+                "table {} does not exist; run \"outboxd migrate\"",
+                outbox.table
+            )))
         }
         Err(error) => Err(error.into()),
     }
 }
 
-/// The part of [`OutboxDatabase`](crate::OutboxDatabase) that reads whether the features are enabled.
+/// The part of [`OutboxDatabase`](crate::OutboxDatabase) that reads whether the features are
+/// enabled.
 pub trait ChecksFeatures: Database {
     #[doc(hidden)]
     fn has_features(
@@ -42,8 +48,14 @@ pub trait ChecksFeatures: Database {
 }
 
 impl ChecksFeatures for Postgres {
-    async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
-        let select = format!("select {}('publishing binary payloads')", outbox.postgres_name("require_features"));
+    async fn has_features(
+        transaction: &mut Transaction<'_, Self>,
+        outbox: &Outbox,
+    ) -> sqlx::Result<bool> {
+        let select = format!(
+            "select {}('publishing binary payloads')",
+            outbox.postgres_name("require_features")
+        );
         match sqlx::raw_sql(AssertSqlSafe(select)).execute(&mut **transaction).await {
             Err(sqlx::Error::Database(error))
                 if error.code().is_some_and(|code| NOT_ENABLED_CODES.contains(&&*code)) =>
@@ -56,7 +68,10 @@ impl ChecksFeatures for Postgres {
 }
 
 impl ChecksFeatures for MySql {
-    async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
+    async fn has_features(
+        transaction: &mut Transaction<'_, Self>,
+        outbox: &Outbox,
+    ) -> sqlx::Result<bool> {
         let select = format!(
             "select 1 from {} where version > 0 having coalesce(max(works_with), 6) >= 6",
             outbox.mysql_name("versions")
@@ -68,10 +83,16 @@ impl ChecksFeatures for MySql {
 impl ChecksFeatures for Sqlite {
     /// Reads through an update that changes nothing. If a deferred transaction started with a read,
     /// its insert would fail at once instead of waiting for another writer.
-    async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
-        let update =
-            format!("update {} set works_with = works_with returning works_with", outbox.sqlite_name("versions"));
-        let rows: Vec<i64> = sqlx::query_scalar(AssertSqlSafe(update)).fetch_all(&mut **transaction).await?;
+    async fn has_features(
+        transaction: &mut Transaction<'_, Self>,
+        outbox: &Outbox,
+    ) -> sqlx::Result<bool> {
+        let update = format!(
+            "update {} set works_with = works_with returning works_with",
+            outbox.sqlite_name("versions")
+        );
+        let rows: Vec<i64> =
+            sqlx::query_scalar(AssertSqlSafe(update)).fetch_all(&mut **transaction).await?;
         Ok(rows.into_iter().max().is_none_or(|works_with| works_with >= 6))
     }
 }

@@ -45,8 +45,8 @@ pub trait Inserts: Database {
         std::future::ready(Ok(()))
     }
 
-    /// Inserts the messages whose dedup key is free, and returns the results by row id. A duplicate may be left out.
-    /// Fails without inserting if no transaction is open.
+    /// Inserts the messages whose dedup key is free, and returns the results by row id. A duplicate
+    /// may be left out. Fails without inserting if no transaction is open.
     #[doc(hidden)]
     fn insert(
         transaction: &mut Transaction<'_, Self>,

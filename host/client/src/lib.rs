@@ -1,5 +1,5 @@
-//! Publishes messages for outboxd: [`publish()`] inserts a message in the caller's own open transaction, so that the message
-//! and the rows that it describes commit or roll back together.
+//! Publishes messages for outboxd: [`publish()`] inserts a message in the caller's own open
+//! transaction, so that the message and the rows that it describes commit or roll back together.
 //!
 //! ```no_run
 //! # async fn example(pool: sqlx::PgPool) -> Result<(), Box<dyn std::error::Error>> {

@@ -13,18 +13,22 @@ use crate::{PublishError, TableName};
 pub(crate) fn is_missing_table(error: &dyn DatabaseError, table: &str) -> bool {
     let message = error.message().to_lowercase();
     // These are the codes of PostgreSQL and MySQL. SQLite's error is recognized by its text.
-    let is_missing = matches!(error.code().as_deref(), Some("42P01" | "42S02")) || message.starts_with("no such table");
+    let is_missing = matches!(error.code().as_deref(), Some("42P01" | "42S02"))
+        || message.starts_with("no such table");
     // The message names the table after its schema. `.outbox` must not match `.outbox_keys`.
     let dotted_name = format!(".{}", table.to_lowercase());
     let continues_name = |next: char| next.is_alphanumeric() || matches!(next, '_' | '$');
-    let names_table = message.split(&dotted_name).skip(1).any(|after| !after.starts_with(continues_name));
+    let names_table =
+        message.split(&dotted_name).skip(1).any(|after| !after.starts_with(continues_name));
     is_missing && names_table
 }
 
 /// Returns the error, with advice if it is about the missing outbox.
 pub(crate) fn with_advice(error: PublishError, table: &TableName) -> PublishError {
     match error {
-        PublishError::Database(sqlx::Error::Database(original)) if is_missing_table(&*original, table.table()) => {
+        PublishError::Database(sqlx::Error::Database(original))
+            if is_missing_table(&*original, table.table()) =>
+        {
             PublishError::Database(MissingTable { original }.into())
         }
         error => error,

@@ -28,9 +28,14 @@ const ROW_BYTES: usize = 200;
 const SAVEPOINT_MISSING: u16 = 1305;
 
 impl Inserts for MySql {
-    async fn check(transaction: &mut Transaction<'_, Self>, messages: &[NewMessage]) -> Result<(), PublishError> {
-        if let Some((field, text)) =
-            messages.iter().flat_map(NewMessage::identifiers).find(|(_, text)| text.len() > NAME_BYTES_MAX)
+    async fn check(
+        transaction: &mut Transaction<'_, Self>,
+        messages: &[NewMessage],
+    ) -> Result<(), PublishError> {
+        if let Some((field, text)) = messages
+            .iter()
+            .flat_map(NewMessage::identifiers)
+            .find(|(_, text)| text.len() > NAME_BYTES_MAX)
         {
             let bytes = text.len();
             return Err(PublishError::Invalid(format!(
@@ -42,7 +47,8 @@ impl Inserts for MySql {
             return Ok(());
         }
         // The server ends the connection if a packet is too large.
-        let allowed: u64 = sqlx::query_scalar("select @@max_allowed_packet").fetch_one(&mut **transaction).await?;
+        let allowed: u64 =
+            sqlx::query_scalar("select @@max_allowed_packet").fetch_one(&mut **transaction).await?;
         if largest_bytes as u64 > allowed {
             return Err(PublishError::Invalid(format!(
                 "the message takes {largest_bytes} bytes to send, more than the server's max_allowed_packet of {allowed}; raise that"
@@ -56,7 +62,8 @@ impl Inserts for MySql {
         outbox: &Outbox,
         rows: &[Row<'_>],
     ) -> Result<HashMap<Uuid, Published>, PublishError> {
-        // The transaction is borrowed, so no statement of the caller can end it between this check and the inserts.
+        // The transaction is borrowed, so no statement of the caller can end it between this check
+        // and the inserts.
         let callers_insert_id = require_transaction(transaction).await?;
         let published = insert_unless_duplicate(transaction, outbox, rows).await;
         // Each insert generated a `seq`, which changed `LAST_INSERT_ID()`. Restore the caller's
@@ -75,7 +82,11 @@ impl Inserts for MySql {
         dedup_key: &str,
     ) -> Result<Option<Uuid>, sqlx::Error> {
         let query = sqlx::query_scalar(AssertSqlSafe(outbox.mysql.duplicate_of.clone()));
-        query.bind(topic.as_bytes()).bind(dedup_key.as_bytes()).fetch_optional(&mut **transaction).await
+        query
+            .bind(topic.as_bytes())
+            .bind(dedup_key.as_bytes())
+            .fetch_optional(&mut **transaction)
+            .await
     }
 }
 
@@ -83,11 +94,15 @@ impl Inserts for MySql {
 ///
 /// `begin.sql` sets a savepoint and releases it. Outside a transaction, the savepoint is already
 /// gone by then.
-pub(crate) async fn require_transaction(connection: &mut MySqlConnection) -> Result<u64, PublishError> {
+pub(crate) async fn require_transaction(
+    connection: &mut MySqlConnection,
+) -> Result<u64, PublishError> {
     match sqlx::raw_sql(include_str!("sql/mysql/begin.sql")).fetch_all(connection).await {
         Ok(rows) => Ok(rows.last().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?),
         Err(error) => {
-            let response = error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
+            let response = error
+                .as_database_error()
+                .and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
             Err(match response.map(MySqlDatabaseError::number) {
                 Some(SAVEPOINT_MISSING) => PublishError::outside_transaction(),
                 _ => error.into(),
@@ -109,7 +124,8 @@ async fn insert_unless_duplicate(
         rows = remaining;
         // A message with a dedup key is alone in its batch, so only the first one is looked up.
         if let Some(dedup_key) = &message.dedup_key
-            && let Some(holder_id) = find_holder(connection, outbox, &message.topic, dedup_key).await?
+            && let Some(holder_id) =
+                find_holder(connection, outbox, &message.topic, dedup_key).await?
         {
             published.insert(*id, Published { id: holder_id, insertion: Insertion::Duplicate });
             continue;
@@ -117,7 +133,8 @@ async fn insert_unless_duplicate(
         match insert_batch(connection, outbox, batch).await {
             Ok(()) => published.extend(batch.iter().map(|row| inserted(row.id))),
             // Another transaction has taken the dedup key. The caller looks up its holder.
-            Err(sqlx::Error::Database(error)) if error.is_unique_violation() && message.dedup_key.is_some() => {}
+            Err(sqlx::Error::Database(error))
+                if error.is_unique_violation() && message.dedup_key.is_some() => {}
             Err(error) => return Err(error),
         }
     }
@@ -144,7 +161,8 @@ fn next_batch_size(rows: &[Row<'_>]) -> usize {
     1 << count.ilog2()
 }
 
-/// Finds the message that holds a dedup key in the caller's snapshot, unless it has been deleted since.
+/// Finds the message that holds a dedup key in the caller's snapshot, unless it has been deleted
+/// since.
 async fn find_holder(
     connection: &mut MySqlConnection,
     outbox: &Outbox,
@@ -152,7 +170,9 @@ async fn find_holder(
     dedup_key: &str,
 ) -> Result<Option<Uuid>, sqlx::Error> {
     let sql = &outbox.mysql;
-    let find = sqlx::query_as(AssertSqlSafe(sql.holder.clone())).bind(topic.as_bytes()).bind(dedup_key.as_bytes());
+    let find = sqlx::query_as(AssertSqlSafe(sql.holder.clone()))
+        .bind(topic.as_bytes())
+        .bind(dedup_key.as_bytes());
     let found: Option<(Uuid, Option<i64>)> = find.fetch_optional(&mut *connection).await?;
     let Some((id, seq)) = found else { return Ok(None) };
     // Check that the holder still exists, with a locking read, because only that sees past the
@@ -167,7 +187,11 @@ async fn find_holder(
 
 /// Inserts the rows with one statement. Strings are bound as bytes, so that the connection's
 /// character set does not change them.
-async fn insert_batch(connection: &mut MySqlConnection, outbox: &Outbox, rows: &[Row<'_>]) -> Result<(), sqlx::Error> {
+async fn insert_batch(
+    connection: &mut MySqlConnection,
+    outbox: &Outbox,
+    rows: &[Row<'_>],
+) -> Result<(), sqlx::Error> {
     let insert_one = &outbox.mysql.publish;
     // The statement's last line has the placeholders of one row.
     let placeholders = insert_one.lines().next_back().unwrap_or_default();

@@ -52,8 +52,8 @@ impl NewMessage {
         Self::from_json(topic, payload.to_string())
     }
 
-    /// Takes the payload as JSON text and keeps its bytes unchanged. [`publish()`](crate::publish()) refuses text that
-    /// is not JSON.
+    /// Takes the payload as JSON text and keeps its bytes unchanged.
+    /// [`publish()`](crate::publish()) refuses text that is not JSON.
     pub fn from_json(topic: impl Into<String>, payload: impl Into<String>) -> Self {
         NewMessage {
             topic: topic.into(),
@@ -69,18 +69,27 @@ impl NewMessage {
     }
 
     /// Takes any bytes as the payload, with a content type such as `application/x-protobuf`.
-    pub fn binary(topic: impl Into<String>, payload: impl AsRef<[u8]>, content_type: impl Into<String>) -> Self {
+    pub fn binary(
+        topic: impl Into<String>,
+        payload: impl AsRef<[u8]>,
+        content_type: impl Into<String>,
+    ) -> Self {
         let binary = Binary { content_type: content_type.into(), bytes: payload.as_ref().len() };
-        NewMessage { binary: Some(binary), ..Self::from_json(topic, binary::encode(payload.as_ref())) }
+        NewMessage {
+            binary: Some(binary),
+            ..Self::from_json(topic, binary::encode(payload.as_ref()))
+        }
     }
 
-    /// Sets the value of the distribution column. An outbox on Citus requires it, and others reject it.
+    /// Sets the value of the distribution column. An outbox on Citus requires it, and others reject
+    /// it.
     pub fn tenant(mut self, tenant: impl ToString) -> Self {
         self.tenant = Some(tenant.to_string());
         self
     }
 
-    /// Sets the key. Messages of one topic and key belong to one target: an endpoint, a tenant, an aggregate.
+    /// Sets the key. Messages of one topic and key belong to one target: an endpoint, a tenant, an
+    /// aggregate.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
@@ -92,7 +101,8 @@ impl NewMessage {
         self
     }
 
-    /// Sets the dedup key: the message is not inserted while another with the same topic and dedup key is in the table.
+    /// Sets the dedup key: the message is not inserted while another with the same topic and dedup
+    /// key is in the table.
     pub fn dedup_key(mut self, dedup_key: impl Into<String>) -> Self {
         self.dedup_key = Some(dedup_key.into());
         self
@@ -163,9 +173,13 @@ impl NewMessage {
             }
         }
         match &self.binary {
-            Some(binary) => binary::check_content_type(&binary.content_type).map_err(PublishError::Invalid)?,
+            Some(binary) => {
+                binary::check_content_type(&binary.content_type).map_err(PublishError::Invalid)?
+            }
             None if self.headers.contains_key(CONTENT_TYPE_HEADER) => {
-                return refuse(format!("the header {CONTENT_TYPE_HEADER:?} is reserved; pass a content type instead"));
+                return refuse(format!(
+                    "the header {CONTENT_TYPE_HEADER:?} is reserved; pass a content type instead"
+                ));
             }
             None => {}
         }
@@ -198,11 +212,25 @@ mod tests {
     fn an_undeliverable_message_is_refused_with_the_name_of_the_field() {
         assert_eq!(refusal(NewMessage::from_json("", "1")), "the topic is empty");
         assert_eq!(refusal(NewMessage::from_json("a\0", "1")), r#"the topic "a\0" contains a NUL"#);
-        assert_eq!(refusal(NewMessage::from_json("a", "1").key("k\0")), r#"the key "k\0" contains a NUL"#);
-        assert_eq!(refusal(NewMessage::from_json("a", "1").dedup_key("\0")), r#"the dedup key "\0" contains a NUL"#);
-        assert_eq!(refusal(NewMessage::from_json("a", "1").header("h", "\0")), r#"the header "h" contains a NUL"#);
-        assert!(refusal(NewMessage::from_json("a", "{")).starts_with("the payload is not JSON: EOF"));
-        assert!(refusal(NewMessage::from_json("a", "1 2")).starts_with("the payload is not JSON: trailing"));
+        assert_eq!(
+            refusal(NewMessage::from_json("a", "1").key("k\0")),
+            r#"the key "k\0" contains a NUL"#
+        );
+        assert_eq!(
+            refusal(NewMessage::from_json("a", "1").dedup_key("\0")),
+            r#"the dedup key "\0" contains a NUL"#
+        );
+        assert_eq!(
+            refusal(NewMessage::from_json("a", "1").header("h", "\0")),
+            r#"the header "h" contains a NUL"#
+        );
+        assert!(
+            refusal(NewMessage::from_json("a", "{")).starts_with("the payload is not JSON: EOF")
+        );
+        assert!(
+            refusal(NewMessage::from_json("a", "1 2"))
+                .starts_with("the payload is not JSON: trailing")
+        );
         assert!(
             refusal(NewMessage::from_json("a", "12345678901234567"))
                 .starts_with("the payload has 17 bytes, more than the 16")
@@ -213,8 +241,17 @@ mod tests {
     #[test]
     fn a_binary_payload_is_measured_before_encoding_and_needs_a_valid_content_type() {
         assert!(NewMessage::binary("a", [0xff; 16], "a/b").check(16).is_ok());
-        assert!(refusal(NewMessage::binary("a", [0xff; 17], "a/b")).starts_with("the payload has 17 bytes"));
-        assert!(refusal(NewMessage::binary("a", b"", "proto")).starts_with("the content type \"proto\" is invalid"));
-        assert!(refusal(NewMessage::from_json("a", "1").header(CONTENT_TYPE_HEADER, "a/b")).contains("is reserved"));
+        assert!(
+            refusal(NewMessage::binary("a", [0xff; 17], "a/b"))
+                .starts_with("the payload has 17 bytes")
+        );
+        assert!(
+            refusal(NewMessage::binary("a", b"", "proto"))
+                .starts_with("the content type \"proto\" is invalid")
+        );
+        assert!(
+            refusal(NewMessage::from_json("a", "1").header(CONTENT_TYPE_HEADER, "a/b"))
+                .contains("is reserved")
+        );
     }
 }

@@ -45,7 +45,8 @@ impl Default for Outbox {
 }
 
 impl Outbox {
-    /// Uses the table with this name, as in outboxd's configuration: `outbox`, `billing.outbox`, `"Odd name"`.
+    /// Uses the table with this name, as in outboxd's configuration: `outbox`, `billing.outbox`,
+    /// `"Odd name"`.
     pub fn new(table: &str) -> Result<Self, PublishError> {
         TableName::parse(table).map(Outbox::of).map_err(PublishError::Invalid)
     }
@@ -84,8 +85,9 @@ impl Outbox {
         self
     }
 
-    /// Makes publishing work through a pooler in transaction mode: statements are not prepared by name, which costs a
-    /// round trip each. Leave `extra_float_digits` out of the connection's options too. PostgreSQL only.
+    /// Makes publishing work through a pooler in transaction mode: statements are not prepared by
+    /// name, which costs a round trip each. Leave `extra_float_digits` out of the connection's
+    /// options too. PostgreSQL only.
     pub fn behind_pooler(mut self) -> Self {
         self.prepared = false;
         self

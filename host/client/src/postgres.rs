@@ -27,18 +27,21 @@ impl Inserts for Postgres {
         }
         // A second run finds the first run's marker, unless no transaction is open.
         for _ in 0..2 {
-            let ids: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.postgres.publish.clone()))
-                .bind(rows.iter().map(|row| row.id).collect::<Vec<_>>())
-                .bind(messages().map(|message| message.topic.as_str()).collect::<Vec<_>>())
-                .bind(messages().map(|message| message.key.as_deref()).collect::<Vec<_>>())
-                .bind(messages().map(|message| message.payload.as_str()).collect::<Vec<_>>())
-                .bind(messages().map(|message| message.headers_json()).collect::<Vec<_>>())
-                .bind(messages().map(|message| message.dedup_key.as_deref()).collect::<Vec<_>>())
-                .bind(messages().map(|message| message.delay_ms()).collect::<Vec<_>>())
-                .bind(messages().map(|message| message.expires_ms()).collect::<Vec<_>>())
-                .persistent(outbox.prepared)
-                .fetch_all(&mut **transaction)
-                .await?;
+            let ids: Vec<(String,)> =
+                sqlx::query_as(AssertSqlSafe(outbox.postgres.publish.clone()))
+                    .bind(rows.iter().map(|row| row.id).collect::<Vec<_>>())
+                    .bind(messages().map(|message| message.topic.as_str()).collect::<Vec<_>>())
+                    .bind(messages().map(|message| message.key.as_deref()).collect::<Vec<_>>())
+                    .bind(messages().map(|message| message.payload.as_str()).collect::<Vec<_>>())
+                    .bind(messages().map(|message| message.headers_json()).collect::<Vec<_>>())
+                    .bind(
+                        messages().map(|message| message.dedup_key.as_deref()).collect::<Vec<_>>(),
+                    )
+                    .bind(messages().map(|message| message.delay_ms()).collect::<Vec<_>>())
+                    .bind(messages().map(|message| message.expires_ms()).collect::<Vec<_>>())
+                    .persistent(outbox.prepared)
+                    .fetch_all(&mut **transaction)
+                    .await?;
             if ids.iter().all(|(id,)| id != MARKED) {
                 return ids.iter().map(|(id,)| Ok(inserted(parse_id(id)?))).collect();
             }
@@ -52,12 +55,13 @@ impl Inserts for Postgres {
         topic: &str,
         dedup_key: &str,
     ) -> Result<Option<Uuid>, sqlx::Error> {
-        let found: Option<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.postgres.duplicate_of.clone()))
-            .bind(topic)
-            .bind(dedup_key)
-            .persistent(outbox.prepared)
-            .fetch_optional(&mut **transaction)
-            .await?;
+        let found: Option<(String,)> =
+            sqlx::query_as(AssertSqlSafe(outbox.postgres.duplicate_of.clone()))
+                .bind(topic)
+                .bind(dedup_key)
+                .persistent(outbox.prepared)
+                .fetch_optional(&mut **transaction)
+                .await?;
         found.map(|(id,)| parse_id(&id)).transpose()
     }
 }

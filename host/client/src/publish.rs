@@ -18,13 +18,17 @@ const BATCH_MAX: usize = 1000;
 /// dedup key. That one may be deleted between the two steps.
 const TRIES_MAX: usize = 10;
 
-/// The databases that can hold an outbox: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) and [`sqlx::Sqlite`].
+/// The databases that can hold an outbox: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB)
+/// and [`sqlx::Sqlite`].
 pub trait OutboxDatabase:
     Database + sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints
 {
 }
 
-impl<DB: sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints> OutboxDatabase for DB {}
+impl<DB: sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints>
+    OutboxDatabase for DB
+{
+}
 
 pub(crate) mod sealed {
     pub trait Sealed {}
@@ -71,9 +75,11 @@ pub async fn publish_all<DB: OutboxDatabase>(
     for batch in messages.chunks(BATCH_MAX) {
         // The client generates the IDs, not the database. That lets it tell which rows were
         // inserted and which were duplicates, and makes the IDs of one process ascend.
-        let rows: Vec<Row<'_>> = batch.iter().map(|message| Row { id: Uuid::now_v7(), message }).collect();
-        let results =
-            DB::insert(transaction, outbox, &rows).await.map_err(|error| with_advice(error, &outbox.table))?;
+        let rows: Vec<Row<'_>> =
+            batch.iter().map(|message| Row { id: Uuid::now_v7(), message }).collect();
+        let results = DB::insert(transaction, outbox, &rows)
+            .await
+            .map_err(|error| with_advice(error, &outbox.table))?;
         for row in &rows {
             published.push(match results.get(&row.id) {
                 Some(result) => *result,
@@ -94,7 +100,9 @@ async fn resolve_duplicate<DB: OutboxDatabase>(
 ) -> Result<Published, PublishError> {
     let dedup_key = row.message.dedup_key.as_deref().unwrap_or_default();
     for _ in 0..TRIES_MAX {
-        if let Some(id) = DB::duplicate_of(transaction, outbox, &row.message.topic, dedup_key).await? {
+        if let Some(id) =
+            DB::duplicate_of(transaction, outbox, &row.message.topic, dedup_key).await?
+        {
             return Ok(Published { id, insertion: Insertion::Duplicate });
         }
         if let Some(published) = DB::insert(transaction, outbox, &[*row]).await?.remove(&row.id) {

@@ -11,19 +11,27 @@ use sqlx::PgConnection;
 use crate::{Outbox, PublishError};
 
 /// Makes a PostgreSQL statement do nothing unless [`mark_transaction`] ran in the same transaction.
-pub(crate) const IN_TRANSACTION: &str = "where current_setting('outboxd.transaction', true) = 'marked'";
+pub(crate) const IN_TRANSACTION: &str =
+    "where current_setting('outboxd.transaction', true) = 'marked'";
 
 /// Sets a setting that lasts until the transaction ends. Outside a transaction, it is gone by the
 /// next statement.
 pub(crate) async fn mark_transaction(connection: &mut PgConnection) -> sqlx::Result<()> {
-    sqlx::raw_sql("select set_config('outboxd.transaction', 'marked', true)").execute(connection).await.map(drop)
+    sqlx::raw_sql("select set_config('outboxd.transaction', 'marked', true)")
+        .execute(connection)
+        .await
+        .map(drop)
 }
 
 /// The quoted, qualified name of an object that belongs to the table, such as `outbox_cancel` for
 /// the suffix `cancel`.
 impl Outbox {
     pub(crate) fn postgres_name(&self, suffix: &str) -> String {
-        format!("{}.{}", quoted(self.table.schema_or_default()), quoted(&self.table.derived(suffix)))
+        format!(
+            "{}.{}",
+            quoted(self.table.schema_or_default()),
+            quoted(&self.table.derived(suffix))
+        )
     }
 
     pub(crate) fn mysql_name(&self, suffix: &str) -> String {
@@ -46,9 +54,11 @@ pub(crate) fn with_advice(error: PublishError, outbox: &Outbox, routine: &str) -
                 || message.starts_with("no such table"))
     };
     match &error {
-        PublishError::Database(sqlx::Error::Database(cause)) if is_missing(cause.message()) => PublishError::Invalid(
-            format!("{name} does not exist: stop all older relays, then run \"outboxd migrate --enable-features\""),
-        ),
+        PublishError::Database(sqlx::Error::Database(cause)) if is_missing(cause.message()) => {
+            PublishError::Invalid(format!(
+                "{name} does not exist: stop all older relays, then run \"outboxd migrate --enable-features\""
+            ))
+        }
         _ => error,
     }
 }

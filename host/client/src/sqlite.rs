@@ -44,21 +44,26 @@ impl Inserts for Sqlite {
         topic: &str,
         dedup_key: &str,
     ) -> Result<Option<Uuid>, sqlx::Error> {
-        let found: Option<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.sqlite.duplicate_of.clone()))
-            .bind(topic.to_string())
-            .bind(dedup_key.to_string())
-            .fetch_optional(&mut **transaction)
-            .await?;
+        let found: Option<(String,)> =
+            sqlx::query_as(AssertSqlSafe(outbox.sqlite.duplicate_of.clone()))
+                .bind(topic.to_string())
+                .bind(dedup_key.to_string())
+                .fetch_optional(&mut **transaction)
+                .await?;
         found.map(|(id,)| parse_id(&id)).transpose()
     }
 }
 
 /// Fails if no transaction is open. SQLite has no query for that, but `begin` fails inside a
 /// transaction and leaves it intact.
-pub(crate) async fn require_transaction(connection: &mut SqliteConnection) -> Result<(), PublishError> {
+pub(crate) async fn require_transaction(
+    connection: &mut SqliteConnection,
+) -> Result<(), PublishError> {
     match sqlx::raw_sql("begin; rollback").execute(connection).await {
         Ok(_) => Err(PublishError::outside_transaction()),
-        Err(sqlx::Error::Database(error)) if error.message().contains("within a transaction") => Ok(()),
+        Err(sqlx::Error::Database(error)) if error.message().contains("within a transaction") => {
+            Ok(())
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -1,7 +1,7 @@
 //! Publishes in a transaction of its own, for tools and operators.
 //!
-//! An application must not use it: its rows and its message would not share a transaction, and one could be committed
-//! without the other.
+//! An application must not use it: its rows and its message would not share a transaction, and one
+//! could be committed without the other.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use crate::{NewMessage, Outbox, OutboxDatabase, PublishError, Published, publish
 /// The longest wait for another process that writes to the SQLite file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Publishes `messages` in one transaction of their own. `url` is `sqlite:PATH`, `postgres://…` or `mysql://…`,
-/// `payload_max` in bytes.
+/// Publishes `messages` in one transaction of their own. `url` is `sqlite:PATH`, `postgres://…` or
+/// `mysql://…`, `payload_max` in bytes.
 pub async fn publish(
     url: &str,
     table: &str,
@@ -48,13 +48,15 @@ pub async fn publish_batches(
 ) -> Result<(), PublishError> {
     // A single transaction gains little from prepared statements, and a pooler could refuse them.
     let outbox = Outbox::new(table)?.payload_max(payload_max).behind_pooler();
-    let unusable = |error| PublishError::Invalid(format!("the database URL cannot be used: {error}"));
+    let unusable =
+        |error| PublishError::Invalid(format!("the database URL cannot be used: {error}"));
     match DatabaseKind::of(url).map_err(PublishError::Invalid)? {
         DatabaseKind::Postgres => {
             // Called only for its check, which rejects a list of hosts.
             postgres_url(url).map_err(unusable)?;
             let default_ssl_mode = std::env::var("PGSSLMODE").ok();
-            let mut parsed = PostgresUrl::parse_with(url, default_ssl_mode.as_deref()).map_err(unusable)?;
+            let mut parsed =
+                PostgresUrl::parse_with(url, default_ssl_mode.as_deref()).map_err(unusable)?;
             let url = parsed.servers.swap_remove(0);
             let options = PgConnectOptions::from_str(&url)?.application_name("outboxd publish");
             // A pooler could refuse this startup parameter, which sqlx sends by default.
@@ -64,7 +66,8 @@ pub async fn publish_batches(
         DatabaseKind::MySql => {
             let url = mysql_url(url).map_err(unusable)?;
             let mut connection = MySqlConnectOptions::from_str(&url)?.connect().await?;
-            // An administrator's account could write to a replica, where no relay would deliver the messages.
+            // An administrator's account could write to a replica, where no relay would deliver the
+            // messages.
             let is_read_only = sqlx::query_scalar("select concat(@@read_only) not in ('0', 'OFF')");
             if is_read_only.fetch_one(&mut connection).await? {
                 let error = "the server is read-only; the database URL must lead to the primary";
@@ -75,10 +78,12 @@ pub async fn publish_batches(
         DatabaseKind::Sqlite => {
             let options = SqliteConnectOptions::from_str(url)?.busy_timeout(BUSY_TIMEOUT);
             if options.get_filename().as_os_str().is_empty() {
-                let error = "the database URL \"sqlite:\" names no file; write it as in sqlite:outbox.db";
+                let error =
+                    "the database URL \"sqlite:\" names no file; write it as in sqlite:outbox.db";
                 return Err(PublishError::Invalid(error.into()));
             }
-            in_transaction(options.connect().await?, "begin immediate", &outbox, next, on_published).await
+            in_transaction(options.connect().await?, "begin immediate", &outbox, next, on_published)
+                .await
         }
     }
 }

@@ -8,11 +8,19 @@ pub(super) const READ_ONLY_TOKEN: &str = "admin_read_only_token";
 
 /// Reports a read-only token that has no `admin_token` beside it, or that has the same value. The
 /// first would restrict nobody, and the second would lock everybody out of changes.
-pub(super) fn check_read_only_token(reader: &Reader, token: Option<&SecretString>, admin_token: Option<&SecretString>) {
+pub(super) fn check_read_only_token(
+    reader: &Reader,
+    token: Option<&SecretString>,
+    admin_token: Option<&SecretString>,
+) {
     if reader.has(READ_ONLY_TOKEN) && !reader.has("admin_token") {
-        reader.error(READ_ONLY_TOKEN, "requires admin_token; without it, everybody has full access");
+        reader
+            .error(READ_ONLY_TOKEN, "requires admin_token; without it, everybody has full access");
     }
-    if token.zip(admin_token).is_some_and(|(token, admin_token)| token.expose_secret() == admin_token.expose_secret()) {
+    if token
+        .zip(admin_token)
+        .is_some_and(|(token, admin_token)| token.expose_secret() == admin_token.expose_secret())
+    {
         reader.error(READ_ONLY_TOKEN, "has the same value as admin_token; choose another");
     }
 }

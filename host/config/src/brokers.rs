@@ -11,7 +11,8 @@ use std::time::Duration;
 use ipnet::IpNet;
 use outboxd_base::toml_reader::Reader;
 use outboxd_brokers::{
-    BrokerOptions, Login, LoginFile, LoginPart, Protocol, SmtpOptions, TlsFiles, check_kafka_property,
+    BrokerOptions, Login, LoginFile, LoginPart, Protocol, SmtpOptions, TlsFiles,
+    check_kafka_property,
 };
 use outboxd_plugin::{destinations, networks};
 use secrecy::{ExposeSecret as _, SecretString};
@@ -23,7 +24,8 @@ use super::server_credentials::DefinedCredentials;
 const MESSAGE_BYTES_MAX: u64 = 64 << 20;
 /// The codecs that librdkafka is built with.
 const CODECS: [&str; 4] = ["none", "gzip", "snappy", "lz4"];
-const TIMEOUTS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(300);
+const TIMEOUTS: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(300);
 
 /// What reading `[brokers]` needs from the other sections of the configuration.
 pub(super) struct Context<'a> {
@@ -38,9 +40,13 @@ pub(super) struct Context<'a> {
 
 pub(super) fn brokers(reader: &Reader, context: &Context<'_>) -> BTreeMap<String, BrokerOptions> {
     let entry = |name: String| {
-        let has_valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        let has_valid_chars =
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         if !has_valid_chars || !(1..=64).contains(&name.len()) {
-            reader.error(&name, "the name of a broker has 1 to 64 letters, digits, hyphens and underscores");
+            reader.error(
+                &name,
+                "the name of a broker has 1 to 64 letters, digits, hyphens and underscores",
+            );
         }
         if !reader.is_table(&name) {
             // `Reader::table` would quote the value in its error, and it may contain a password.
@@ -110,8 +116,12 @@ fn read_kafka(reader: &Reader, options: &mut BrokerOptions) {
         match CODECS.into_iter().find(|known| *known == codec) {
             Some(codec) => options.kafka.compression = codec,
             None => {
-                let problem = if codec == "zstd" { "is not built into outboxd" } else { "is not a codec" };
-                reader.error("compression", format!("{codec:?} {problem}; use one of {}", CODECS.join(", ")));
+                let problem =
+                    if codec == "zstd" { "is not built into outboxd" } else { "is not a codec" };
+                reader.error(
+                    "compression",
+                    format!("{codec:?} {problem}; use one of {}", CODECS.join(", ")),
+                );
             }
         }
     }
@@ -125,7 +135,10 @@ fn kafka_properties(reader: &Reader, timeout: Duration) -> Option<BTreeMap<Strin
     names.iter().for_each(|name| table.skip(name));
     // TOML reads an unquoted `linger.ms` as a table named `linger`.
     if let Some(name) = names.iter().find(|name| table.is_table(name)) {
-        table.error(name, r#"is a table; put the whole name of a property in quotes, as in "linger.ms" = 5"#);
+        table.error(
+            name,
+            r#"is a table; put the whole name of a property in quotes, as in "linger.ms" = 5"#,
+        );
         return None;
     }
     let properties = reader.map("properties")?;
@@ -140,8 +153,10 @@ fn kafka_properties(reader: &Reader, timeout: Duration) -> Option<BTreeMap<Strin
 fn read_nats(reader: &Reader, options: &mut BrokerOptions) {
     options.nats.tls_first = reader.bool("tls_first").unwrap_or(options.nats.tls_first);
     let Some(prefix) = reader.string("inbox_prefix") else { return };
-    let is_subject_token =
-        |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_graphic() && !b"*>".contains(&byte));
+    let is_subject_token = |word: &str| {
+        !word.is_empty()
+            && word.bytes().all(|byte| byte.is_ascii_graphic() && !b"*>".contains(&byte))
+    };
     if prefix.len() > 255 || !prefix.split('.').all(is_subject_token) {
         let why = format!(
             r#"{prefix:?} is not a subject; write one such as "_INBOX_shop", without wildcards or a final dot"#
@@ -152,12 +167,18 @@ fn read_nats(reader: &Reader, options: &mut BrokerOptions) {
 }
 
 fn read_smtp(reader: &Reader, options: &mut SmtpOptions) {
-    options.connections = reader.integer("connections", 1..=256).map_or(options.connections, |count| count as usize);
+    options.connections =
+        reader.integer("connections", 1..=256).map_or(options.connections, |count| count as usize);
     options.partial_delivery = reader.bool("partial_delivery").unwrap_or(options.partial_delivery);
     options.ehlo_name = reader.string("ehlo_name");
-    let is_name = |name: &str| (1..=255).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_name = |name: &str| {
+        (1..=255).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
+    };
     if let Some(name) = options.ehlo_name.as_deref().filter(|name| !is_name(name)) {
-        reader.error("ehlo_name", format!(r#"{name:?} is not a host name; write one such as "relay.example.com""#));
+        reader.error(
+            "ehlo_name",
+            format!(r#"{name:?} is not a host name; write one such as "relay.example.com""#),
+        );
     }
 }
 
@@ -168,10 +189,14 @@ fn read_url(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
     }
     // A secret is written as a table: `{ env = "NAME" }` or `{ file = "PATH" }`.
     let is_secret = reader.is_table("url");
-    let url = if is_secret { (context.secret)(reader, "url")? } else { reader.string("url")?.into() };
-    let options = BrokerOptions::from_url(url.expose_secret()).map_err(|why| reader.error("url", why)).ok()?;
+    let url =
+        if is_secret { (context.secret)(reader, "url")? } else { reader.string("url")?.into() };
+    let options = BrokerOptions::from_url(url.expose_secret())
+        .map_err(|why| reader.error("url", why))
+        .ok()?;
     if let Some(feature) = options.protocol.missing_feature() {
-        reader.error("url", format!("needs an outboxd that was built with its feature {feature:?}"));
+        reader
+            .error("url", format!("needs an outboxd that was built with its feature {feature:?}"));
     }
     Some(options)
 }
@@ -188,8 +213,12 @@ fn read_login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -
     match (&login.user, has_password) {
         // A named credential's tokens replace the password.
         _ if reader.has("credential") => {}
-        (Some(_), false) => reader.error("password", r#"is required beside a user; write { env = "NAME" }"#),
-        (None, true) if options.protocol != Protocol::Redis => reader.error("user", "is required beside a password"),
+        (Some(_), false) => {
+            reader.error("password", r#"is required beside a user; write { env = "NAME" }"#)
+        }
+        (None, true) if options.protocol != Protocol::Redis => {
+            reader.error("user", "is required beside a password")
+        }
         _ => {}
     }
     match options.protocol {
@@ -199,14 +228,20 @@ fn read_login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -
             login.credentials = secret("credentials");
             let alternatives = [&login.password, &login.token, &login.nkey, &login.credentials];
             if alternatives.iter().filter(|secret| secret.is_some()).count() > 1 {
-                reader.error("url", "has several credentials; keep one of password, token, nkey and credentials");
+                reader.error(
+                    "url",
+                    "has several credentials; keep one of password, token, nkey and credentials",
+                );
             }
         }
         Protocol::Redis => {
             login.sentinel_user = reader.string("sentinel_user");
             login.sentinel_password = secret("sentinel_password");
             if login.sentinel_user.is_some() && !reader.has("sentinel_password") {
-                reader.error("sentinel_password", r#"is required beside sentinel_user; write { env = "NAME" }"#);
+                reader.error(
+                    "sentinel_password",
+                    r#"is required beside sentinel_user; write { env = "NAME" }"#,
+                );
             }
         }
         Protocol::Kafka | Protocol::Amqp | Protocol::Smtp => {}
@@ -220,7 +255,8 @@ fn read_login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -
 /// contains the URL.
 fn login_files(reader: &Reader, login: &Login) -> Vec<LoginFile> {
     // Returns the path in `key = { file = "PATH" }`.
-    let file_of = |key: &str| if reader.is_table(key) { reader.table(key)?.string("file") } else { None };
+    let file_of =
+        |key: &str| if reader.is_table(key) { reader.table(key)?.string("file") } else { None };
     let parts = [
         ("user", LoginPart::User, login.user.is_some()),
         ("password", LoginPart::Password, login.password.is_some()),
@@ -251,7 +287,10 @@ fn read_tls(reader: &Reader, is_required: bool, is_default: bool) -> Option<TlsF
     let is_implied = is_required || ca.is_some() || certificate.is_some();
     let is_on = reader.bool("tls").unwrap_or(is_implied || is_default);
     if is_implied && !is_on {
-        reader.error("tls", "is false, but the URL, a certificate or tls_first asks for TLS; remove one of them");
+        reader.error(
+            "tls",
+            "is false, but the URL, a certificate or tls_first asks for TLS; remove one of them",
+        );
     }
     is_on.then(|| TlsFiles { ca, identity: certificate.zip(key) })
 }
@@ -262,9 +301,13 @@ fn read_limits(reader: &Reader, options: &mut BrokerOptions, context: &Context<'
     if !TIMEOUTS.contains(&options.timeout) {
         reader.error("timeout", "must be between 1s and 5m");
     }
-    options.message_bytes_max = positive_size(reader, "message_max").unwrap_or(options.message_bytes_max);
+    options.message_bytes_max =
+        positive_size(reader, "message_max").unwrap_or(options.message_bytes_max);
     if options.message_bytes_max > MESSAGE_BYTES_MAX {
-        reader.error("message_max", format!("must not be larger than {}MiB", MESSAGE_BYTES_MAX >> 20));
+        reader.error(
+            "message_max",
+            format!("must not be larger than {}MiB", MESSAGE_BYTES_MAX >> 20),
+        );
     }
     if let Some(patterns) = reader.strings("destinations") {
         options.destinations = destinations(reader, "destinations", &patterns);

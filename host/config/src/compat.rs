@@ -7,7 +7,8 @@ use outboxd_base::toml_reader::ConfigError;
 
 use super::{Config, Environment, Overrides, Purpose, resolve_settings};
 
-/// Resolves the configuration. `file` is the text of `outboxd.toml`, with the name that errors show.
+/// Resolves the configuration. `file` is the text of `outboxd.toml`, with the name that errors
+/// show.
 pub fn resolve(
     file: Option<(&Path, &str)>,
     overrides: Overrides,

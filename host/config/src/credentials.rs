@@ -9,15 +9,16 @@ use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_base::toml_reader::Reader;
 use outboxd_egress::SecretValue;
 use outboxd_egress::credentials::{
-    ALGORITHMS, Assertion, AwsRole, ClientAuth, CredentialOptions, Endpoint, Google, GoogleAccount, Identity, Method,
-    OAuth2,
+    ALGORITHMS, Assertion, AwsRole, ClientAuth, CredentialOptions, Endpoint, Google, GoogleAccount,
+    Identity, Method, OAuth2,
 };
 
 use super::environment::Environment;
 use super::secret::{ReadSecret, with_file};
 
 const KINDS: [&str; 5] = ["bearer", "basic", "oauth2", "aws", "google"];
-/// The fields of a token request that hold secrets, and so must not be written into the configuration.
+/// The fields of a token request that hold secrets, and so must not be written into the
+/// configuration.
 const SECRET_PARAMS: [&str; 4] = ["client_secret", "client_assertion", "password", "refresh_token"];
 
 /// What reading `[credentials]` needs from outside that section.
@@ -25,11 +26,15 @@ const SECRET_PARAMS: [&str; 4] = ["client_secret", "client_assertion", "password
 pub(super) struct Context<'a> {
     pub(super) environment: &'a Environment,
     pub(super) read_secret: ReadSecret,
-    /// Whether every variable and file must be on this machine. Otherwise an incomplete credential is left out.
+    /// Whether every variable and file must be on this machine. Otherwise an incomplete credential
+    /// is left out.
     pub(super) must_be_complete: bool,
 }
 
-pub(super) fn credentials(reader: &Reader, context: Context<'_>) -> BTreeMap<String, CredentialOptions> {
+pub(super) fn credentials(
+    reader: &Reader,
+    context: Context<'_>,
+) -> BTreeMap<String, CredentialOptions> {
     let read = |name: String| {
         if !reader.is_table(&name) {
             // `Reader::table` would quote the value in its error, and it may be the secret.
@@ -42,7 +47,10 @@ pub(super) fn credentials(reader: &Reader, context: Context<'_>) -> BTreeMap<Str
         let has_nothing = kinds.is_empty() && !entry.reader.has("certificate");
         if kinds.len() > 1 || has_nothing {
             entry.skip_all();
-            reader.error(&name, format!("must have exactly one of {}, or a certificate", KINDS.join(", ")));
+            reader.error(
+                &name,
+                format!("must have exactly one of {}, or a certificate", KINDS.join(", ")),
+            );
             return None;
         }
         let options = entry.options(kinds.first().copied())?;
@@ -103,12 +111,19 @@ impl Entry<'_> {
         }
         let user = self.reader.string("basic")?;
         if user.contains(':') {
-            self.reader.error("basic", "must be only the user, without a colon; put the rest into password");
+            self.reader.error(
+                "basic",
+                "must be only the user, without a colon; put the rest into password",
+            );
         } else if !self.reader.has("password") {
-            let why = r#"is required; if the user is the secret, write basic = { env = "NAME" } instead"#;
+            let why =
+                r#"is required; if the user is the secret, write basic = { env = "NAME" } instead"#;
             self.reader.error("password", why);
         }
-        Some(Method::Basic { user: SecretValue { value: user.into(), file: None }, password: password? })
+        Some(Method::Basic {
+            user: SecretValue { value: user.into(), file: None },
+            password: password?,
+        })
     }
 
     fn oauth2(&self) -> Option<OAuth2> {
@@ -141,11 +156,16 @@ impl Entry<'_> {
                 audience: reader.string("assertion_audience"),
                 private_key: self.secret("private_key")?,
             })),
-            [false, false, true] => self.secret("client_assertion").map(ClientAuth::IssuedAssertion),
+            [false, false, true] => {
+                self.secret("client_assertion").map(ClientAuth::IssuedAssertion)
+            }
             [false, false, false] if reader.has("certificate") => Some(ClientAuth::Certificate),
             _ => {
                 self.skip_all();
-                reader.error("oauth2", "requires exactly one of client_secret, private_key and client_assertion");
+                reader.error(
+                    "oauth2",
+                    "requires exactly one of client_secret, private_key and client_assertion",
+                );
                 None
             }
         }
@@ -160,15 +180,21 @@ impl Entry<'_> {
         let has_both = scope.is_some() && audience.is_some();
         let has_neither = scope.is_none() && audience.is_none();
         if has_both || (has_key_file && has_neither) {
-            self.reader.error("google", "requires either scope, for an access token, or audience, for an ID token");
+            self.reader.error(
+                "google",
+                "requires either scope, for an access token, or audience, for an ID token",
+            );
         }
         let account = if has_key_file {
             let subject = self.reader.string("subject");
             GoogleAccount::Key { file: self.secret("google")?, endpoint: endpoint?, subject }
         } else if self.reader.string("google")? == "instance" {
-            GoogleAccount::Instance(endpoint?.or_else(|| self.default_endpoint("http://metadata.google.internal"))?)
+            GoogleAccount::Instance(
+                endpoint?.or_else(|| self.default_endpoint("http://metadata.google.internal"))?,
+            )
         } else {
-            self.reader.error("google", r#"must be a key file, as in { file = "PATH" }, or "instance""#);
+            self.reader
+                .error("google", r#"must be a key file, as in { file = "PATH" }, or "instance""#);
             return None;
         };
         Some(Google { account, scope, audience })
@@ -176,14 +202,17 @@ impl Entry<'_> {
 
     /// Reads AWS access keys, or where to get a role's temporary ones.
     fn aws(&self) -> Option<Method> {
-        let role = match self.reader.word("aws", &["keys", "web-identity", "container", "instance"]) {
+        let role = match self.reader.word("aws", &["keys", "web-identity", "container", "instance"])
+        {
             Some("keys") => return self.aws_keys(),
             Some("web-identity") => self.web_identity(),
             Some("container") => self.container(),
             // The remaining word is "instance", which uses the metadata service of EC2.
             Some(_) => {
                 let address = self.env_var("AWS_EC2_METADATA_SERVICE_ENDPOINT");
-                let fallback = || self.default_endpoint(address.as_deref().unwrap_or("http://169.254.169.254"));
+                let fallback = || {
+                    self.default_endpoint(address.as_deref().unwrap_or("http://169.254.169.254"))
+                };
                 self.optional_endpoint("endpoint")?.or_else(fallback).map(AwsRole::Instance)
             }
             None => {
@@ -203,21 +232,27 @@ impl Entry<'_> {
 
     fn web_identity(&self) -> Option<AwsRole> {
         let setting = |key, variable| self.reader.string(key).or_else(|| self.env_var(variable));
-        let role_arn = setting("role_arn", "AWS_ROLE_ARN").or_else(|| self.missing("role_arn", "AWS_ROLE_ARN"));
-        let session_name = setting("session_name", "AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "outboxd".into());
+        let role_arn = setting("role_arn", "AWS_ROLE_ARN")
+            .or_else(|| self.missing("role_arn", "AWS_ROLE_ARN"));
+        let session_name =
+            setting("session_name", "AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "outboxd".into());
         let sts = match setting("region", "AWS_REGION") {
-            Some(region) => format!("https://sts.{region}.{}", outboxd_egress::aws_domain_of(&region)),
+            Some(region) => {
+                format!("https://sts.{region}.{}", outboxd_egress::aws_domain_of(&region))
+            }
             None => "https://sts.amazonaws.com".into(),
         };
         let token = self.optional_token("AWS_WEB_IDENTITY_TOKEN_FILE");
-        let endpoint = self.optional_endpoint("endpoint")?.or_else(|| self.default_endpoint(&sts))?;
+        let endpoint =
+            self.optional_endpoint("endpoint")?.or_else(|| self.default_endpoint(&sts))?;
         let token = token?.or_else(|| self.missing("token", "AWS_WEB_IDENTITY_TOKEN_FILE"))?;
         Some(AwsRole::WebIdentity { endpoint, role_arn: role_arn?, session_name, token })
     }
 
     fn container(&self) -> Option<AwsRole> {
         let token = self.optional_token("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-        let endpoint = self.optional_endpoint("endpoint")?.or_else(|| self.default_container_endpoint())?;
+        let endpoint =
+            self.optional_endpoint("endpoint")?.or_else(|| self.default_container_endpoint())?;
         let token = token?;
         let token_from_variable = self
             .env_var("AWS_CONTAINER_AUTHORIZATION_TOKEN")
@@ -248,7 +283,9 @@ impl Entry<'_> {
                 let value = text.trim_end_matches(['\r', '\n']).into();
                 Some(Some(register_for_redaction(SecretValue { value, file: Some(path.into()) })))
             }
-            Err(error) => self.incomplete("token", format!("cannot read {path:?}, from {variable}: {error}")),
+            Err(error) => {
+                self.incomplete("token", format!("cannot read {path:?}, from {variable}: {error}"))
+            }
         }
     }
 
@@ -268,10 +305,13 @@ impl Entry<'_> {
         }
     }
 
-    /// Returns `Some(None)` if the key is absent. An invalid URL never falls back to a default address.
+    /// Returns `Some(None)` if the key is absent. An invalid URL never falls back to a default
+    /// address.
     fn optional_endpoint(&self, key: &str) -> Option<Option<Endpoint>> {
         match self.reader.string(key) {
-            Some(text) => Endpoint::parse(&text).map_err(|why| self.reader.error(key, why)).ok().map(Some),
+            Some(text) => {
+                Endpoint::parse(&text).map_err(|why| self.reader.error(key, why)).ok().map(Some)
+            }
             None if self.reader.has(key) => None,
             None => Some(None),
         }
@@ -330,10 +370,14 @@ mod tests {
     /// errors. No token is fetched.
     fn read(entry: &str, variables: &[(&str, &str)]) -> String {
         let variables = variables.iter().chain(&[("S", "s3cret-canary")]);
-        let environment = variables.map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let reader = Reader::parse("f", &format!("c = {}", entry.replace('$', "{ env = 'S' }"))).unwrap();
-        let read =
-            credentials(&reader, Context { environment: &environment, read_secret: secret, must_be_complete: true });
+        let environment =
+            variables.map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let reader =
+            Reader::parse("f", &format!("c = {}", entry.replace('$', "{ env = 'S' }"))).unwrap();
+        let read = credentials(
+            &reader,
+            Context { environment: &environment, read_secret: secret, must_be_complete: true },
+        );
         match reader.finish() {
             Ok(()) => read["c"].to_string(),
             Err(errors) => errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"),
@@ -353,8 +397,14 @@ mod tests {
             ("{ basic = 'a' }".into(), "password: is required"),
             (format!("{{ {client} }}"), "exactly one of client_secret"),
             (format!("{{ {client}, private_key = $ }}"), "contains no private key"),
-            (format!("{{ {client}, client_secret = $, params = {{ password = 'a' }} }}"), "must not contain"),
-            ("{ oauth2 = 'a.test/token', client_id = 'a', client_secret = $ }".into(), "is not a URL"),
+            (
+                format!("{{ {client}, client_secret = $, params = {{ password = 'a' }} }}"),
+                "must not contain",
+            ),
+            (
+                "{ oauth2 = 'a.test/token', client_id = 'a', client_secret = $ }".into(),
+                "is not a URL",
+            ),
             ("{ oauth2 = 'https://a.test', client_secret = $ }".into(), "client_id: is required"),
             ("{ aws = 'auto', region = 'a' }".into(), "is not one of"),
             ("{ aws = 'keys', access_key_id = $ }".into(), "secret_access_key: is required"),
@@ -384,7 +434,13 @@ mod tests {
             read("{ aws = 'web-identity', token = $ }", &web),
             "AWS role \"arn:r\" from https://sts.eu-west-1.amazonaws.com"
         );
-        assert_eq!(read("{ aws = 'container' }", &container), "AWS container role from http://127.0.0.1:9");
-        assert_eq!(read("{ aws = 'instance' }", &instance), "AWS instance role from http://127.0.0.1:9");
+        assert_eq!(
+            read("{ aws = 'container' }", &container),
+            "AWS container role from http://127.0.0.1:9"
+        );
+        assert_eq!(
+            read("{ aws = 'instance' }", &instance),
+            "AWS instance role from http://127.0.0.1:9"
+        );
     }
 }

@@ -7,8 +7,8 @@ use std::ops::Range;
 pub fn canonical_name(url: &str) -> String {
     let Some(path) = url.strip_prefix("sqlite:") else { return without_password(url) };
     let path = path.strip_prefix("//").unwrap_or(path);
-    let absolute =
-        std::path::absolute(path).map_or_else(|_| path.to_owned(), |absolute| absolute.display().to_string());
+    let absolute = std::path::absolute(path)
+        .map_or_else(|_| path.to_owned(), |absolute| absolute.display().to_string());
     format!("sqlite:{absolute}")
 }
 
@@ -29,10 +29,12 @@ pub fn without_password(url: &str) -> String {
     shown + &url[copied_to..]
 }
 
-/// Finds the part of a URL that names the database or the file. Returns `None` if that is unclear, as when a password
-/// contains a slash.
+/// Finds the part of a URL that names the database or the file. Returns `None` if that is unclear,
+/// as when a password contains a slash.
 pub(crate) fn path_of(url: &str) -> Option<Range<usize>> {
-    let find_end = |from: usize, delimiters: &[char]| url[from..].find(delimiters).map_or(url.len(), |at| from + at);
+    let find_end = |from: usize, delimiters: &[char]| {
+        url[from..].find(delimiters).map_or(url.len(), |at| from + at)
+    };
     if url.starts_with("sqlite:") {
         return Some("sqlite:".len()..find_end(0, &['?']));
     }
@@ -43,11 +45,12 @@ pub(crate) fn path_of(url: &str) -> Option<Range<usize>> {
     if url[path.clone()].contains('@') { None } else { Some(path) }
 }
 
-/// Finds the passwords in a database URL, in order. Also reads the connection strings of other drivers, such as
-/// `user:password@tcp(host)` and `host=db password=…`, since the error that rejects one shows it.
+/// Finds the passwords in a database URL, in order. Also reads the connection strings of other
+/// drivers, such as `user:password@tcp(host)` and `host=db password=…`, since the error that
+/// rejects one shows it.
 ///
-/// `outboxd_core::url_credentials` cannot replace this. It must read `host:8443/users/@me` as a path, so it would show the
-/// password in `shop:8443/secret@db`.
+/// `outboxd_core::url_credentials` cannot replace this. It must read `host:8443/users/@me` as a
+/// path, so it would show the password in `shop:8443/secret@db`.
 pub fn passwords(url: &str) -> Vec<Range<usize>> {
     if url.starts_with("sqlite:") {
         return Vec::new();
@@ -88,15 +91,27 @@ mod tests {
         for (url, shown) in [
             ("postgres://shop:canary@db/shop", "postgres://shop:…@db/shop"),
             ("postgres://shop:can@ary@db/shop", "postgres://shop:…@db/shop"),
-            ("postgres:///shop?host=/tmp&password=canary&user=a", "postgres:///shop?host=/tmp&password=…&user=a"),
+            (
+                "postgres:///shop?host=/tmp&password=canary&user=a",
+                "postgres:///shop?host=/tmp&password=…&user=a",
+            ),
             ("postgres://db?password=canary", "postgres://db?password=…"),
             ("postgres://shop:can/ary@db/shop", "postgres://shop:…@db/shop"),
             ("postgres://shop:8443/canary@db/shop", "postgres://shop:…@db/shop"),
-            ("jdbc:mysql://db/shop?user=shop&password=canary", "jdbc:mysql://db/shop?user=shop&password=…"),
+            (
+                "jdbc:mysql://db/shop?user=shop&password=canary",
+                "jdbc:mysql://db/shop?user=shop&password=…",
+            ),
             ("postgres://shop:can?ary@db/shop", "postgres://shop:…@db/shop"),
-            ("postgres:///shop?password=can@ary&sslpassword=canary", "postgres:///shop?password=…&sslpassword=…"),
+            (
+                "postgres:///shop?password=can@ary&sslpassword=canary",
+                "postgres:///shop?password=…&sslpassword=…",
+            ),
             ("host=db user=shop password='can ary' dbname=shop", "host=db user=shop password=…"),
-            ("postgres://db/shop?pass=canary&sslkey=a.key", "postgres://db/shop?pass=…&sslkey=a.key"),
+            (
+                "postgres://db/shop?pass=canary&sslkey=a.key",
+                "postgres://db/shop?pass=…&sslkey=a.key",
+            ),
             ("Server=db;Uid=shop;Pwd=canary", "Server=db;Uid=shop;Pwd=…"),
             ("shop:canary@tcp(db:3306)/shop", "shop:…@tcp(db:3306)/shop"),
             ("postgres://shop@db/shop", "postgres://shop@db/shop"),

@@ -10,7 +10,9 @@ impl Environment {
     /// Copies the variables of this process that are valid UTF-8.
     pub fn of_process() -> Self {
         Environment(
-            std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect(),
+            std::env::vars_os()
+                .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+                .collect(),
         )
     }
 

@@ -17,7 +17,12 @@ impl WrongSettings {
 
     /// Creates a single error about a setting. `from` names the flag, variable or file that set it.
     pub fn of(from: &dyn fmt::Display, message: impl fmt::Display) -> anyhow::Error {
-        let error = ConfigError { file: from.to_string(), line: 0, key: String::new(), message: message.to_string() };
+        let error = ConfigError {
+            file: from.to_string(),
+            line: 0,
+            key: String::new(),
+            message: message.to_string(),
+        };
         WrongSettings(vec![error]).into()
     }
 }

@@ -52,8 +52,8 @@ pub use error::WrongSettings;
 #[doc(hidden)]
 pub use limits::LimitConfig;
 pub use outboxes::{
-    Changes, Cluster, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Discovery, Listing, MigrateMode, OUTBOX_DEFAULT,
-    OutboxConfig, OutboxSource,
+    Changes, Cluster, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Discovery, Listing, MigrateMode,
+    OUTBOX_DEFAULT, OutboxConfig, OutboxSource,
 };
 #[doc(hidden)]
 pub use resolve::resolve_settings;
@@ -75,7 +75,8 @@ pub struct Settings {
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The entries of `[outboxes]` that are in use. If there are none, the relay serves [`Config::single_outbox`].
+    /// The entries of `[outboxes]` that are in use. If there are none, the relay serves
+    /// [`Config::single_outbox`].
     pub outboxes: Vec<OutboxSource>,
     /// Whether the file has `[outboxes]`, but `--database` replaces them.
     pub ignores_outboxes: bool,
@@ -105,7 +106,8 @@ pub struct Config {
     pub admin_token: Option<secrecy::SecretString>,
     /// A second token, which permits no changes. Default: none.
     pub admin_read_only_token: Option<secrecy::SecretString>,
-    /// A path under which the admin address is served too, for a proxy that does not strip it. Default `/`.
+    /// A path under which the admin address is served too, for a proxy that does not strip it.
+    /// Default `/`.
     pub admin_prefix: outboxd_admin::Prefix,
     /// The name of this environment, for example `production`. The admin UI shows it, and an outbox
     /// that is recorded as belonging to another environment is refused. Default: none.
@@ -129,7 +131,8 @@ pub struct Config {
     /// Whether memory for plugins' instances is reserved at startup, so that they start faster.
     pub pooling: Pooling,
     pub relay: RelayOptions,
-    /// Whether a publish wakes this relay. Default: yes. Without it a message waits for the next poll.
+    /// Whether a publish wakes this relay. Default: yes. Without it a message waits for the next
+    /// poll.
     pub notify: Notify,
     pub retry: RetryPolicy,
     pub retention: Retention,
@@ -144,8 +147,8 @@ pub struct Config {
     pub secret_files: SecretFiles,
     pub credentials: Credentials,
     pub brokers: BTreeMap<String, BrokerOptions>,
-    /// Address of the OpenTelemetry collector, for example `http://127.0.0.1:4318`. Default: none, and nothing is
-    /// traced.
+    /// Address of the OpenTelemetry collector, for example `http://127.0.0.1:4318`. Default: none,
+    /// and nothing is traced.
     pub traces: Option<String>,
 }
 

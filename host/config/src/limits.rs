@@ -45,16 +45,24 @@ pub(crate) fn read(
 fn read_limit(section: &Reader, name: &str, storage: &Storage<'_>) -> Option<LimitConfig> {
     if !section.is_table(name) {
         section.skip(name);
-        section.error(name, r#"a shared limit needs a name; write [limits.NAME], and below it rate = "10/s""#);
+        section.error(
+            name,
+            r#"a shared limit needs a name; write [limits.NAME], and below it rate = "10/s""#,
+        );
         return None;
     }
-    let has_valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    let has_valid_chars =
+        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     if !has_valid_chars || !(1..=64).contains(&name.len()) {
-        section.error(name, "the name of a limit has 1 to 64 letters, digits, hyphens and underscores");
+        section.error(
+            name,
+            "the name of a limit has 1 to 64 letters, digits, hyphens and underscores",
+        );
     }
     let reader = section.table(name)?;
     let rate = reader.rate_limit("rate").and_then(|rate| Some((rate, reader.string("rate")?)));
-    let concurrency = reader.integer("concurrency", 1..=CONCURRENCY_MAX).map(|calls| calls as usize);
+    let concurrency =
+        reader.integer("concurrency", 1..=CONCURRENCY_MAX).map(|calls| calls as usize);
     if !reader.has("rate") && !reader.has("concurrency") {
         section.error(name, "limits nothing; set rate, concurrency or both");
     }
@@ -63,7 +71,9 @@ fn read_limit(section: &Reader, name: &str, storage: &Storage<'_>) -> Option<Lim
         // `--database` replaces `[outboxes]`, so the key has no effect.
         _ if storage.context.has_database_override => Ok(None),
         None | Some(OUTBOX_DEFAULT) if has_single_database => Ok(None),
-        Some(_) if has_single_database => Err("there is a single database, so remove this key".into()),
+        Some(_) if has_single_database => {
+            Err("there is a single database, so remove this key".into())
+        }
         Some(outbox) => storage.find(outbox)?.map(Some),
         // The value is not a string, which the reader has already reported.
         None if reader.has("outbox") => return None,
@@ -93,7 +103,8 @@ impl Storage<'_> {
         };
         if !self.entries.has(entry) {
             let names = self.entries.keys();
-            let hint = nearest(entry, names.iter().map(String::as_str)).map(|near| format!("did you mean {near:?}?"));
+            let hint = nearest(entry, names.iter().map(String::as_str))
+                .map(|near| format!("did you mean {near:?}?"));
             return Some(Err(format!(
                 "{entry:?} is not in [outboxes]; {}",
                 hint.as_deref().unwrap_or("name one of its entries")
@@ -109,9 +120,9 @@ impl Storage<'_> {
         };
         Some(match (source, discovered_name) {
             (OutboxSource::Discovered(discovery), Some(name)) => discovery.outbox(name),
-            (OutboxSource::Discovered(_), None) => {
-                Err(format!("{entry:?} discovers several outboxes; name one of them, as in \"{entry}/NAME\""))
-            }
+            (OutboxSource::Discovered(_), None) => Err(format!(
+                "{entry:?} discovers several outboxes; name one of them, as in \"{entry}/NAME\""
+            )),
             (_, Some(_)) => Err(format!("{entry:?} has no discover; write outbox = {entry:?}")),
             (source, None) => Ok(source.settings().clone()),
         })
@@ -130,18 +141,27 @@ mod tests {
 
     fn read(text: &str, outbox: Option<&str>) -> Result<Settings, Vec<String>> {
         let overrides = Overrides { outbox: outbox.map(Into::into), ..Overrides::default() };
-        resolve_settings(Some((Path::new("outboxd.toml"), text)), overrides, &Environment::default(), Purpose::Plugins)
-            .map_err(|errors| errors.iter().map(ToString::to_string).collect())
+        resolve_settings(
+            Some((Path::new("outboxd.toml"), text)),
+            overrides,
+            &Environment::default(),
+            Purpose::Plugins,
+        )
+        .map_err(|errors| errors.iter().map(ToString::to_string).collect())
     }
 
     #[test]
     fn printed_limits_can_be_read_back() {
-        let text = format!("limits.mail = {{ rate = '1/m', concurrency = 3, outbox = 'tenants/acme' }}\n{OUTBOXES}");
+        let text = format!(
+            "limits.mail = {{ rate = '1/m', concurrency = 3, outbox = 'tenants/acme' }}\n{OUTBOXES}"
+        );
 
         let printed = print::settings(&read(&text, None).unwrap());
 
         assert!(
-            printed.ends_with("[limits.mail]\nrate = \"1/m\"\nconcurrency = 3\noutbox = \"tenants/acme\""),
+            printed.ends_with(
+                "[limits.mail]\nrate = \"1/m\"\nconcurrency = 3\noutbox = \"tenants/acme\""
+            ),
             "{printed}"
         );
         assert_eq!(print::settings(&read(&printed, None).unwrap()), printed);
@@ -149,10 +169,13 @@ mod tests {
 
     #[test]
     fn a_relay_for_another_outbox_finds_the_one_that_stores_the_limit() {
-        for (outbox, database) in
-            [("eu", "sqlite:eu.db"), ("shop", "postgres://coordinator/shop"), ("tenants/acme", "sqlite:acme.db")]
-        {
-            let text = format!("limits.mail = {{ rate = '1000/s', outbox = {outbox:?} }}\n{OUTBOXES}");
+        for (outbox, database) in [
+            ("eu", "sqlite:eu.db"),
+            ("shop", "postgres://coordinator/shop"),
+            ("tenants/acme", "sqlite:acme.db"),
+        ] {
+            let text =
+                format!("limits.mail = {{ rate = '1000/s', outbox = {outbox:?} }}\n{OUTBOXES}");
 
             let settings = read(&text, Some("tenants/globex")).unwrap();
 

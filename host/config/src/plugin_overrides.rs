@@ -19,7 +19,12 @@ type ReadReference<'a> = dyn FnMut(&Reader, &str) -> Option<String> + 'a;
 
 /// Adds each plugin's overrides to `secrets`, as TOML in the format of a manifest. It also records
 /// which plugins have a value that is unavailable on this machine.
-pub(super) fn add(secrets: Secrets, section: &Reader, environment: &Environment, read_secret: ReadSecret) -> Secrets {
+pub(super) fn add(
+    secrets: Secrets,
+    section: &Reader,
+    environment: &Environment,
+    read_secret: ReadSecret,
+) -> Secrets {
     let mut overrides = BTreeMap::new();
     let mut incomplete_plugins = Vec::new();
     for name in section.keys() {
@@ -67,12 +72,17 @@ fn read_settings(section: &Reader, read_reference: &mut ReadReference<'_>) -> Ta
 }
 
 /// Reads the list under each of `keys`, and leaves out those that have no value.
-fn read_lists(section: &Reader, keys: Vec<String>, read_reference: &mut ReadReference<'_>) -> Table {
+fn read_lists(
+    section: &Reader,
+    keys: Vec<String>,
+    read_reference: &mut ReadReference<'_>,
+) -> Table {
     let mut lists = Table::new();
     for key in keys {
         let is_reference = section.is_table(&key);
         let list = if is_reference {
-            read_reference(section, &key).map(|text| Value::from(Vec::from_iter(text.split(',').map(str::trim))))
+            read_reference(section, &key)
+                .map(|text| Value::from(Vec::from_iter(text.split(',').map(str::trim))))
         } else {
             section.strings(&key).map(Value::from)
         };

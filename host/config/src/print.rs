@@ -17,7 +17,10 @@ use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
 /// Formats all settings: those of [`configuration`], then `[retention.topics]` and `[limits]`.
 #[doc(hidden)]
 pub fn settings(settings: &super::Settings) -> String {
-    let mut lines = vec![configuration(&settings.config) + &super::topic_retention::to_toml(&settings.topic_retention)];
+    let mut lines = vec![
+        configuration(&settings.config)
+            + &super::topic_retention::to_toml(&settings.topic_retention),
+    ];
     lines.extend(settings.limits.iter().flat_map(|(name, config)| limit_lines(name, config)));
     lines.join("\n")
 }
@@ -30,9 +33,15 @@ pub fn configuration(config: &Config) -> String {
     let mut lines = if has_outboxes { vec![] } else { location_lines(&config.single_outbox()) };
     lines.extend([
         format!("plugins = {}", quoted(config.plugins.display())),
-        format!("admin = {}", quoted(config.admin.map_or("off".into(), |address| address.to_string()))),
+        format!(
+            "admin = {}",
+            quoted(config.admin.map_or("off".into(), |address| address.to_string()))
+        ),
         format!("# admin_token: {}", if config.admin_token.is_some() { "set" } else { "none" }),
-        format!("# admin_read_only_token: {}", if config.admin_read_only_token.is_some() { "set" } else { "none" }),
+        format!(
+            "# admin_read_only_token: {}",
+            if config.admin_read_only_token.is_some() { "set" } else { "none" }
+        ),
         format!("admin_prefix = {}", quoted(&config.admin_prefix)),
     ]);
     if !has_outboxes {
@@ -65,7 +74,10 @@ pub fn configuration(config: &Config) -> String {
         format!("pooling = {}", quoted(pooling)),
         String::new(),
         "[relay]".into(),
-        format!("concurrency = {}", if relay.is_automatic() { quoted("auto") } else { relay.concurrency.to_string() }),
+        format!(
+            "concurrency = {}",
+            if relay.is_automatic() { quoted("auto") } else { relay.concurrency.to_string() }
+        ),
         format!("poll_interval = {}", quoted_duration(relay.poll_interval)),
         format!("lease = {}", quoted_duration(relay.lease)),
         format!("grace = {}", quoted_duration(relay.grace)),
@@ -85,7 +97,10 @@ pub fn configuration(config: &Config) -> String {
         format!("jitter = {:?}", retry.backoff.jitter),
         String::new(),
         "[retention]".into(),
-        format!("delivered = {}", retention.delivered.map_or_else(|| quoted("never"), quoted_duration)),
+        format!(
+            "delivered = {}",
+            retention.delivered.map_or_else(|| quoted("never"), quoted_duration)
+        ),
         format!("dead = {}", retention.dead.map_or_else(|| quoted("never"), quoted_duration)),
         String::new(),
         "[sandbox]".into(),
@@ -96,27 +111,50 @@ pub fn configuration(config: &Config) -> String {
         format!("memory = \"{}B\"", ceiling.memory),
         format!("cpu = {}", quoted_duration(ceiling.cpu)),
         format!("deadline = {}", quoted_duration(ceiling.deadline)),
-        format!("tls_roots = {}", quoted(if roots.base == RootsBase::Webpki { "webpki" } else { "native" })),
+        format!(
+            "tls_roots = {}",
+            quoted(if roots.base == RootsBase::Webpki { "webpki" } else { "native" })
+        ),
         format!("extra_ca = {}", list(roots.extra_ca.iter().map(|path| path.display()))),
     ]);
     for (name, origins) in ceiling.credentials.iter() {
         lines.push(format!("credentials.{} = {}", quoted(name), list(origins)));
     }
     lines.extend(proxy_lines(&config.proxies));
-    lines.extend([String::new(), "[trust]".into(), format!("require_pins = {}", trust.require_pins)]);
+    lines.extend([
+        String::new(),
+        "[trust]".into(),
+        format!("require_pins = {}", trust.require_pins),
+    ]);
     lines.extend(trust.minisign_key.iter().map(|key| format!("minisign_key = {}", quoted(key))));
     if !trust.pins.is_empty() {
         lines.extend([String::new(), "[trust.pins]".into()]);
-        lines.extend(trust.pins.iter().map(|(name, digests)| format!("{} = {}", quoted(name), list(digests))));
+        lines.extend(
+            trust
+                .pins
+                .iter()
+                .map(|(name, digests)| format!("{} = {}", quoted(name), list(digests))),
+        );
     }
     for name in config.secrets.names() {
         lines.push(format!("# secret {}: set", quoted(name)));
     }
     for name in config.credentials.names() {
-        lines.extend(config.credentials.options(&name).map(|options| format!("# credential {name:?}: {options}")));
+        lines.extend(
+            config
+                .credentials
+                .options(&name)
+                .map(|options| format!("# credential {name:?}: {options}")),
+        );
     }
     // The overrides' values are not shown, because a URL among them may be a credential.
-    lines.extend(config.secrets.overrides().keys().map(|name| format!("# overrides of plugin {}: set", quoted(name))));
+    lines.extend(
+        config
+            .secrets
+            .overrides()
+            .keys()
+            .map(|name| format!("# overrides of plugin {}: set", quoted(name))),
+    );
     lines.extend(config.brokers.iter().flat_map(|(name, options)| broker_lines(name, options)));
     lines.extend(config.outboxes.iter().flat_map(outbox_entry_lines));
     lines.join("\n")
@@ -131,15 +169,26 @@ fn location_lines(outbox: &OutboxConfig) -> Vec<String> {
 
 fn connection_lines(outbox: &OutboxConfig) -> Vec<String> {
     let mut lines = vec![
-        format!("migrate = {}", quoted(if outbox.migrate == MigrateMode::Auto { "auto" } else { "off" })),
-        format!("pooler = {}", quoted(if outbox.pooler == Pooler::None { "none" } else { "transaction" })),
+        format!(
+            "migrate = {}",
+            quoted(if outbox.migrate == MigrateMode::Auto { "auto" } else { "off" })
+        ),
+        format!(
+            "pooler = {}",
+            quoted(if outbox.pooler == Pooler::None { "none" } else { "transaction" })
+        ),
     ];
     if let Some(credential) = &outbox.database_credential {
         lines.push(format!("# database_credential: {:?}", credential.name));
-        lines.extend(credential.region.iter().map(|region| format!("# database_region: {region:?}")));
+        lines.extend(
+            credential.region.iter().map(|region| format!("# database_region: {region:?}")),
+        );
     }
     lines.extend(
-        outbox.listen_database.iter().map(|url| format!("listen_database = {}", quoted(without_password(url)))),
+        outbox
+            .listen_database
+            .iter()
+            .map(|url| format!("listen_database = {}", quoted(without_password(url)))),
     );
     lines
 }
@@ -147,8 +196,12 @@ fn connection_lines(outbox: &OutboxConfig) -> Vec<String> {
 fn outbox_entry_lines(source: &OutboxSource) -> Vec<String> {
     let name = source.name();
     let outbox = source.settings();
-    let mut lines =
-        [vec![String::new(), format!("[outboxes.{name}]")], location_lines(outbox), connection_lines(outbox)].concat();
+    let mut lines = [
+        vec![String::new(), format!("[outboxes.{name}]")],
+        location_lines(outbox),
+        connection_lines(outbox),
+    ]
+    .concat();
     if let OutboxSource::Discovered(discovery) = source {
         lines.extend([
             String::new(),
@@ -179,7 +232,8 @@ fn limit_lines(name: &str, limit: &LimitConfig) -> Vec<String> {
 
 fn proxy_lines(proxies: &Proxies) -> Vec<String> {
     let Some(first_proxy) = proxies.https.as_ref().or(proxies.http.as_ref()) else { return vec![] };
-    let [http, https] = [&proxies.http, &proxies.https].map(|proxy| proxy.as_ref().map_or("none".into(), quoted));
+    let [http, https] =
+        [&proxies.http, &proxies.https].map(|proxy| proxy.as_ref().map_or("none".into(), quoted));
     // Only environment variables can set different proxies for the two schemes.
     let url_line = if http == https {
         format!("url = {https}")
@@ -189,7 +243,10 @@ fn proxy_lines(proxies: &Proxies) -> Vec<String> {
     let mut lines = vec![String::new(), "[proxy]".into(), url_line];
     lines.extend(first_proxy.user.iter().map(|user| format!("# user: {user:?}")));
     lines.push(format!("except = {}", list(&proxies.except)));
-    lines.push(format!("resolve = {}", quoted(if proxies.resolves_names { "proxy" } else { "relay" })));
+    lines.push(format!(
+        "resolve = {}",
+        quoted(if proxies.resolves_names { "proxy" } else { "relay" })
+    ));
     lines
 }
 
@@ -206,7 +263,9 @@ fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
     ];
     let tls = options.tls.clone().unwrap_or_default();
     let (certificate, private_key) = tls.identity.unzip();
-    for (key, path) in [("ca", tls.ca), ("certificate", certificate), ("certificate_key", private_key)] {
+    for (key, path) in
+        [("ca", tls.ca), ("certificate", certificate), ("certificate_key", private_key)]
+    {
         lines.extend(path.map(|path| format!("{key} = {}", quoted(path.display()))));
     }
     lines.extend(options.login.load().user.iter().map(|user| format!("# user: {user:?}")));
@@ -224,7 +283,8 @@ fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
                 format!("client_id = {}", quoted(&kafka.client_id)),
                 format!("compression = {}", quoted(kafka.compression)),
             ]);
-            let property = |(name, value)| format!("properties.{} = {}", quoted(name), quoted(value));
+            let property =
+                |(name, value)| format!("properties.{} = {}", quoted(name), quoted(value));
             lines.extend(kafka.properties.iter().map(property));
         }
         Protocol::Amqp => lines.push(format!("mandatory = {}", options.mandatory)),
@@ -244,8 +304,17 @@ fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
                 format!("length = {}", redis.length),
                 format!("remember = {}", quoted_duration(redis.remember)),
             ]);
-            lines.extend(redis.sentinel.iter().map(|primary| format!("sentinel = {}", quoted(primary))));
-            lines.extend(options.login.load().sentinel_user.iter().map(|user| format!("# sentinel_user: {user:?}")));
+            lines.extend(
+                redis.sentinel.iter().map(|primary| format!("sentinel = {}", quoted(primary))),
+            );
+            lines.extend(
+                options
+                    .login
+                    .load()
+                    .sentinel_user
+                    .iter()
+                    .map(|user| format!("# sentinel_user: {user:?}")),
+            );
         }
     }
     lines

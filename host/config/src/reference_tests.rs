@@ -22,7 +22,8 @@ type Parse = fn(&str) -> Result<String, Vec<ConfigError>>;
 /// Returns the example file of each page, with its parser.
 fn example_files() -> [(&'static str, Parse); 2] {
     let first_block = |page: &'static str| page.split("```toml\n").nth(1)?.split("```").next();
-    let [relay, plugin] = [CONFIGURATION, MANIFEST].map(|page| first_block(page).expect("a TOML block"));
+    let [relay, plugin] =
+        [CONFIGURATION, MANIFEST].map(|page| first_block(page).expect("a TOML block"));
     [(relay, configuration), (plugin, manifest)]
 }
 
@@ -33,7 +34,8 @@ fn configuration(text: &str) -> Result<String, Vec<ConfigError>> {
 }
 
 fn manifest(text: &str) -> Result<String, Vec<ConfigError>> {
-    let manifest = Manifest::parse("shop.toml", text, "shop", &Ceiling::default(), &RetryPolicy::default())?;
+    let manifest =
+        Manifest::parse("shop.toml", text, "shop", &Ceiling::default(), &RetryPolicy::default())?;
     Ok(format!("{manifest:#?}"))
 }
 
@@ -50,7 +52,8 @@ fn the_page_names_every_key_and_no_other() {
     for (file, parse) in example_files() {
         for (section, documented) in sections(file) {
             let header = if section.is_empty() { String::new() } else { format!("[{section}]\n") };
-            let errors = parse(&format!("{header}nothing-like-any-key = 1")).err().unwrap_or_default();
+            let errors =
+                parse(&format!("{header}nothing-like-any-key = 1")).err().unwrap_or_default();
             // Sections whose keys are the user's own names have no list of known keys.
             let known = errors.first().and_then(|error| error.message.split_once("known here: "));
             let Some((_, known)) = known else { continue };
@@ -59,7 +62,8 @@ fn the_page_names_every_key_and_no_other() {
             compared += 1;
         }
     }
-    // These are all sections except those whose keys are names, such as [secrets], [grants.credentials] and [settings].
+    // These are all sections except those whose keys are names, such as [secrets],
+    // [grants.credentials] and [settings].
     assert_eq!(compared, 15);
 }
 
@@ -76,14 +80,24 @@ fn the_page_names_every_key_for_citus() {
 /// Checks the keys in a TOML block of the configuration page. Blocks are counted from 1, and the
 /// tables before `first` are not checked.
 fn assert_names_every_key(block: usize, first: &str) {
-    let file = CONFIGURATION.split("```toml\n").nth(block).and_then(|rest| rest.split("```").next()).expect("a block");
+    let file = CONFIGURATION
+        .split("```toml\n")
+        .nth(block)
+        .and_then(|rest| rest.split("```").next())
+        .expect("a block");
     assert!(configuration(file).is_ok());
     let text = format!("[outboxes]\n{file}");
     let all = sections(&text);
-    for (section, documented) in &all[all.iter().position(|(section, _)| *section == first).expect("the table")..] {
+    for (section, documented) in
+        &all[all.iter().position(|(section, _)| *section == first).expect("the table")..]
+    {
         let header = format!("[{section}]");
-        let errors =
-            configuration(&file.replacen(&header, &format!("{header}\nnothing-like-any-key = 1"), 1)).unwrap_err();
+        let errors = configuration(&file.replacen(
+            &header,
+            &format!("{header}\nnothing-like-any-key = 1"),
+            1,
+        ))
+        .unwrap_err();
 
         let (_, known) = errors[0].message.split_once("known here: ").expect("a list");
         assert_eq!(*documented, known.split(", ").collect(), "{header}");
@@ -97,7 +111,8 @@ fn sections(file: &str) -> Vec<(&str, BTreeSet<&str>)> {
     for line in file.lines() {
         if let Some((path, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
-            let (_, keys) = sections.iter_mut().find(|(path, _)| *path == parent).expect("the table around it");
+            let (_, keys) =
+                sections.iter_mut().find(|(path, _)| *path == parent).expect("the table around it");
             keys.insert(name);
             sections.push((path, BTreeSet::new()));
         } else if let Some((key, _)) = line.trim_start_matches("# ").split_once(" = ") {

@@ -18,11 +18,13 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
 use super::environment::Environment;
 use super::positive::{positive_duration, positive_size};
-use super::secret::{ReadSecret, SecretFiles, read_url_with, secret, secret_file, secret_if_available, secrets};
+use super::secret::{
+    ReadSecret, SecretFiles, read_url_with, secret, secret_file, secret_if_available, secrets,
+};
 use super::server_credentials::DefinedCredentials;
 use super::{
-    Config, DATABASE_DEFAULT, MigrateMode, Settings, Source, admin, brokers, credentials, limits, outboxes,
-    plugin_overrides, proxy, sandbox, topic_retention, trust,
+    Config, DATABASE_DEFAULT, MigrateMode, Settings, Source, admin, brokers, credentials, limits,
+    outboxes, plugin_overrides, proxy, sandbox, topic_retention, trust,
 };
 
 /// Settings from flags and `OUTBOXD_*` variables, which win over the file.
@@ -46,7 +48,8 @@ pub enum Purpose {
     Outbox,
 }
 
-/// Resolves the configuration. `file` is the text of `outboxd.toml`, with the name that errors show.
+/// Resolves the configuration. `file` is the text of `outboxd.toml`, with the name that errors
+/// show.
 ///
 /// A value whose name ends in `_from` says where a setting came from, as in `outboxd.toml:3`.
 pub fn resolve_settings(
@@ -60,23 +63,27 @@ pub fn resolve_settings(
         None => Reader::empty("outboxd"),
     };
 
-    // Read the keys that flags can override. They are read even if a flag is given, or they would be
-    // reported as unknown.
+    // Read the keys that flags can override. They are read even if a flag is given, or they would
+    // be reported as unknown.
     let file_table = reader.string("table");
     let file_admin = reader.string("admin");
     let file_plugins = reader.string("plugins").map(PathBuf::from);
     let source_of = |key: &str, given: Option<&str>| Source::of(key, given, &reader, environment);
     let table_from = source_of("table", overrides.table.as_deref());
-    let plugins_from = source_of("plugins", overrides.plugins.as_ref().and_then(|path| path.to_str()));
+    let plugins_from =
+        source_of("plugins", overrides.plugins.as_ref().and_then(|path| path.to_str()));
     let admin_from = source_of("admin", overrides.admin.as_deref());
     let has_database_override = overrides.database.is_some();
     // If `--database` overrides the file's URL, that URL's variable or file may be missing.
     let read_url: ReadSecret = if has_database_override { secret_if_available } else { secret };
-    let (database, database_from, database_file) = resolve_database(&reader, overrides.database, environment, read_url);
+    let (database, database_from, database_file) =
+        resolve_database(&reader, overrides.database, environment, read_url);
     let admin_text = overrides.admin.or(file_admin);
-    let admin = admin_address(&reader, &admin_from, admin_text.as_deref().unwrap_or("127.0.0.1:8787"));
+    let admin =
+        admin_address(&reader, &admin_from, admin_text.as_deref().unwrap_or("127.0.0.1:8787"));
 
-    // Read the admin tokens. From here on, the purpose decides whether a missing secret is an error.
+    // Read the admin tokens. From here on, the purpose decides whether a missing secret is an
+    // error.
     let read_secret: ReadSecret = match purpose {
         Purpose::Plugins => secret,
         Purpose::Outbox => secret_if_available,
@@ -99,18 +106,23 @@ pub fn resolve_settings(
     let roots = sandbox::roots(&sandbox_section);
     let proxies = Arc::new(proxy::proxies(&reader.section("proxy"), environment, read_secret));
     let secrets = secrets(&reader.section("secrets"), environment, read_secret);
-    let secrets = secrets.with_readable(sandbox_section.strings("read_secrets").unwrap_or_default());
+    let secrets =
+        secrets.with_readable(sandbox_section.strings("read_secrets").unwrap_or_default());
     // The overrides in `[plugin.NAME]` are kept with the secrets, and can be read like them.
-    let secrets = plugin_overrides::add(secrets, &reader.section("plugin"), environment, read_secret);
+    let secrets =
+        plugin_overrides::add(secrets, &reader.section("plugin"), environment, read_secret);
     // A running relay reads these files again.
-    let secret_files = SecretFiles::of(&reader, &secrets, admin_token.clone(), admin_read_only_token.clone());
+    let secret_files =
+        SecretFiles::of(&reader, &secrets, admin_token.clone(), admin_read_only_token.clone());
     let runs_plugins = purpose == Purpose::Plugins;
-    let credentials_context = credentials::Context { environment, read_secret, must_be_complete: runs_plugins };
+    let credentials_context =
+        credentials::Context { environment, read_secret, must_be_complete: runs_plugins };
     let credentials_section = reader.section("credentials");
     let credential_options = credentials::credentials(&credentials_section, credentials_context);
     let credentials = Credentials::new(credential_options, roots.clone(), proxies.clone());
     // A database or a broker can name a credential. It is usable if its secrets are available here.
-    let defined_credentials = DefinedCredentials { section: &credentials_section, usable: &credentials };
+    let defined_credentials =
+        DefinedCredentials { section: &credentials_section, usable: &credentials };
     let brokers_context = brokers::Context {
         credentials: &defined_credentials,
         secret: &|reader, key| read_secret(reader, key, environment),
@@ -123,7 +135,8 @@ pub fn resolve_settings(
     let mut config = Config {
         outboxes: Vec::new(),
         ignores_outboxes: has_database_override && has_outboxes,
-        connections_per_server: integer(&relay_section, "connections_per_server", 4..=10_000).unwrap_or(20),
+        connections_per_server: integer(&relay_section, "connections_per_server", 4..=10_000)
+            .unwrap_or(20),
         database_credential: defined_credentials.of_database(&reader, &database),
         database,
         database_from,
@@ -164,7 +177,11 @@ pub fn resolve_settings(
             _ => Pooling::Auto,
         },
         relay: relay(&relay_section),
-        notify: if relay_section.bool("notify").unwrap_or(true) { Notify::Listen } else { Notify::PollOnly },
+        notify: if relay_section.bool("notify").unwrap_or(true) {
+            Notify::Listen
+        } else {
+            Notify::PollOnly
+        },
         retry: retry(&reader.section("retry")),
         retention: retention(&reader.section("retention")),
         brokers: brokers::brokers(&reader.section("brokers"), &brokers_context),
@@ -192,7 +209,8 @@ pub fn resolve_settings(
         selected,
     };
     config.outboxes = outboxes::outboxes(&reader, &outboxes_context);
-    let topic_retention = topic_retention::read(&reader.section("retention").section("topics"), config.retention);
+    let topic_retention =
+        topic_retention::read(&reader.section("retention").section("topics"), config.retention);
     let limits = limits::read(&reader, &outboxes_context, &config.outboxes, runs_plugins);
     // This fails with all errors so far, and with every key that nothing has read.
     reader.finish()?;
@@ -227,7 +245,9 @@ fn admin_address(reader: &Reader, from: &Source, text: &str) -> Option<SocketAdd
     }
     let address = text.parse().ok();
     if address.is_none() {
-        let why = format!("{text:?}, from {from}, is not an address; write one such as \"127.0.0.1:8787\", or \"off\"");
+        let why = format!(
+            "{text:?}, from {from}, is not an address; write one such as \"127.0.0.1:8787\", or \"off\""
+        );
         reader.error("admin", why);
     }
     address
@@ -240,7 +260,8 @@ fn relay(reader: &Reader) -> RelayOptions {
         poll_interval: positive_duration(reader, "poll_interval").unwrap_or(defaults.poll_interval),
         lease: positive_duration(reader, "lease").unwrap_or(defaults.lease),
         grace: reader.duration("grace").unwrap_or(defaults.grace),
-        max_lapses: integer(reader, "max_lapses", 2..=1000).map_or(defaults.max_lapses, |n| n as u32),
+        max_lapses: integer(reader, "max_lapses", 2..=1000)
+            .map_or(defaults.max_lapses, |n| n as u32),
         places_per_call: defaults.places_per_call,
     };
     if options.lease < Duration::from_secs(1) {
@@ -295,7 +316,12 @@ mod tests {
 
     fn errors(text: &str) -> Vec<String> {
         let environment = Environment::from_iter([("KEY".to_owned(), "s3cret-canary".to_owned())]);
-        match resolve(Some((Path::new("outboxd.toml"), text)), Overrides::default(), &environment, Purpose::Plugins) {
+        match resolve(
+            Some((Path::new("outboxd.toml"), text)),
+            Overrides::default(),
+            &environment,
+            Purpose::Plugins,
+        ) {
             Ok(_) => vec![],
             Err(errors) => errors.iter().map(ToString::to_string).collect(),
         }
@@ -313,8 +339,8 @@ mod tests {
 
     #[test]
     fn the_defaults_are_an_sqlite_file_and_a_plugins_folder() {
-        let config =
-            resolve(None, Overrides::default(), &Environment::default(), Purpose::Plugins).expect("defaults are valid");
+        let config = resolve(None, Overrides::default(), &Environment::default(), Purpose::Plugins)
+            .expect("defaults are valid");
 
         assert_eq!(config.database, "sqlite:outbox.db");
         assert_eq!(config.table, "outbox");
@@ -325,19 +351,28 @@ mod tests {
 
     #[test]
     fn every_mistake_is_reported_at_once_with_line_and_nearest_key() {
-        let errors =
-            errors("databse = \"sqlite:a.db\"\n[relay]\nconcurency = 3\nlease = \"soon\"\n[retry]\nmax_attempts = 0\n");
+        let errors = errors(
+            "databse = \"sqlite:a.db\"\n[relay]\nconcurency = 3\nlease = \"soon\"\n[retry]\nmax_attempts = 0\n",
+        );
 
         assert_eq!(errors.len(), 4, "{errors:#?}");
-        assert!(errors[0].starts_with("outboxd.toml:1: ") && errors[0].contains("\"database\""), "{errors:#?}");
-        assert!(errors[1].starts_with("outboxd.toml:3: ") && errors[1].contains("\"concurrency\""), "{errors:#?}");
+        assert!(
+            errors[0].starts_with("outboxd.toml:1: ") && errors[0].contains("\"database\""),
+            "{errors:#?}"
+        );
+        assert!(
+            errors[1].starts_with("outboxd.toml:3: ") && errors[1].contains("\"concurrency\""),
+            "{errors:#?}"
+        );
         assert!(errors[2].starts_with("outboxd.toml:4: relay.lease: "), "{errors:#?}");
         assert!(errors[3].starts_with("outboxd.toml:6: retry.max_attempts: "), "{errors:#?}");
     }
 
     #[test]
     fn a_limit_of_zero_is_refused() {
-        let errors = errors("payload_max = \"0B\"\n[sandbox]\nmemory = \"0B\"\ncpu = \"0s\"\ndeadline = \"0s\"\n");
+        let errors = errors(
+            "payload_max = \"0B\"\n[sandbox]\nmemory = \"0B\"\ncpu = \"0s\"\ndeadline = \"0s\"\n",
+        );
 
         assert_eq!(errors.len(), 4, "{errors:#?}");
         assert!(errors.iter().all(|error| error.ends_with("than zero")), "{errors:#?}");
@@ -346,11 +381,15 @@ mod tests {
     #[test]
     fn a_flag_overrides_the_environment_which_overrides_the_file() {
         let file = Some((Path::new("outboxd.toml"), "database = \"sqlite:file.db\""));
-        let environment = Environment::from_iter([("DATABASE_URL".to_owned(), "sqlite:environment.db".to_owned())]);
+        let environment = Environment::from_iter([(
+            "DATABASE_URL".to_owned(),
+            "sqlite:environment.db".to_owned(),
+        )]);
         let flag = Overrides { database: Some("sqlite:flag.db".into()), ..Overrides::default() };
 
         let by_flag = resolve(file, flag, &environment, Purpose::Plugins).expect("valid");
-        let by_environment = resolve(file, Overrides::default(), &environment, Purpose::Plugins).expect("valid");
+        let by_environment =
+            resolve(file, Overrides::default(), &environment, Purpose::Plugins).expect("valid");
 
         assert_eq!(by_flag.database, "sqlite:flag.db");
         assert_eq!(by_environment.database, "sqlite:environment.db");
@@ -358,7 +397,8 @@ mod tests {
 
     #[test]
     fn a_literal_secret_is_refused_without_being_shown() {
-        let errors = errors("[secrets]\nSHOP_KEY = \"s3cret-canary\"\nOTHER = { env = \"MISSING\" }\n");
+        let errors =
+            errors("[secrets]\nSHOP_KEY = \"s3cret-canary\"\nOTHER = { env = \"MISSING\" }\n");
 
         assert_eq!(errors.len(), 2, "{errors:#?}");
         assert!(errors[0].contains("must not hold the secret itself"), "{errors:#?}");
@@ -369,15 +409,21 @@ mod tests {
     fn an_empty_secret_is_refused() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "\n").expect("written");
-        let text =
-            format!("admin_token = {{ env = \"EMPTY\" }}\n[secrets]\nSHOP_KEY = {{ file = {:?} }}\n", file.path());
+        let text = format!(
+            "admin_token = {{ env = \"EMPTY\" }}\n[secrets]\nSHOP_KEY = {{ file = {:?} }}\n",
+            file.path()
+        );
         let environment = Environment::from_iter([("EMPTY".to_owned(), String::new())]);
         let file = Some((Path::new("outboxd.toml"), text.as_str()));
 
-        let errors = resolve(file, Overrides::default(), &environment, Purpose::Plugins).expect_err("both are refused");
+        let errors = resolve(file, Overrides::default(), &environment, Purpose::Plugins)
+            .expect_err("both are refused");
 
         let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
-        assert!(errors[0].contains("\"EMPTY\" is empty") && errors[1].contains("is empty"), "{errors:#?}");
+        assert!(
+            errors[0].contains("\"EMPTY\" is empty") && errors[1].contains("is empty"),
+            "{errors:#?}"
+        );
     }
 
     #[test]
@@ -393,9 +439,13 @@ mod tests {
         let environment = Environment::from_iter([("KEY".to_owned(), "s3cret-canary".to_owned())]);
         let text = "admin_token = { env = \"KEY\" }\n[secrets]\nSHOP_KEY = { env = \"KEY\" }\n";
 
-        let config =
-            resolve(Some((Path::new("outboxd.toml"), text)), Overrides::default(), &environment, Purpose::Plugins)
-                .expect("valid");
+        let config = resolve(
+            Some((Path::new("outboxd.toml"), text)),
+            Overrides::default(),
+            &environment,
+            Purpose::Plugins,
+        )
+        .expect("valid");
 
         assert!(!format!("{config:?}").contains("s3cret-canary"));
     }
@@ -432,9 +482,11 @@ mod tests {
         let text = "admin = \"0.0.0.0:80\"\nadmin_token = { env = \"MISSING\" }\n\
             [secrets]\nSHOP_KEY = { env = \"MISSING\" }\nMAIL_KEY = { env = \"MAIL_KEY\" }\n";
         let file = Some((Path::new("outboxd.toml"), text));
-        let environment: Environment = [("MAIL_KEY".to_owned(), "value".to_owned())].into_iter().collect();
+        let environment: Environment =
+            [("MAIL_KEY".to_owned(), "value".to_owned())].into_iter().collect();
 
-        let for_command = resolve(file, Overrides::default(), &environment, Purpose::Outbox).expect("valid");
+        let for_command =
+            resolve(file, Overrides::default(), &environment, Purpose::Outbox).expect("valid");
         let for_relay = resolve(file, Overrides::default(), &environment, Purpose::Plugins);
 
         assert_eq!(for_command.secrets.names(), ["MAIL_KEY"]);

@@ -1,4 +1,5 @@
-//! Reads `[sandbox]`: upper limits for manifests, and the certificate authorities that plugins trust.
+//! Reads `[sandbox]`: upper limits for manifests, and the certificate authorities that plugins
+//! trust.
 
 use std::path::PathBuf;
 
@@ -11,9 +12,12 @@ use super::positive::{positive_duration, positive_size};
 /// Reads the global allowlist and limits, which no manifest can exceed.
 pub(super) fn ceiling(reader: &Reader) -> Ceiling {
     let defaults = Ceiling::default();
-    let parse = |text: &String| HostPattern::parse(text).map_err(|why| reader.error("hosts", why)).ok();
+    let parse =
+        |text: &String| HostPattern::parse(text).map_err(|why| reader.error("hosts", why)).ok();
     Ceiling {
-        hosts: reader.strings("hosts").map_or(defaults.hosts, |hosts| hosts.iter().filter_map(parse).collect()),
+        hosts: reader
+            .strings("hosts")
+            .map_or(defaults.hosts, |hosts| hosts.iter().filter_map(parse).collect()),
         private_networks: networks(reader, "private_networks"),
         tcp: peers(reader),
         credentials: credential_allowlist(reader),
@@ -29,6 +33,11 @@ pub(super) fn roots(reader: &Reader) -> TlsRoots {
             Some("native") => RootsBase::Native,
             _ => RootsBase::Webpki,
         },
-        extra_ca: reader.strings("extra_ca").unwrap_or_default().into_iter().map(PathBuf::from).collect(),
+        extra_ca: reader
+            .strings("extra_ca")
+            .unwrap_or_default()
+            .into_iter()
+            .map(PathBuf::from)
+            .collect(),
     }
 }

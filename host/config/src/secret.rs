@@ -14,11 +14,18 @@ use super::environment::Environment;
 
 /// Reads the secret under `key`, which is written `{ env = "NAME" }` or `{ file = "PATH" }`. Errors
 /// are recorded on the reader, and never show a value.
-pub(super) fn secret(reader: &Reader, key: &str, environment: &Environment) -> Option<SecretString> {
+pub(super) fn secret(
+    reader: &Reader,
+    key: &str,
+    environment: &Environment,
+) -> Option<SecretString> {
     if reader.has(key) && !reader.is_table(key) {
         // `Reader::table` would quote the secret in its error.
         reader.skip(key);
-        reader.error(key, r#"must not hold the secret itself; write { env = "NAME" } or { file = "PATH" }"#);
+        reader.error(
+            key,
+            r#"must not hold the secret itself; write { env = "NAME" } or { file = "PATH" }"#,
+        );
         return None;
     }
     let table = reader.table(key)?;
@@ -52,7 +59,11 @@ pub(super) fn secret(reader: &Reader, key: &str, environment: &Environment) -> O
 }
 
 /// Like [`secret`], but it is not an error if the variable or the file is missing or empty.
-pub(super) fn secret_if_available(reader: &Reader, key: &str, environment: &Environment) -> Option<SecretString> {
+pub(super) fn secret_if_available(
+    reader: &Reader,
+    key: &str,
+    environment: &Environment,
+) -> Option<SecretString> {
     if !reader.is_table(key) {
         // The key is absent or malformed, and `secret` reports the latter.
         return secret(reader, key, environment);
@@ -60,9 +71,9 @@ pub(super) fn secret_if_available(reader: &Reader, key: &str, environment: &Envi
     let table = reader.table(key)?;
     let value = match (table.string("env"), table.string("file")) {
         (Some(name), _) => environment.get(&name),
-        (None, path) => {
-            input::text_file(path?, SETTINGS_BYTES_MAX).ok().map(|text| text.trim_end_matches(['\r', '\n']).to_owned())
-        }
+        (None, path) => input::text_file(path?, SETTINGS_BYTES_MAX)
+            .ok()
+            .map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
     };
     value.filter(|value| !value.is_empty()).map(SecretString::from)
 }
@@ -81,15 +92,26 @@ pub(super) fn secret_file(reader: &Reader, key: &str) -> Option<PathBuf> {
     file_path(reader, key).filter(|path| path.is_file())
 }
 
-/// Reads a URL as a string, or, since it may hold a password, from `{ env = "…" }` or `{ file = "…" }`.
-pub(super) fn secret_or_string(reader: &Reader, key: &str, environment: &Environment) -> Option<String> {
+/// Reads a URL as a string, or, since it may hold a password, from `{ env = "…" }` or
+/// `{ file = "…" }`.
+pub(super) fn secret_or_string(
+    reader: &Reader,
+    key: &str,
+    environment: &Environment,
+) -> Option<String> {
     read_url_with(secret, reader, key, environment)
 }
 
 /// Like [`secret_or_string`], with `read` as the function that reads a secret.
-pub(super) fn read_url_with(read: ReadSecret, reader: &Reader, key: &str, environment: &Environment) -> Option<String> {
+pub(super) fn read_url_with(
+    read: ReadSecret,
+    reader: &Reader,
+    key: &str,
+    environment: &Environment,
+) -> Option<String> {
     if reader.is_table(key) {
-        return read(reader, key, environment).map(|url| url.expose_secret().trim_end_matches(['\r', '\n']).to_owned());
+        return read(reader, key, environment)
+            .map(|url| url.expose_secret().trim_end_matches(['\r', '\n']).to_owned());
     }
     reader.string(key)
 }
@@ -111,7 +133,8 @@ pub(super) fn with_file(reader: &Reader, key: &str, value: SecretString) -> Secr
     SecretValue { value, file: file_path(reader, key) }
 }
 
-/// The secrets that come from files, which a running relay reads again. Credentials and brokers track their own.
+/// The secrets that come from files, which a running relay reads again. Credentials and brokers
+/// track their own.
 #[derive(Clone, Debug, Default)]
 pub struct SecretFiles {
     pub secrets: BTreeMap<String, SecretValue>,
@@ -132,14 +155,20 @@ impl SecretFiles {
         };
         let mut from_files = BTreeMap::new();
         for name in secrets.names() {
-            if let Some(secret) = if_from_file(&reader.section("secrets"), &name, secrets.get(&name)) {
+            if let Some(secret) =
+                if_from_file(&reader.section("secrets"), &name, secrets.get(&name))
+            {
                 from_files.insert(name, secret);
             }
         }
         SecretFiles {
             secrets: from_files,
             admin_token: if_from_file(reader, "admin_token", admin_token),
-            admin_read_only_token: if_from_file(reader, "admin_read_only_token", admin_read_only_token),
+            admin_read_only_token: if_from_file(
+                reader,
+                "admin_read_only_token",
+                admin_read_only_token,
+            ),
         }
     }
 }

@@ -52,7 +52,11 @@ impl DefinedCredentials<'_> {
     }
 
     /// Reads `credential` of a Kafka cluster or an SMTP server.
-    pub(super) fn of_broker(&self, reader: &Reader, options: &BrokerOptions) -> Option<Arc<dyn TokenSource>> {
+    pub(super) fn of_broker(
+        &self,
+        reader: &Reader,
+        options: &BrokerOptions,
+    ) -> Option<Arc<dyn TokenSource>> {
         let is_kafka = options.protocol == Protocol::Kafka;
         let credential = self.read(reader, "credential");
         let configured_region = if is_kafka { region(reader, "region") } else { None };
@@ -62,15 +66,23 @@ impl DefinedCredentials<'_> {
             reader.error("region", "is only for an AWS credential; remove it");
         }
         let (name, kind) = credential?;
-        let region_in_host_name = || aws_region_of(&options.servers.first()?.host).map(str::to_owned);
+        let region_in_host_name =
+            || aws_region_of(&options.servers.first()?.host).map(str::to_owned);
         let region = if is_msk { configured_region.or_else(region_in_host_name) } else { None };
         let login = options.login.load();
         let is_google = self.section.section(&name).has("google");
         if kind != Kind::Bearer && !is_msk {
-            let kinds = if is_kafka { "an OAuth2, Google, bearer or AWS" } else { "an OAuth2, Google or bearer" };
+            let kinds = if is_kafka {
+                "an OAuth2, Google, bearer or AWS"
+            } else {
+                "an OAuth2, Google or bearer"
+            };
             reader.error("credential", format!("{name:?} must be {kinds} credential"));
         } else if is_msk && region.is_none() {
-            reader.error("region", r#"is required, because the server's name has none; write one such as "eu-west-1""#);
+            reader.error(
+                "region",
+                r#"is required, because the server's name has none; write one such as "eu-west-1""#,
+            );
         } else if login.password.is_some() || reader.has("password") || reader.has("mechanism") {
             reader.error("credential", "replaces password and mechanism; remove them");
         } else if is_kafka && login.user.is_some() && !is_google {
@@ -78,9 +90,13 @@ impl DefinedCredentials<'_> {
         } else if !is_kafka && login.user.is_none() {
             reader.error("user", "is required with a credential; write the address of the mailbox");
         }
-        // Of Kafka clusters, only Google's takes a user with a credential. That user is the service account.
+        // Of Kafka clusters, only Google's takes a user with a credential. That user is the service
+        // account.
         let google_account = if is_kafka { login.user.clone() } else { None };
-        Some(Arc::new(BrokerCredential::new(self.usable.clone(), name, region).for_google_kafka(google_account)))
+        Some(Arc::new(
+            BrokerCredential::new(self.usable.clone(), name, region)
+                .for_google_kafka(google_account),
+        ))
     }
 
     /// Reads `database_credential`, which only PostgreSQL supports. It is an error if `url` is
@@ -105,7 +121,9 @@ impl DefinedCredentials<'_> {
 
 fn region(reader: &Reader, key: &str) -> Option<String> {
     let region = reader.string(key)?;
-    if region.is_empty() || !region.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')) {
+    if region.is_empty()
+        || !region.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+    {
         reader.error(key, format!(r#"{region:?} is not a region such as "eu-west-1""#));
     }
     Some(region)

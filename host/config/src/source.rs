@@ -13,12 +13,20 @@ const DEFAULT: &str = "the default";
 pub struct Source(String);
 
 impl Source {
-    /// Finds the origin of the setting `key`. `given` is its value from a flag or a variable, which wins over the file.
-    pub(super) fn of(key: &str, given: Option<&str>, reader: &Reader, environment: &Environment) -> Source {
+    /// Finds the origin of the setting `key`. `given` is its value from a flag or a variable, which
+    /// wins over the file.
+    pub(super) fn of(
+        key: &str,
+        given: Option<&str>,
+        reader: &Reader,
+        environment: &Environment,
+    ) -> Source {
         let variable = format!("OUTBOXD_{}", key.to_uppercase());
         Source(match given {
             // Clap passes flags and variables alike, so an equal value counts as the variable's.
-            Some(value) if environment.get(&variable).is_some_and(|other| other == value) => variable,
+            Some(value) if environment.get(&variable).is_some_and(|other| other == value) => {
+                variable
+            }
             Some(_) => format!("--{key}"),
             None if reader.has(key) => reader.place(key),
             None => DEFAULT.into(),

@@ -18,9 +18,10 @@ pub(super) fn read(topics: &Reader, global: Retention) -> TopicRetention {
         if CopyTopic::is_for_endpoints(&topic) {
             topics.error(&topic, "copies follow the rule of their original; name its topic");
         }
-        for (state, periods, global_period) in
-            [("delivered", &mut rules.delivered, global.delivered), ("dead", &mut rules.dead, global.dead)]
-        {
+        for (state, periods, global_period) in [
+            ("delivered", &mut rules.delivered, global.delivered),
+            ("dead", &mut rules.dead, global.dead),
+        ] {
             let Some(period) = rule.duration_or_never(state) else { continue };
             // A period of `None` means "never", which is longer than any other.
             if let Some(max) = global_period
@@ -28,7 +29,10 @@ pub(super) fn read(topics: &Reader, global: Retention) -> TopicRetention {
             {
                 let max = quoted_duration(max);
                 let advice = "raise that, and shorten the other topics with a rule for \"*\"";
-                rule.error(state, format!("must not be longer than retention.{state}, {max}; {advice}"));
+                rule.error(
+                    state,
+                    format!("must not be longer than retention.{state}, {max}; {advice}"),
+                );
             }
             if let Some(pattern) = &pattern {
                 periods.0.insert(pattern.clone(), period);
@@ -48,5 +52,9 @@ pub(super) fn to_toml(rules: &TopicRetention) -> String {
         }
     }
     lines.sort();
-    if lines.is_empty() { String::new() } else { format!("\n\n[retention.topics]\n{}", lines.join("\n")) }
+    if lines.is_empty() {
+        String::new()
+    } else {
+        format!("\n\n[retention.topics]\n{}", lines.join("\n"))
+    }
 }

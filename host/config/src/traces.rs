@@ -7,20 +7,26 @@ use outboxd_base::toml_reader::Reader;
 
 use crate::environment::Environment;
 
-const ENDPOINT_VARIABLES: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
+const ENDPOINT_VARIABLES: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
 const ENDPOINT_DEFAULT: &str = "http://localhost:4318";
 
 /// Returns the collector's URL, or `None` if no spans are exported.
 pub(crate) fn collector(reader: &Reader, environment: &Environment) -> Option<String> {
     let variable = |name| environment.get(name).filter(|value| !value.is_empty());
-    let is_set_to = |name, word: &str| variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word));
-    let is_disabled = is_set_to("OTEL_SDK_DISABLED", "true") || is_set_to("OTEL_TRACES_EXPORTER", "none");
+    let is_set_to = |name, word: &str| {
+        variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word))
+    };
+    let is_disabled =
+        is_set_to("OTEL_SDK_DISABLED", "true") || is_set_to("OTEL_TRACES_EXPORTER", "none");
     // The key is either the address, or `true` to take it from a variable. An error then names
     // that variable in its prefix.
     let (error_prefix, address) = if reader.is_string("traces") {
         (String::new(), reader.string("traces")?)
     } else if reader.bool("traces")? && !is_disabled {
-        let found = ENDPOINT_VARIABLES.into_iter().find_map(|name| Some((format!("{name}: "), variable(name)?)));
+        let found = ENDPOINT_VARIABLES
+            .into_iter()
+            .find_map(|name| Some((format!("{name}: "), variable(name)?)));
         found.unwrap_or_else(|| (String::new(), ENDPOINT_DEFAULT.into()))
     } else {
         return None;
@@ -30,7 +36,10 @@ pub(crate) fn collector(reader: &Reader, environment: &Environment) -> Option<St
         return None;
     }
     if !cfg!(feature = "otel") {
-        reader.error("traces", "needs an outboxd that was built with its feature \"otel\"; remove the key");
+        reader.error(
+            "traces",
+            "needs an outboxd that was built with its feature \"otel\"; remove the key",
+        );
     }
     (!is_disabled).then_some(address)
 }
@@ -41,7 +50,8 @@ fn check_address(address: &str) -> Result<(), String> {
         return Err("must not contain a user or a password; put credentials into OTEL_EXPORTER_OTLP_HEADERS".into());
     }
     let is_valid = address.parse::<http::Uri>().is_ok_and(|uri| {
-        matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some_and(|host| !host.is_empty())
+        matches!(uri.scheme_str(), Some("http" | "https"))
+            && uri.host().is_some_and(|host| !host.is_empty())
     });
     if !is_valid {
         return Err(format!(
@@ -65,12 +75,19 @@ mod tests {
             ("traces = true", &[], Some(ENDPOINT_DEFAULT)),
             ("traces = true", &[general, (specific.0, "")], Some(general.1)),
             ("traces = true", &[general, specific], Some(specific.1)),
-            ("traces = 'http://file'", &[general, ("OTEL_SDK_DISABLED", "false")], Some("http://file")),
+            (
+                "traces = 'http://file'",
+                &[general, ("OTEL_SDK_DISABLED", "false")],
+                Some("http://file"),
+            ),
             ("traces = 'http://file'", &[("OTEL_SDK_DISABLED", "TRUE")], None),
             ("traces = true", &[general, ("OTEL_TRACES_EXPORTER", "none")], None),
             ("traces = true", &[general, ("OTEL_TRACES_EXPORTER", "otlp")], Some(general.1)),
         ] {
-            let environment = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+            let environment = variables
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect();
 
             let found = collector(&Reader::parse("", text).unwrap(), &environment);
 

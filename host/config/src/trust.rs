@@ -5,10 +5,14 @@ use outboxd_plugin::{MinisignKey, Trust};
 
 pub(super) fn trust(reader: &Reader) -> Trust {
     let key = reader.string("minisign_key");
-    let key = key.and_then(|text| MinisignKey::parse(&text).map_err(|why| reader.error("minisign_key", why)).ok());
+    let key = key.and_then(|text| {
+        MinisignKey::parse(&text).map_err(|why| reader.error("minisign_key", why)).ok()
+    });
     let pins = reader.lists("pins").unwrap_or_default();
-    for (name, pin) in pins.iter().flat_map(|(name, pins)| pins.iter().map(move |pin| (name, pin))) {
-        let is_digest = pin.len() == 64 && pin.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    for (name, pin) in pins.iter().flat_map(|(name, pins)| pins.iter().map(move |pin| (name, pin)))
+    {
+        let is_digest =
+            pin.len() == 64 && pin.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         if !is_digest {
             reader.error(
                 "pins",
@@ -36,10 +40,16 @@ mod tests {
     fn pins_are_lists_of_full_digests() {
         let digest = "0123456789abcdef".repeat(4);
 
-        assert!(errors(&format!("[trust]\nrequire_pins = true\n[trust.pins]\nshop = [\"{digest}\"]")).is_empty());
+        assert!(
+            errors(&format!("[trust]\nrequire_pins = true\n[trust.pins]\nshop = [\"{digest}\"]"))
+                .is_empty()
+        );
         for wrong in [&digest[..12], &digest.to_uppercase(), ""] {
             let errors = errors(&format!("[trust.pins]\nshop = [\"{wrong}\"]"));
-            assert!(errors.len() == 1 && errors[0].contains("plugin check shop.wasm"), "{errors:?}");
+            assert!(
+                errors.len() == 1 && errors[0].contains("plugin check shop.wasm"),
+                "{errors:?}"
+            );
         }
     }
 
@@ -54,7 +64,10 @@ mod tests {
     fn the_example_in_the_manual_is_valid() {
         let manual = include_str!("../../../docs/guides/deploying-plugins.md");
         let tables = manual.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next());
-        let table = tables.into_iter().find(|table| table.starts_with("[trust]")).expect("a table in the manual");
+        let table = tables
+            .into_iter()
+            .find(|table| table.starts_with("[trust]"))
+            .expect("a table in the manual");
 
         assert_eq!(errors(table), Vec::<String>::new());
     }

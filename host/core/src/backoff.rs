@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::Attempt;
 
-/// Capped exponential backoff with full jitter: the wait after attempt n is drawn from `[0, min(max, base · 2^(n-1))]`
-/// (Brooker, "Exponential Backoff and Jitter", AWS 2015).
+/// Capped exponential backoff with full jitter: the wait after attempt n is drawn from
+/// `[0, min(max, base · 2^(n-1))]` (Brooker, "Exponential Backoff and Jitter", AWS 2015).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Backoff {
     /// Default 1 s.
@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn the_first_delays_double_from_the_base() {
-        let delays = [1, 2, 3, 4].map(|n| Backoff::default().delay(Attempt(n), Jitter::new(1.0)).as_secs());
+        let delays =
+            [1, 2, 3, 4].map(|n| Backoff::default().delay(Attempt(n), Jitter::new(1.0)).as_secs());
 
         assert_eq!(delays, [1, 2, 4, 8]);
     }

@@ -13,8 +13,9 @@ use std::time::Duration;
 /// The most messages in one batch.
 pub const BATCH_COUNT_MAX: usize = 1000;
 
-/// The search ends after this many messages have failed alone without a success in between. The plugin or its target
-/// is then the likelier cause, and isolating every message would take twice as many calls as there are messages.
+/// The search ends after this many messages have failed alone without a success in between. The
+/// plugin or its target is then the likelier cause, and isolating every message would take twice as
+/// many calls as there are messages.
 const FAILED_ALONE_MAX: usize = 3;
 
 /// A batch shrinks by about this factor from one attempt to the next.
@@ -25,7 +26,8 @@ const SHRINK_FACTOR: usize = 8;
 pub struct BatchLimits {
     /// The most messages in one call.
     pub count: usize,
-    /// The most bytes of payloads, keys and headers in one call. A larger message is delivered alone.
+    /// The most bytes of payloads, keys and headers in one call. A larger message is delivered
+    /// alone.
     pub bytes: usize,
     /// How long a batch waits for more messages.
     pub wait: Duration,
@@ -41,7 +43,12 @@ impl BatchLimits {
     /// shrink as a message runs out of attempts, so that its final attempt runs alone, unless that
     /// is also its first. `batch_max` is the limit that an earlier failed batch has set, if any.
     #[doc(hidden)]
-    pub fn count_for(&self, attempt: crate::Attempt, max_attempts: u32, batch_max: Option<usize>) -> usize {
+    pub fn count_for(
+        &self,
+        attempt: crate::Attempt,
+        max_attempts: u32,
+        batch_max: Option<usize>,
+    ) -> usize {
         let count_for_attempt = if attempt.0 <= 1 {
             usize::MAX
         } else {
@@ -61,7 +68,8 @@ impl BatchLimits {
     }
 }
 
-/// The parts of a batch that still need a call. A part that fails as a whole is halved, until its bad message is alone.
+/// The parts of a batch that still need a call. A part that fails as a whole is halved, until its
+/// bad message is alone.
 #[derive(Debug)]
 pub struct Bisection<T> {
     /// Smallest first.

@@ -20,21 +20,24 @@ use crate::one_line;
 pub const CONTENT_TYPE_HEADER: &str = "outboxd-content-type";
 
 /// The error for publishing a binary payload while older relays may still use the outbox.
-pub const NOT_ENABLED: &str =
-    "publishing binary payloads is not enabled: stop all older relays, then run \"outboxd migrate --enable-features\"";
+pub const NOT_ENABLED: &str = "publishing binary payloads is not enabled: stop all older relays, then run \"outboxd migrate --enable-features\"";
 
 /// The longest content type, which is AMQP's limit. Bytes.
 const CONTENT_TYPE_BYTES_MAX: usize = 255;
 
-/// Accepts `type/subtype` with optional parameters. Braces are excluded, since they would form a secret's placeholder in
-/// an HTTP header. The SQL functions and the other clients apply the same rule.
+/// Accepts `type/subtype` with optional parameters. Braces are excluded, since they would form a
+/// secret's placeholder in an HTTP header. The SQL functions and the other clients apply the same
+/// rule.
 pub fn check_content_type(content_type: &str) -> Result<(), String> {
     let is_name = |name: &str| {
-        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
+        !name.is_empty()
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&^_.+-".contains(&byte))
     };
     let (media_type, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
     let is_valid = content_type.len() <= CONTENT_TYPE_BYTES_MAX
-        && media_type.split_once('/').is_some_and(|(kind, subtype)| is_name(kind) && is_name(subtype))
+        && media_type
+            .split_once('/')
+            .is_some_and(|(kind, subtype)| is_name(kind) && is_name(subtype))
         && parameters.bytes().all(|byte| matches!(byte, b' '..=b'z' | b'|' | b'~'));
     if is_valid {
         return Ok(());
@@ -50,8 +53,8 @@ pub fn encode(bytes: &[u8]) -> String {
     format!("\"base64:{}\"", to_base64(bytes))
 }
 
-/// Returns the bytes of a stored binary payload. Anything that is not in one of the two encodings is returned as it is,
-/// such as the contents of an adopted `bytea` column.
+/// Returns the bytes of a stored binary payload. Anything that is not in one of the two encodings
+/// is returned as it is, such as the contents of an adopted `bytea` column.
 pub fn decode(stored: Vec<u8>) -> Vec<u8> {
     let text = serde_json::from_slice::<String>(&stored).unwrap_or_default();
     let decoded = match text.split_once(':') {
@@ -76,7 +79,8 @@ pub fn to_base64(bytes: &[u8]) -> String {
 
 /// Ignores line breaks, which the encoders of PostgreSQL, MySQL and coreutils insert.
 pub fn from_base64(digits: &str) -> Result<Vec<u8>, String> {
-    let decoded = STANDARD.decode(digits).or_else(|_| STANDARD.decode(digits.replace(['\n', '\r'], "")));
+    let decoded =
+        STANDARD.decode(digits).or_else(|_| STANDARD.decode(digits.replace(['\n', '\r'], "")));
     decoded.map_err(|_| format!("{:?} is not base64", one_line(digits, 40)))
 }
 
@@ -86,7 +90,8 @@ fn from_hex(digits: &str) -> Option<Vec<u8>> {
     pairs.iter().map(|[high, low]| Some((digit(*high)? * 16 + digit(*low)?) as u8)).collect()
 }
 
-/// Formats the first `bytes_max` bytes like `hexdump -C`. The result has only printable ASCII and line breaks.
+/// Formats the first `bytes_max` bytes like `hexdump -C`. The result has only printable ASCII and
+/// line breaks.
 pub fn hex_dump(bytes: &[u8], bytes_max: usize) -> String {
     let shown = &bytes[..bytes.len().min(bytes_max)];
     let mut lines = Vec::new();
@@ -124,20 +129,39 @@ mod tests {
         for stored in [r#""base64:AP8K""#, r#" "base64:AP\n8K""#, r#""hex:00FF0a""#] {
             assert_eq!(decode(stored.into()), [0, 255, 10], "{stored}");
         }
-        for stored in [&br#""base64:A""#[..], br#""hex:0""#, br#""hex:+1""#, br#""AP8K""#, b"{}", b"\xff", b""] {
+        for stored in [
+            &br#""base64:A""#[..],
+            br#""hex:0""#,
+            br#""hex:+1""#,
+            br#""AP8K""#,
+            b"{}",
+            b"\xff",
+            b"",
+        ] {
             assert_eq!(decode(stored.into()), stored);
         }
     }
 
     #[test]
     fn a_content_type_is_a_media_type_that_is_safe_in_a_header() {
-        for valid in ["application/x-protobuf", "application/vnd.api+json", "text/csv; charset=\"utf-8\""] {
+        for valid in
+            ["application/x-protobuf", "application/vnd.api+json", "text/csv; charset=\"utf-8\""]
+        {
             assert_eq!(check_content_type(valid), Ok(()));
         }
         let long = format!("a/{}", "b".repeat(254));
-        for invalid in
-            ["", "protobuf", "a/", "a/b/c", "a /b", "a/b\n", "a/b;\r\nc: d", "a/b;{{secret:A}}", "é/b", &long]
-        {
+        for invalid in [
+            "",
+            "protobuf",
+            "a/",
+            "a/b/c",
+            "a /b",
+            "a/b\n",
+            "a/b;\r\nc: d",
+            "a/b;{{secret:A}}",
+            "é/b",
+            &long,
+        ] {
             assert!(check_content_type(invalid).is_err(), "{invalid:?}");
         }
     }
@@ -147,7 +171,10 @@ mod tests {
         let dump = hex_dump(b"\x08\x96\x01 sixteen bytes and more", 17);
 
         let lines: Vec<&str> = dump.lines().collect();
-        assert_eq!(lines[0], "000000  08 96 01 20 73 69 78 74 65 65 6e 20 62 79 74 65  |... sixteen byte|");
+        assert_eq!(
+            lines[0],
+            "000000  08 96 01 20 73 69 78 74 65 65 6e 20 62 79 74 65  |... sixteen byte|"
+        );
         assert!(lines[1].starts_with("000010  73  ") && lines[1].ends_with(" |s|"));
         assert_eq!(lines[2], "and 9 more bytes");
     }

@@ -24,9 +24,12 @@ pub struct Clues {
 /// failures.
 pub fn cause(reason: &str, error: &str, status: Option<u16>, clues: &Clues) -> String {
     let url = clues.request.as_deref().and_then(|line| line.split(' ').nth(1));
-    let host = url.and_then(|url| url.split_once("://").map_or(url, |(_, rest)| rest).split(['/', '?']).next());
+    let host = url.and_then(|url| {
+        url.split_once("://").map_or(url, |(_, rest)| rest).split(['/', '?']).next()
+    });
     let host = host.unwrap_or("its target");
-    let may_be_caused_by_target = matches!(reason.parse(), Ok(Reason::Retry | Reason::Cancelled | Reason::Deadline));
+    let may_be_caused_by_target =
+        matches!(reason.parse(), Ok(Reason::Retry | Reason::Cancelled | Reason::Deadline));
     let cause = match status {
         _ if may_be_caused_by_target && clues.unanswered => format!("no answer from {host}"),
         Some(status @ 300..) if may_be_caused_by_target => format!("{status} from {host}"),
@@ -58,14 +61,17 @@ pub fn reason_of_quoting_cause(cause: &str) -> Option<&str> {
 fn mask_values(word: &str) -> String {
     /// The start of Thai in Unicode. The scripts before it separate their words by spaces.
     const UNSPACED_SCRIPTS_START: char = '\u{e00}';
-    let is_spaced_alphanumeric = |char: char| char.is_alphanumeric() && char < UNSPACED_SCRIPTS_START;
+    let is_spaced_alphanumeric =
+        |char: char| char.is_alphanumeric() && char < UNSPACED_SCRIPTS_START;
     let is_separator = |char: char| !is_spaced_alphanumeric(char) && !"-_./+@%".contains(char);
     let has_digit = |text: &str| text.contains(|char: char| char.is_ascii_digit());
     let mut masked = String::new();
     for value_and_separator in word.split_inclusive(is_separator) {
         let value = value_and_separator.trim_end_matches(is_separator);
         let separator = &value_and_separator[value.len()..];
-        let is_address = value.split_once('@').is_some_and(|(user, host)| !user.is_empty() && host.contains('.'));
+        let is_address = value
+            .split_once('@')
+            .is_some_and(|(user, host)| !user.is_empty() && host.contains('.'));
         masked.push_str(if is_address || has_digit(value) { "#" } else { value });
         masked.push_str(separator);
     }
@@ -94,13 +100,20 @@ mod tests {
 
     #[test]
     fn the_target_is_the_cause_only_of_a_retry_a_cancel_or_a_deadline() {
-        let with_request = Clues { request: Some("POST https://a.example/7".into()), ..Clues::default() };
+        let with_request =
+            Clues { request: Some("POST https://a.example/7".into()), ..Clues::default() };
         let without_response = Clues { unanswered: true, ..with_request.clone() };
 
         assert_eq!(cause("retry", "busy", Some(503), &with_request), "503 from a.example");
         assert_eq!(cause("retry", "busy", Some(503), &Clues::default()), "503 from its target");
-        assert_eq!(cause("deadline", "late", Some(200), &without_response), "no answer from a.example");
-        assert_eq!(cause("trap", "order 1042 has no total", Some(503), &with_request), "trap: order # has no total");
+        assert_eq!(
+            cause("deadline", "late", Some(200), &without_response),
+            "no answer from a.example"
+        );
+        assert_eq!(
+            cause("trap", "order 1042 has no total", Some(503), &with_request),
+            "trap: order # has no total"
+        );
         assert_eq!(cause("cancelled", "", Some(200), &with_request), "cancelled");
         let disabled = |error| cause("endpoint-disabled", error, None, &Clues::default());
         assert_eq!(

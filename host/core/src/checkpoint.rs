@@ -14,22 +14,26 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Returns the checkpoint that follows `last`, or `None` if the bytes are unchanged. A handler that saves what it
-    /// just read must keep its idempotency key.
+    /// Returns the checkpoint that follows `last`, or `None` if the bytes are unchanged. A handler
+    /// that saves what it just read must keep its idempotency key.
     pub fn after(last: Option<&Checkpoint>, bytes: Vec<u8>) -> Option<Checkpoint> {
         match last {
             Some(last) if last.bytes == bytes => None,
-            _ => Some(Checkpoint { step: last.map_or(0, |last| last.step).saturating_add(1), bytes }),
+            _ => {
+                Some(Checkpoint { step: last.map_or(0, |last| last.step).saturating_add(1), bytes })
+            }
         }
     }
 
-    /// Returns the idempotency key for the step after `last`. Each step needs its own. Otherwise an attempt that
-    /// resumes at step 2 would reuse step 1's key, and the target would drop the request as a duplicate.
+    /// Returns the idempotency key for the step after `last`. Each step needs its own. Otherwise an
+    /// attempt that resumes at step 2 would reuse step 1's key, and the target would drop the
+    /// request as a duplicate.
     pub fn idempotency_key(last: Option<&Checkpoint>, id: MessageId) -> String {
         last.map_or_else(|| id.to_string(), |last| format!("{id}-s{}", last.step))
     }
 
-    /// Encodes the `checkpoint` column: the step as four big-endian bytes, then the handler's bytes.
+    /// Encodes the `checkpoint` column: the step as four big-endian bytes, then the handler's
+    /// bytes.
     pub fn to_column(&self) -> Vec<u8> {
         [&self.step.to_be_bytes()[..], &self.bytes].concat()
     }

@@ -11,8 +11,8 @@ use uuid::Uuid;
 
 use crate::{Clues, FollowUp, KeyPause, Message, MessageId, Order, Transition};
 
-/// The fencing token that is required to settle a message. It is random and new for each claim. The messages of one
-/// claim may share it.
+/// The fencing token that is required to settle a message. It is random and new for each claim. The
+/// messages of one claim may share it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LeaseId(pub Uuid);
 
@@ -28,7 +28,8 @@ impl fmt::Debug for LeaseId {
     }
 }
 
-/// The number of a delivery attempt, starting at 1. It cannot serve as a fence, because a release decrements it.
+/// The number of a delivery attempt, starting at 1. It cannot serve as a fence, because a release
+/// decrements it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Attempt(pub u32);
 
@@ -58,7 +59,8 @@ pub struct Claim {
     pub message: Message,
     pub lease_id: LeaseId,
     pub attempt: Attempt,
-    /// How many of the message's leases have expired without a settle, including one that this claim found.
+    /// How many of the message's leases have expired without a settle, including one that this
+    /// claim found.
     pub lapses: u32,
     /// Whether this claim took over an expired lease.
     pub lapsed: bool,
@@ -66,7 +68,8 @@ pub struct Claim {
     pub expired: bool,
     /// The ordering of the topic, as given in the claim's [`Lane`].
     pub order: Order,
-    /// The key's consecutive target failures. Always 0 in topics that are neither ordered nor limited by key.
+    /// The key's consecutive target failures. Always 0 in topics that are neither ordered nor
+    /// limited by key.
     pub key_failures: u32,
 }
 
@@ -115,8 +118,13 @@ impl Settlement {
     pub fn routed_copies(&self) -> Option<usize> {
         let has_called_plugin = self.record.digest.is_some();
         let is_by_host = self.transition == Transition::Delivered && !has_called_plugin;
-        let copies = self.follow_ups.iter().filter(|follow_up| !matches!(follow_up, FollowUp::New(_))).count();
-        let is_explained = self.record.http_status.is_none() && self.record.response_excerpt.is_some();
+        let copies = self
+            .follow_ups
+            .iter()
+            .filter(|follow_up| !matches!(follow_up, FollowUp::New(_)))
+            .count();
+        let is_explained =
+            self.record.http_status.is_none() && self.record.response_excerpt.is_some();
         (is_by_host && (copies > 0 || is_explained)).then_some(copies)
     }
 

@@ -2,14 +2,20 @@
 
 use std::time::Duration;
 
-use crate::{Attempt, Blame, Claim, HEADERS_BYTES_MAX, Jitter, Outcome, Payload, Reason, RetryPolicy, Transition};
+use crate::{
+    Attempt, Blame, Claim, HEADERS_BYTES_MAX, Jitter, Outcome, Payload, Reason, RetryPolicy,
+    Transition,
+};
 
-/// Checks whether a claimed message may be passed to a plugin. A refused message is dead-lettered without a call. After
-/// `max_lapses` lease expiries, a message is refused as `crashed`.
+/// Checks whether a claimed message may be passed to a plugin. A refused message is dead-lettered
+/// without a call. After `max_lapses` lease expiries, a message is refused as `crashed`.
 pub fn admit(claim: &Claim, policy: &RetryPolicy, max_lapses: u32) -> Result<(), Outcome> {
     let refused = |reason, error| Err(Outcome::Refused { reason, error });
     if claim.lapses >= max_lapses {
-        let error = format!("{} leases were lost without a result; the message may be killing its relay", claim.lapses);
+        let error = format!(
+            "{} leases were lost without a result; the message may be killing its relay",
+            claim.lapses
+        );
         return refused(Reason::Crashed, error);
     }
     if claim.expired {
@@ -17,25 +23,35 @@ pub fn admit(claim: &Claim, policy: &RetryPolicy, max_lapses: u32) -> Result<(),
     }
     // `Payload::HEADERS_TOO_LARGE` is `TooLarge` with a size of zero, so the pattern excludes zero.
     if let Payload::TooLarge { bytes: bytes @ 1.. } = claim.message.payload {
-        return refused(Reason::TooLarge, format!("the payload has {bytes} bytes, more than payload_max"));
+        return refused(
+            Reason::TooLarge,
+            format!("the payload has {bytes} bytes, more than payload_max"),
+        );
     }
     if claim.message.payload == Payload::HEADERS_TOO_LARGE {
         let mib = HEADERS_BYTES_MAX >> 20;
-        return refused(Reason::TooLarge, format!("the headers have more than {mib} MiB, and more than payload_max"));
+        return refused(
+            Reason::TooLarge,
+            format!("the headers have more than {mib} MiB, and more than payload_max"),
+        );
     }
     if claim.attempt.0 > policy.max_attempts {
-        return refused(Reason::Exhausted, format!("all {} attempts have been used", policy.max_attempts));
+        return refused(
+            Reason::Exhausted,
+            format!("all {} attempts have been used", policy.max_attempts),
+        );
     }
     Ok(())
 }
 
 /// Decides a message's next state after an attempt. This is the only place that decides it.
 ///
-/// `retry_after` is the longest delay that a target asked for during the call. It can only lengthen the backoff.
-/// Otherwise a target that keeps asking for one second would use up all attempts while it restarts.
+/// `retry_after` is the longest delay that a target asked for during the call. It can only lengthen
+/// the backoff. Otherwise a target that keeps asking for one second would use up all attempts while
+/// it restarts.
 ///
-/// A message that fails its last attempt keeps that attempt's reason, such as `trap`. `exhausted` is only for a message
-/// that had no attempts left when it was claimed.
+/// A message that fails its last attempt keeps that attempt's reason, such as `trap`. `exhausted`
+/// is only for a message that had no attempts left when it was claimed.
 pub fn decide(
     outcome: Outcome,
     retry_after: Option<Duration>,
@@ -49,7 +65,11 @@ pub fn decide(
         Outcome::Refused { reason, error } => return Transition::Dead { reason, error },
         // At shutdown the message is due immediately, so that another relay can take it.
         Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host } => {
-            return Transition::Released { after: Duration::ZERO, reason: Reason::Interrupted, error };
+            return Transition::Released {
+                after: Duration::ZERO,
+                reason: Reason::Interrupted,
+                error,
+            };
         }
         // The message is not to blame, so it keeps its attempt.
         Outcome::Fault { reason, error, blame: Blame::Plugin | Blame::Host } => {
@@ -138,17 +158,26 @@ mod tests {
         for blame in [Blame::Plugin, Blame::Host] {
             let outcome = Outcome::Fault { reason: Reason::Trap, error: "boom".into(), blame };
 
-            let transition = decide(outcome, None, Attempt(25), &RetryPolicy::default(), Jitter::new(0.5));
+            let transition =
+                decide(outcome, None, Attempt(25), &RetryPolicy::default(), Jitter::new(0.5));
 
-            assert!(matches!(transition, Transition::Released { reason: Reason::Trap, .. }), "{transition:?}");
+            assert!(
+                matches!(transition, Transition::Released { reason: Reason::Trap, .. }),
+                "{transition:?}"
+            );
         }
     }
 
     #[test]
     fn an_interrupted_call_is_due_again_at_once() {
-        let outcome = Outcome::Fault { reason: Reason::Interrupted, error: "stop".into(), blame: Blame::Host };
+        let outcome = Outcome::Fault {
+            reason: Reason::Interrupted,
+            error: "stop".into(),
+            blame: Blame::Host,
+        };
 
-        let transition = decide(outcome, None, Attempt(1), &RetryPolicy::default(), Jitter::new(0.5));
+        let transition =
+            decide(outcome, None, Attempt(1), &RetryPolicy::default(), Jitter::new(0.5));
 
         assert!(matches!(transition, Transition::Released { after: Duration::ZERO, .. }));
     }
@@ -157,15 +186,19 @@ mod tests {
     fn a_plugins_own_delay_is_clamped_to_the_policy() {
         let outcome = Outcome::Retry { error: "busy".into(), after: Some(Duration::MAX) };
 
-        let transition = decide(outcome, None, Attempt(1), &RetryPolicy::default(), Jitter::new(0.5));
+        let transition =
+            decide(outcome, None, Attempt(1), &RetryPolicy::default(), Jitter::new(0.5));
 
-        assert!(matches!(transition, Transition::Pending { after, .. } if after == Duration::from_secs(3600)));
+        assert!(
+            matches!(transition, Transition::Pending { after, .. } if after == Duration::from_secs(3600))
+        );
     }
 
     /// Returns the delay of a retry, given the seconds that the plugin and the target asked for.
     /// The backoff delay of this attempt is 64 s.
     fn delay_seconds(plugin_delay: Option<u64>, retry_after: Option<u64>) -> u64 {
-        let outcome = Outcome::Retry { error: "busy".into(), after: plugin_delay.map(Duration::from_secs) };
+        let outcome =
+            Outcome::Retry { error: "busy".into(), after: plugin_delay.map(Duration::from_secs) };
         let retry_after = retry_after.map(Duration::from_secs);
         match decide(outcome, retry_after, Attempt(7), &RetryPolicy::default(), Jitter::new(1.0)) {
             Transition::Pending { after, .. } => after.as_secs(),
@@ -191,10 +224,16 @@ mod tests {
 
     fn any_failure() -> impl Strategy<Value = Outcome> {
         prop_oneof![
-            any::<Option<u64>>()
-                .prop_map(|after| Outcome::Retry { error: "e".into(), after: after.map(Duration::from_millis) }),
+            any::<Option<u64>>().prop_map(|after| Outcome::Retry {
+                error: "e".into(),
+                after: after.map(Duration::from_millis)
+            }),
             Just(Outcome::Fault { reason: Reason::Trap, error: "e".into(), blame: Blame::Message }),
-            Just(Outcome::Fault { reason: Reason::Deadline, error: "e".into(), blame: Blame::Message }),
+            Just(Outcome::Fault {
+                reason: Reason::Deadline,
+                error: "e".into(),
+                blame: Blame::Message
+            }),
         ]
     }
 

@@ -151,8 +151,8 @@ impl DueBounds {
         let sweep_interval = (INTERVAL_FACTOR * sweep_cost).min(SWEEP_EVERY_MAX);
         let is_sweep_due = self.swept_at.is_none_or(|at| now >= at + sweep_interval);
         let background_overdue_after = sweep_cost + SWEEP_EVERY_MAX + BACKGROUND_GRACE;
-        let is_swept_in_background =
-            sweep_cost >= SLOW_SWEEP && self.background_sweep_at.is_some_and(|at| now < at + background_overdue_after);
+        let is_swept_in_background = sweep_cost >= SLOW_SWEEP
+            && self.background_sweep_at.is_some_and(|at| now < at + background_overdue_after);
         if is_sweep_due && !is_swept_in_background {
             return self.sweep();
         }
@@ -179,7 +179,8 @@ impl DueBounds {
         }
     }
 
-    /// Returns a poll for a caller that doesn't claim. It may miss late commits, which [`DueBounds::plan`] finds.
+    /// Returns a poll for a caller that doesn't claim. It may miss late commits, which
+    /// [`DueBounds::plan`] finds.
     pub fn cheapest(&self) -> Poll {
         self.poll_at(Depth::Near)
     }
@@ -203,8 +204,9 @@ impl DueBounds {
         match poll.depth {
             Depth::Near => push_latest(&mut self.near_poll_durations, took),
             Depth::Far => {
-                self.next_far_poll_at =
-                    Some(began + (INTERVAL_FACTOR * took).clamp(FAR_POLL_EVERY_MIN, FAR_POLL_EVERY_MAX))
+                self.next_far_poll_at = Some(
+                    began + (INTERVAL_FACTOR * took).clamp(FAR_POLL_EVERY_MIN, FAR_POLL_EVERY_MAX),
+                )
             }
             Depth::Sweep => {
                 push_latest(&mut self.sweep_durations, took);
@@ -221,7 +223,8 @@ impl DueBounds {
         for (name, topic) in &mut self.topics {
             // Another poll may have moved the bound back to an older message meanwhile. If this one
             // started after the bound, it can't have seen that message, so the bound must stay.
-            let has_read_bound = poll.is_sweep() || poll.starts.0.get(name).is_some_and(|start| *start <= topic.bound);
+            let has_read_bound = poll.is_sweep()
+                || poll.starts.0.get(name).is_some_and(|start| *start <= topic.bound);
             if has_read_bound {
                 topic.move_bound(oldest.0.get(name).copied(), poll.depth, now_us);
             }
@@ -250,7 +253,9 @@ impl DueBounds {
     fn count_changed_topics(&mut self, oldest: &Starts) {
         let are_sweeps_cheap = shortest(&self.sweep_durations) < SAVING_MIN;
         let to_remember = if are_sweeps_cheap { None } else { Some(oldest.clone()) };
-        let Some(last_oldest) = std::mem::replace(&mut self.last_oldest, to_remember) else { return };
+        let Some(last_oldest) = std::mem::replace(&mut self.last_oldest, to_remember) else {
+            return;
+        };
         for (name, position) in &oldest.0 {
             let has_changed = last_oldest.0.get(name) != Some(position);
             if has_changed && self.bound_of(name).is_none() {
@@ -261,7 +266,11 @@ impl DueBounds {
 
     /// Returns where claims of these topics start.
     pub fn starts<'a>(&self, topics: impl Iterator<Item = &'a Arc<str>>) -> Starts {
-        Starts(topics.filter_map(|name| self.bound_of(name).map(|bound| (name.clone(), bound))).collect())
+        Starts(
+            topics
+                .filter_map(|name| self.bound_of(name).map(|bound| (name.clone(), bound)))
+                .collect(),
+        )
     }
 
     fn bound_of(&self, name: &str) -> Option<Position> {

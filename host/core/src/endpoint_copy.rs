@@ -1,7 +1,8 @@
 //! Fan-out to customer endpoints: who a message's tenant is, and how a copy for one endpoint looks.
 //!
-//! All of a plugin's endpoint copies share one topic and have the endpoint's ID as their key, so that the per-key limit
-//! and the circuit breaker apply per endpoint. The original's ID, topic and key travel in headers.
+//! All of a plugin's endpoint copies share one topic and have the endpoint's ID as their key, so
+//! that the per-key limit and the circuit breaker apply per endpoint. The original's ID, topic and
+//! key travel in headers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,14 +36,16 @@ impl TenantSource {
         match text.strip_prefix('{')?.strip_suffix('}')? {
             "key" => Some(TenantSource::Key),
             field => {
-                let name = field.strip_prefix("header.").filter(|name| !name.is_empty() && !name.contains(['{', '}']));
+                let name = field
+                    .strip_prefix("header.")
+                    .filter(|name| !name.is_empty() && !name.contains(['{', '}']));
                 name.map(|name| TenantSource::Header(name.into()))
             }
         }
     }
 
-    /// Returns a message's tenant. The header's name must match exactly, because a row-level security policy that checks
-    /// `tenant` would not look at `Tenant`.
+    /// Returns a message's tenant. The header's name must match exactly, because a row-level
+    /// security policy that checks `tenant` would not look at `Tenant`.
     pub fn of<'a>(&self, key: Option<&'a str>, headers: &'a [(String, String)]) -> Option<&'a str> {
         let tenant = match self {
             TenantSource::Header(name) => header(headers, name),
@@ -74,9 +77,12 @@ pub fn endpoint_topic(plugin: &str) -> String {
     CopyTopic::Endpoints { plugin }.to_string()
 }
 
-/// Returns whether one of an endpoint's patterns matches `topic`. An invalid pattern matches nothing.
+/// Returns whether one of an endpoint's patterns matches `topic`. An invalid pattern matches
+/// nothing.
 pub fn endpoint_wants(patterns: &[String], topic: &str) -> bool {
-    patterns.iter().any(|pattern| TopicPattern::parse(pattern).is_ok_and(|pattern| pattern.matches(topic)))
+    patterns
+        .iter()
+        .any(|pattern| TopicPattern::parse(pattern).is_ok_and(|pattern| pattern.matches(topic)))
 }
 
 /// What distinguishes a copy for one endpoint from the message that it is copied from.
@@ -91,7 +97,11 @@ pub struct EndpointCopy {
 
 impl EndpointCopy {
     pub fn new(plugin: &str, endpoint: &str, tenant: &str, original: Original<'_>) -> EndpointCopy {
-        let headers = [(ORIGINAL_HEADER, original.id), (TOPIC_HEADER, original.topic), (TENANT_HEADER, tenant)];
+        let headers = [
+            (ORIGINAL_HEADER, original.id),
+            (TOPIC_HEADER, original.topic),
+            (TENANT_HEADER, tenant),
+        ];
         let headers = headers.into_iter().chain(original.key.map(|key| (KEY_HEADER, key)));
         EndpointCopy {
             topic: endpoint_topic(plugin),
@@ -111,20 +121,29 @@ impl EndpointCopy {
     /// copies of all topics and for all endpoints share one topic, so their dedup keys would
     /// otherwise collide.
     pub fn dedup_scope(&self) -> String {
-        format!("{}\n{}\n", self.endpoint, self.headers.get(TOPIC_HEADER).map_or("", String::as_str))
+        format!(
+            "{}\n{}\n",
+            self.endpoint,
+            self.headers.get(TOPIC_HEADER).map_or("", String::as_str)
+        )
     }
 
-    /// Returns a copy as its handler sees it: with the original's ID, topic and key, and the endpoint's ID in a header.
+    /// Returns a copy as its handler sees it: with the original's ID, topic and key, and the
+    /// endpoint's ID in a header.
     pub fn restore(copy: &Message) -> Message {
         let header_value = |name| header(&copy.headers, name);
         let is_shown = |(name, _): &&(String, String)| {
-            ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER, STABLE_ID_HEADER].contains(&&**name)
+            ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER, STABLE_ID_HEADER]
+                .contains(&&**name)
         };
-        let mut headers: Vec<(String, String)> = copy.headers.iter().filter(is_shown).cloned().collect();
+        let mut headers: Vec<(String, String)> =
+            copy.headers.iter().filter(is_shown).cloned().collect();
         headers.extend(copy.key.clone().map(|endpoint| (ENDPOINT_HEADER.to_owned(), endpoint)));
         headers.sort();
         Message {
-            id: header_value(ORIGINAL_HEADER).and_then(|id| id.parse().ok()).map_or(copy.id, MessageId),
+            id: header_value(ORIGINAL_HEADER)
+                .and_then(|id| id.parse().ok())
+                .map_or(copy.id, MessageId),
             topic: header_value(TOPIC_HEADER).map_or_else(|| copy.topic.clone(), Into::into),
             key: header_value(KEY_HEADER).map(str::to_owned),
             payload: copy.payload.clone(),
@@ -148,9 +167,15 @@ mod tests {
     const ID: &str = "00000000-0000-0000-0000-000000000007";
 
     fn copy(tenant: &str, key: Option<&str>, own_headers: &[(&str, &str)]) -> Message {
-        let copy = EndpointCopy::new("hooks", "ep_1", tenant, Original { id: ID, topic: "orders.created", key });
+        let copy = EndpointCopy::new(
+            "hooks",
+            "ep_1",
+            tenant,
+            Original { id: ID, topic: "orders.created", key },
+        );
         let mut headers = copy.headers;
-        headers.extend(own_headers.iter().map(|(name, value)| (name.to_string(), value.to_string())));
+        headers
+            .extend(own_headers.iter().map(|(name, value)| (name.to_string(), value.to_string())));
         Message {
             id: MessageId(Uuid::from_u128(8)),
             topic: copy.topic.into(),
@@ -164,9 +189,14 @@ mod tests {
     #[test]
     fn a_tenant_comes_from_one_header_or_the_key() {
         let headers = [("Tenant".into(), "globex".into()), ("tenant".into(), "acme".into())];
-        let of = |text| TenantSource::parse(text).and_then(|source| source.of(Some("initech"), &headers));
+        let of = |text| {
+            TenantSource::parse(text).and_then(|source| source.of(Some("initech"), &headers))
+        };
 
-        assert_eq!([of("{header.tenant}"), of("{key}"), of("{header.TENANT}")], [Some("acme"), Some("initech"), None]);
+        assert_eq!(
+            [of("{header.tenant}"), of("{key}"), of("{header.TENANT}")],
+            [Some("acme"), Some("initech"), None]
+        );
         assert_eq!(TenantSource::Key.of(Some(""), &[]), None);
         for text in ["tenant", "{header.}", "{topic}", "x{key}", "{header.a}{header.b}"] {
             assert_eq!(TenantSource::parse(text), None, "{text}");
@@ -187,7 +217,8 @@ mod tests {
 
     #[test]
     fn a_handler_sees_the_originals_id_topic_and_key() {
-        let restored = EndpointCopy::restore(&copy("acme", Some("order-7"), &[(ENDPOINT_HEADER, "ep_2")]));
+        let restored =
+            EndpointCopy::restore(&copy("acme", Some("order-7"), &[(ENDPOINT_HEADER, "ep_2")]));
 
         assert_eq!((restored.id.to_string().as_str(), &*restored.topic), (ID, "orders.created"));
         assert_eq!(restored.key.as_deref(), Some("order-7"));

@@ -18,7 +18,8 @@ use serde_json::json;
 
 use crate::{Blame, Claim, Draft, KEY_FAILURES_MAX, Outcome, TenantSource};
 
-/// The topic of the message that tells the application about an endpoint that was disabled automatically.
+/// The topic of the message that tells the application about an endpoint that was disabled
+/// automatically.
 pub const ENDPOINT_DISABLED_TOPIC: &str = "outboxd.endpoint.disabled";
 
 /// An endpoint's failure is *persistent* if one message has had enough attempts. The number depends
@@ -102,7 +103,11 @@ pub struct EndpointAttempt<'a> {
 
 impl EndpointAttempt<'_> {
     /// Like [`EndpointAttempt::health_change_after`], if this relay has observed no failure yet.
-    pub fn health_change(&self, disable_after: Option<Duration>, max_attempts: u32) -> Option<HealthChange> {
+    pub fn health_change(
+        &self,
+        disable_after: Option<Duration>,
+        max_attempts: u32,
+    ) -> Option<HealthChange> {
         self.health_change_after(Duration::ZERO, disable_after, max_attempts)
     }
 
@@ -137,10 +142,12 @@ impl EndpointAttempt<'_> {
         let has_kept_failing = observed_by_this_relay >= disable_after.min(PERSISTENT_AFTER);
         // Backoff delays double, so the attempts that span `disable_after` grow with its logarithm.
         let attempts_in_span = disable_after.as_secs().max(1).ilog2();
-        let attempts_needed =
-            attempts_in_span.clamp(PERSISTENT_ATTEMPTS_MIN, PERSISTENT_ATTEMPTS_MAX).min(max_attempts);
+        let attempts_needed = attempts_in_span
+            .clamp(PERSISTENT_ATTEMPTS_MIN, PERSISTENT_ATTEMPTS_MAX)
+            .min(max_attempts);
         let is_persistent = has_kept_failing || self.claim.attempt.0 >= attempts_needed;
-        (is_persistent && failing_for >= disable_after).then_some(HealthChange::Disable(DisableCause::Failing))
+        (is_persistent && failing_for >= disable_after)
+            .then_some(HealthChange::Disable(DisableCause::Failing))
     }
 }
 
@@ -178,11 +185,13 @@ impl FailingEndpoints {
         let new = FailingCalls { first_at: now, last_at: now, last_error_hash: 0 };
         let calls = self.calls.entry(id.to_owned()).or_insert(new);
         calls.last_at = now;
-        // If the row shows a shorter time, the endpoint has recovered and failed again since `first_at`.
+        // If the row shows a shorter time, the endpoint has recovered and failed again since
+        // `first_at`.
         now.saturating_duration_since(calls.first_at).min(failing_for)
     }
 
-    /// Notes the error of a failing endpoint that was just called, and returns whether it differs from its last one.
+    /// Notes the error of a failing endpoint that was just called, and returns whether it differs
+    /// from its last one.
     pub fn has_new_error(&mut self, id: &str, error: &str) -> bool {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(error);
         let Some(calls) = self.calls.get_mut(id) else { return false };
@@ -276,7 +285,12 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(86_400);
 
-    fn change(outcome: &Outcome, contact: Contact, attempt: u32, days: Option<u32>) -> Option<HealthChange> {
+    fn change(
+        outcome: &Outcome,
+        contact: Contact,
+        attempt: u32,
+        days: Option<u32>,
+    ) -> Option<HealthChange> {
         let message = Message {
             id: MessageId(Uuid::nil()),
             topic: "t".into(),
@@ -332,7 +346,10 @@ mod tests {
     fn a_success_recovers_an_endpoint_and_our_own_failures_do_not_count() {
         let fault = |blame| Outcome::Fault { reason: Reason::Trap, error: "trap".into(), blame };
 
-        assert_eq!(change(&Outcome::Success, Contact::Status(204), 1, Some(9)), Some(HealthChange::Recovers));
+        assert_eq!(
+            change(&Outcome::Success, Contact::Status(204), 1, Some(9)),
+            Some(HealthChange::Recovers)
+        );
         assert_eq!(change(&Outcome::Success, Contact::Status(410), 1, None), None);
         assert_eq!(change(&Outcome::Success, Contact::None, 1, Some(9)), None);
         assert_eq!(change(&fault(Blame::Host), Contact::Unanswered, 9, Some(9)), None);
@@ -342,7 +359,9 @@ mod tests {
     #[test]
     fn failing_endpoints_get_half_of_the_slots_and_probes_an_eighth_of_a_busy_plugin() {
         let now = crate::failure::test_start();
-        let started = |calls: &mut EndpointCalls, standing| (0..64).filter(|_| calls.start(standing, 64, now)).count();
+        let started = |calls: &mut EndpointCalls, standing| {
+            (0..64).filter(|_| calls.start(standing, 64, now)).count()
+        };
         let mut busy = EndpointCalls::default();
 
         assert_eq!(started(&mut busy, EndpointStanding::Healthy), 64);
@@ -361,7 +380,8 @@ mod tests {
 
     #[test]
     fn an_endpoint_whose_row_says_failing_is_not_healthy_even_without_key_failures() {
-        let standings = [None, Some(Duration::ZERO)].map(|failing_for| EndpointStanding::of(0, failing_for));
+        let standings =
+            [None, Some(Duration::ZERO)].map(|failing_for| EndpointStanding::of(0, failing_for));
 
         assert_eq!(standings, [EndpointStanding::Healthy, EndpointStanding::Failing]);
     }

@@ -46,14 +46,17 @@ pub const RESERVED_HEADERS: [&str; 13] = [
     "idempotency-key",
 ];
 
-pub const NOT_ENABLED: &str =
-    "endpoints are not enabled: stop all older relays, then run \"outboxd migrate --enable-features\"";
-pub const TOO_MANY: &str = "the tenant already has 100 endpoints, which is the limit; delete one first";
-pub const TEST_WHILE_DISABLED: &str = "the endpoint is disabled; enable it before you send a test event";
+pub const NOT_ENABLED: &str = "endpoints are not enabled: stop all older relays, then run \"outboxd migrate --enable-features\"";
+pub const TOO_MANY: &str =
+    "the tenant already has 100 endpoints, which is the limit; delete one first";
+pub const TEST_WHILE_DISABLED: &str =
+    "the endpoint is disabled; enable it before you send a test event";
 
-/// Makes a secret of 24 bytes from two version 4 UUIDs, which come from the operating system's random source.
+/// Makes a secret of 24 bytes from two version 4 UUIDs, which come from the operating system's
+/// random source.
 pub fn secret_from(random: [Uuid; 2]) -> String {
-    // Skip bytes 6 to 9 of each UUID, because they include its version and variant, which aren't random.
+    // Skip bytes 6 to 9 of each UUID, because they include its version and variant, which aren't
+    // random.
     let key = random.map(|uuid| [&uuid.as_bytes()[..6], &uuid.as_bytes()[10..]].concat()).concat();
     format!("{SECRET_PREFIX}{}", binary::to_base64(&key))
 }
@@ -62,9 +65,11 @@ pub fn check_tenant(tenant: &str) -> Result<(), String> {
     require(is_name(tenant), "tenant: use 1 to 255 bytes without control characters")
 }
 
-/// Checks only the form. Whether the host is public is decided at each attempt, when its name is resolved.
+/// Checks only the form. Whether the host is public is decided at each attempt, when its name is
+/// resolved.
 pub fn check_url(url: &str) -> Result<(), String> {
-    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default();
+    let rest =
+        url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or_default();
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
     let (host, port) = match authority.rsplit_once(':') {
         Some((host, port)) if !authority.ends_with(']') => (host, port),
@@ -72,12 +77,17 @@ pub fn check_url(url: &str) -> Result<(), String> {
         _ => (authority, "1"),
     };
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-        Some(address) => consists_of(address, |byte| byte.is_ascii_hexdigit() || b":.".contains(&byte)),
+        Some(address) => {
+            consists_of(address, |byte| byte.is_ascii_hexdigit() || b":.".contains(&byte))
+        }
         None => consists_of(host, |byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)),
     };
     let is_port = !port.starts_with(['0', '+']) && port.parse::<u16>().is_ok();
     require(
-        is_host && is_port && url.len() <= 2048 && consists_of(url, |byte| byte.is_ascii_graphic() && byte != b'#'),
+        is_host
+            && is_port
+            && url.len() <= 2048
+            && consists_of(url, |byte| byte.is_ascii_graphic() && byte != b'#'),
         "URL: use http(s)://host[:port]/path in at most 2048 ASCII characters, without spaces, user or fragment",
     )
 }
@@ -97,7 +107,9 @@ pub fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), String> {
             && value.bytes().all(|byte| matches!(byte, b' '..=b'~'))
     };
     let is_reserved = |name: String| {
-        name.starts_with("webhook-") || name.starts_with("proxy-") || RESERVED_HEADERS.contains(&name.as_str())
+        name.starts_with("webhook-")
+            || name.starts_with("proxy-")
+            || RESERVED_HEADERS.contains(&name.as_str())
     };
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     require(
@@ -110,7 +122,8 @@ pub fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), String> {
     )
 }
 
-/// Accepts the format of Standard Webhooks, and any plain secret that another sender may have issued.
+/// Accepts the format of Standard Webhooks, and any plain secret that another sender may have
+/// issued.
 pub fn check_secret(secret: &str) -> Result<(), String> {
     let is_ascii = consists_of(secret, |byte| matches!(byte, b' '..=b'~'));
     require(

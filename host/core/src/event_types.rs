@@ -19,13 +19,17 @@ impl EventTypes {
     /// Returns the type of a message that was published to `topic`. The messages that outboxd
     /// itself publishes have no producer that could set the header, so their type is their topic.
     pub fn of<'a>(&self, topic: &'a str, headers: &'a [(String, String)]) -> Option<&'a str> {
-        let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+        let header = |name: &str| {
+            headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        };
         let is_published_by_outboxd = || {
             [TEST_TOPIC, ENDPOINT_DISABLED_TOPIC].contains(&topic)
                 || Lineage::is_from_tick(header)
                 || Lineage::dead_letter_of(header).is_some()
         };
-        header(&self.header).filter(|value| !value.is_empty()).or_else(|| is_published_by_outboxd().then_some(topic))
+        header(&self.header)
+            .filter(|value| !value.is_empty())
+            .or_else(|| is_published_by_outboxd().then_some(topic))
     }
 
     /// Returns whether the subscriber gets a copy of a message. It also gets a copy of a message
@@ -42,11 +46,17 @@ mod tests {
 
     #[test]
     fn a_subscriber_gets_its_types_and_messages_without_a_type() {
-        let types = EventTypes { header: "type".into(), wanted: vec![TopicPattern::parse("orders.p*").unwrap()] };
+        let types = EventTypes {
+            header: "type".into(),
+            wanted: vec![TopicPattern::parse("orders.p*").unwrap()],
+        };
         let wants = |name: &str, value: &str| types.wants("orders", &[(name.into(), value.into())]);
 
         assert!(wants("type", "orders.paid") && !wants("type", "orders.created"));
         assert!(wants("type", "") && wants("Type", "orders.created"));
-        assert_eq!([TEST_TOPIC, "orders"].map(|topic| types.of(topic, &[])), [Some(TEST_TOPIC), None]);
+        assert_eq!(
+            [TEST_TOPIC, "orders"].map(|topic| types.of(topic, &[])),
+            [Some(TEST_TOPIC), None]
+        );
     }
 }

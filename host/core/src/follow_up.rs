@@ -68,18 +68,28 @@ impl Draft {
         if self.topic.is_empty() {
             return Err("the topic is empty".into());
         }
-        for (field, text) in [("topic", self.topic.as_str()), ("key", self.key.as_deref().unwrap_or_default())] {
+        for (field, text) in
+            [("topic", self.topic.as_str()), ("key", self.key.as_deref().unwrap_or_default())]
+        {
             if text.len() > NAME_BYTES_MAX {
-                return Err(format!("the {field} has {} bytes; at most {NAME_BYTES_MAX} fit", text.len()));
+                return Err(format!(
+                    "the {field} has {} bytes; at most {NAME_BYTES_MAX} fit",
+                    text.len()
+                ));
             }
             if text.contains('\0') {
                 return Err(format!("the {field} {text:?} contains a NUL"));
             }
         }
         if self.headers_bytes() > HEADERS_BYTES_MAX {
-            return Err(format!("the headers have {} bytes; at most {HEADERS_BYTES_MAX} fit", self.headers_bytes()));
+            return Err(format!(
+                "the headers have {} bytes; at most {HEADERS_BYTES_MAX} fit",
+                self.headers_bytes()
+            ));
         }
-        if let Some((name, _)) = self.headers.iter().find(|(name, value)| name.contains('\0') || value.contains('\0')) {
+        if let Some((name, _)) =
+            self.headers.iter().find(|(name, value)| name.contains('\0') || value.contains('\0'))
+        {
             return Err(format!("the header {:?} contains a NUL", one_line(name, 80)));
         }
         if let Some(content_type) = self.content_type() {
@@ -87,7 +97,9 @@ impl Draft {
         }
         let bytes = self.payload_bytes().len();
         if bytes as u64 > payload_bytes_max {
-            return Err(format!("the payload has {bytes} bytes, more than the {payload_bytes_max} of payload_max"));
+            return Err(format!(
+                "the payload has {bytes} bytes, more than the {payload_bytes_max} of payload_max"
+            ));
         }
         let parsed = serde_json::from_str::<IgnoredAny>(&self.payload);
         parsed.map(drop).map_err(|error| format!("the payload is not JSON: {error}"))
@@ -106,7 +118,9 @@ impl Draft {
 
         // A handler may pass its own message's headers on. Remove those that describe only that
         // message. `ENDPOINT_HEADER`, for example, would restrict the follow-up to one endpoint.
-        for name in [ORIGINAL_HEADER, STABLE_ID_HEADER, SERIES_HEADER, ENDPOINT_HEADER, DEAD_LETTER_HEADER] {
+        for name in
+            [ORIGINAL_HEADER, STABLE_ID_HEADER, SERIES_HEADER, ENDPOINT_HEADER, DEAD_LETTER_HEADER]
+        {
             self.headers.remove(name);
         }
 
@@ -116,7 +130,8 @@ impl Draft {
             self.headers.insert(SERIES_HEADER.into(), series_id);
         }
         // The descendants of a dead-letter event inherit its mark.
-        self.headers.extend(cause.headers.iter().find(|(name, _)| name == DEAD_LETTER_HEADER).cloned());
+        self.headers
+            .extend(cause.headers.iter().find(|(name, _)| name == DEAD_LETTER_HEADER).cloned());
         self.headers.insert(Draft::CAUSE_HEADER.into(), cause.shown_id().to_string());
         self.headers.insert(HOPS_HEADER.into(), (hops + 1).to_string());
         // Continue the cause's trace, unless the handler has set its own.
@@ -153,7 +168,14 @@ mod tests {
     fn cause(headers: &[(&str, &str)]) -> Message {
         let id = MessageId(uuid::Uuid::nil());
         let payload = Payload::Bytes(vec![]);
-        Message { id, topic: "order".into(), key: None, payload, headers: pairs(headers), created_at_ms: 0 }
+        Message {
+            id,
+            topic: "order".into(),
+            key: None,
+            payload,
+            headers: pairs(headers),
+            created_at_ms: 0,
+        }
     }
 
     #[test]
@@ -164,7 +186,10 @@ mod tests {
             (Draft { topic: "a".repeat(256), ..draft() }, "topic has 256 bytes"),
             (Draft { key: Some("a\0".into()), ..draft() }, "key \"a\\0\" contains a NUL"),
             (Draft { headers: pairs(&[("a", "\0")]), ..draft() }, "header \"a\" contains a NUL"),
-            (Draft { headers: pairs(&[("a", &"b".repeat(64 << 10))]), ..draft() }, "headers have 65537 bytes"),
+            (
+                Draft { headers: pairs(&[("a", &"b".repeat(64 << 10))]), ..draft() },
+                "headers have 65537 bytes",
+            ),
             (Draft { payload: "[1]".into(), ..draft() }, "payload has 3 bytes"),
             (Draft { payload: "{".into(), ..draft() }, "not JSON"),
         ] {
@@ -175,15 +200,21 @@ mod tests {
 
     #[test]
     fn a_handler_cannot_forge_its_hops_and_the_trace_continues() {
-        let forged =
-            Draft { headers: pairs(&[(HOPS_HEADER, "0"), (ORIGINAL_HEADER, "x"), (STABLE_ID_HEADER, "x")]), ..draft() };
+        let forged = Draft {
+            headers: pairs(&[(HOPS_HEADER, "0"), (ORIGINAL_HEADER, "x"), (STABLE_ID_HEADER, "x")]),
+            ..draft()
+        };
         let cause = cause(&[(HOPS_HEADER, "2"), ("other", "x"), (TRACE_HEADER, "00-1")]);
 
         let headers = forged.caused_by(&cause, 3).unwrap().headers;
 
         assert_eq!(
             headers,
-            pairs(&[(Draft::CAUSE_HEADER, &cause.id.to_string()), (HOPS_HEADER, "3"), (TRACE_HEADER, "00-1")])
+            pairs(&[
+                (Draft::CAUSE_HEADER, &cause.id.to_string()),
+                (HOPS_HEADER, "3"),
+                (TRACE_HEADER, "00-1")
+            ])
         );
         assert!(draft().caused_by(&cause, 2).is_err());
     }

@@ -21,7 +21,8 @@ pub const LOST_LEASE: &str = "a relay lost its lease, and may have sent it";
 /// Returns the outcome of a message in doubt. `doubt` says why it may have arrived, and `error` is
 /// the error that its attempt ended with, if any.
 pub fn outcome(doubt: &str, error: Option<&str>) -> Outcome {
-    let ending = error.map(|error| format!("; the attempt ended with: {error}")).unwrap_or_default();
+    let ending =
+        error.map(|error| format!("; the attempt ended with: {error}")).unwrap_or_default();
     let error = format!("{PREFIX}{doubt}; check the receiver, then redrive or discard it{ending}");
     Outcome::Refused { reason: REASON, error }
 }
@@ -84,20 +85,28 @@ impl Writes {
         if self.is_closed {
             return Err("the call has ended".into());
         }
-        if let Some(earlier) = self.writes.iter().find(|write| matches!(write.arrival, Arrival::Unknown(_))) {
+        if let Some(earlier) =
+            self.writes.iter().find(|write| matches!(write.arrival, Arrival::Unknown(_)))
+        {
             return Err(format!(
                 "{} may have arrived, so retry.at_most_once allows no further write",
                 earlier.description
             ));
         }
-        let is_duplicate =
-            |write: &Write| write.content == content && write.arrival != Arrival::No && !write.is_checkpointed;
+        let is_duplicate = |write: &Write| {
+            write.content == content && write.arrival != Arrival::No && !write.is_checkpointed
+        };
         if content.is_some() && self.writes.iter().any(is_duplicate) {
             return Err(format!(
                 "{description} was already sent with the same body, so retry.at_most_once doesn't repeat it"
             ));
         }
-        self.writes.push(Write { description, content, arrival: Arrival::InFlight, is_checkpointed: false });
+        self.writes.push(Write {
+            description,
+            content,
+            arrival: Arrival::InFlight,
+            is_checkpointed: false,
+        });
         Ok(self.writes.len() - 1)
     }
 
@@ -121,7 +130,9 @@ impl Writes {
 
     /// Notes that the handler saved a checkpoint, which covers the writes that have ended.
     pub fn save_checkpoint(&mut self) {
-        self.writes.iter_mut().for_each(|write| write.is_checkpointed |= write.arrival != Arrival::InFlight);
+        self.writes
+            .iter_mut()
+            .for_each(|write| write.is_checkpointed |= write.arrival != Arrival::InFlight);
     }
 
     /// Ends the call, and returns why it must not be repeated, or `None` if it may be. Later writes
@@ -136,9 +147,9 @@ impl Writes {
             |Write { description, arrival, .. }| match arrival {
                 Arrival::No => None,
                 Arrival::Accepted => Some(format!("{description} was accepted")),
-                Arrival::InFlight => {
-                    Some(format!("{description} may have arrived: the call ended before its response"))
-                }
+                Arrival::InFlight => Some(format!(
+                    "{description} may have arrived: the call ended before its response"
+                )),
                 Arrival::Unknown(why) => Some(format!("{description} may have arrived: it {why}")),
             },
         )
@@ -217,7 +228,9 @@ mod tests {
 
     #[test]
     fn a_handlers_own_error_is_never_mistaken_for_in_doubt() {
-        let Outcome::Refused { reason, error } = outcome(LOST_LEASE, None) else { panic!("it is dead") };
+        let Outcome::Refused { reason, error } = outcome(LOST_LEASE, None) else {
+            panic!("it is dead")
+        };
 
         assert!(is_in_doubt(Some(reason.as_str()), Some(&error)));
         assert!(!is_in_doubt(Some(Reason::Cancelled.as_str()), Some(&error)));

@@ -13,7 +13,8 @@ pub const KEY_FAILURES_MAX: u32 = 5;
 /// The longest pause that the circuit breaker imposes before it sends a probe.
 const BREAKER_PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// How the target behaved during a call, as observed by the host and regardless of the plugin's outcome.
+/// How the target behaved during a call, as observed by the host and regardless of the plugin's
+/// outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Target {
     /// No request was sent.
@@ -30,12 +31,13 @@ pub enum Target {
 /// The pause and the failure count that a call applies to its key. The default changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyPause {
-    /// The length of the pause, from when it is written. No message of the key is claimed until it ends, including this
-    /// one.
+    /// The length of the pause, from when it is written. No message of the key is claimed until it
+    /// ends, including this one.
     pub time: Duration,
     /// Why the key is paused, if it is.
     pub cause: Option<KeyPauseCause>,
-    /// The key's consecutive target failures including this call, or `None` to leave the count unchanged.
+    /// The key's consecutive target failures including this call, or `None` to leave the count
+    /// unchanged.
     pub failures: Option<u32>,
 }
 
@@ -84,12 +86,13 @@ impl Called<'_> {
     }
 }
 
-/// Decides whether and how long a key is paused after a call. This is the only place that decides it.
+/// Decides whether and how long a key is paused after a call. This is the only place that decides
+/// it.
 ///
-/// A pause that the plugin or the target asks for is capped at the maximum backoff delay. The circuit breaker's pause
-/// starts at [`KEY_FAILURES_MAX`] failures and doubles with each further one, with 50% jitter. `spacing` is the minimum
-/// interval between the starts of a key's calls, or zero for no rate limit. Keys are only paused in topics that are
-/// ordered or limited by key.
+/// A pause that the plugin or the target asks for is capped at the maximum backoff delay. The
+/// circuit breaker's pause starts at [`KEY_FAILURES_MAX`] failures and doubles with each further
+/// one, with 50% jitter. `spacing` is the minimum interval between the starts of a key's calls, or
+/// zero for no rate limit. Keys are only paused in topics that are ordered or limited by key.
 pub fn decide_key_pause(
     order: Order,
     called: &Called,
@@ -111,7 +114,11 @@ pub fn decide_key_pause(
     let breaker_pause = match failures {
         Some(failures) if failures >= KEY_FAILURES_MAX && !has_explicit_delay => {
             // It backs off like a retry, with the failure that opened the breaker as attempt 1.
-            let backoff = Backoff { jitter: 0.5, max: policy.backoff.max.min(BREAKER_PAUSE_MAX), ..policy.backoff };
+            let backoff = Backoff {
+                jitter: 0.5,
+                max: policy.backoff.max.min(BREAKER_PAUSE_MAX),
+                ..policy.backoff
+            };
             backoff.delay(Attempt(failures - KEY_FAILURES_MAX + 1), jitter)
         }
         _ => Duration::ZERO,
@@ -138,7 +145,8 @@ fn ceil_to_milliseconds(time: Duration) -> Duration {
     Duration::from_millis(u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX))
 }
 
-/// Returns the key's new failure count. A requested pause opens the circuit breaker, so that a single probe follows it.
+/// Returns the key's new failure count. A requested pause opens the circuit breaker, so that a
+/// single probe follows it.
 fn new_failure_count(called: &Called) -> Option<u32> {
     let one_more = called.failures.saturating_add(1);
     match (called.outcome, called.target) {
@@ -207,24 +215,38 @@ mod tests {
         let policy = RetryPolicy { backoff, ..RetryPolicy::default() };
         let outcome = retry();
         let after = |called: Called| {
-            let pause = decide_key_pause(LIMITED, &called, &policy, Duration::ZERO, Jitter::new(1.0));
+            let pause =
+                decide_key_pause(LIMITED, &called, &policy, Duration::ZERO, Jitter::new(1.0));
             (pause.time, pause.cause)
         };
 
         for failures in [0, 9] {
             let target_asks = called(&outcome, Target::AsksForRest(SECOND), failures);
-            assert_eq!(after(target_asks), (SECOND, Some(KeyPauseCause::RetryAfter)), "{failures} failures before");
-            let plugin_asks = Called { asked: Some(SECOND / 10), ..called(&outcome, Target::Failed, failures) };
-            assert_eq!(after(plugin_asks), (SECOND / 10, Some(KeyPauseCause::Plugin)), "{failures} failures before");
+            assert_eq!(
+                after(target_asks),
+                (SECOND, Some(KeyPauseCause::RetryAfter)),
+                "{failures} failures before"
+            );
+            let plugin_asks =
+                Called { asked: Some(SECOND / 10), ..called(&outcome, Target::Failed, failures) };
+            assert_eq!(
+                after(plugin_asks),
+                (SECOND / 10, Some(KeyPauseCause::Plugin)),
+                "{failures} failures before"
+            );
         }
     }
 
     #[test]
     fn a_requested_pause_of_zero_is_ignored() {
         let outcome = retry();
-        let asks_for_none = Called { asked: Some(Duration::ZERO), ..called(&outcome, Target::Failed, 0) };
+        let asks_for_none =
+            Called { asked: Some(Duration::ZERO), ..called(&outcome, Target::Failed, 0) };
 
-        assert_eq!(pause_after(LIMITED, &asks_for_none), KeyPause { failures: Some(1), ..KeyPause::default() });
+        assert_eq!(
+            pause_after(LIMITED, &asks_for_none),
+            KeyPause { failures: Some(1), ..KeyPause::default() }
+        );
     }
 
     #[test]
@@ -242,7 +264,10 @@ mod tests {
         let after = |failures| pause_after(LIMITED, &called(&outcome, Target::Failed, failures));
 
         assert_eq!(after(3), KeyPause { failures: Some(4), ..KeyPause::default() });
-        assert_eq!([4, 5, 6].map(|failures| after(failures).time), [SECOND, 2 * SECOND, 4 * SECOND]);
+        assert_eq!(
+            [4, 5, 6].map(|failures| after(failures).time),
+            [SECOND, 2 * SECOND, 4 * SECOND]
+        );
         assert_eq!(after(u32::MAX - 1).time, BREAKER_PAUSE_MAX);
         assert_eq!(after(4).cause, Some(KeyPauseCause::Failures));
     }
@@ -252,7 +277,14 @@ mod tests {
         let outcome = retry();
         let called = called(&outcome, Target::Failed, 5);
         let with_jitter = |share| {
-            decide_key_pause(LIMITED, &called, &RetryPolicy::default(), Duration::ZERO, Jitter::new(share)).time
+            decide_key_pause(
+                LIMITED,
+                &called,
+                &RetryPolicy::default(),
+                Duration::ZERO,
+                Jitter::new(share),
+            )
+            .time
         };
 
         assert_eq!([0.0, 0.5, 1.0].map(with_jitter), [SECOND, SECOND * 3 / 2, 2 * SECOND]);
@@ -262,7 +294,11 @@ mod tests {
     fn a_success_or_a_response_resets_the_failures_and_calls_without_a_request_do_not_count() {
         let success = Outcome::Success;
         let retry = retry();
-        let stopped = Outcome::Fault { reason: Reason::Interrupted, error: "stop".into(), blame: Blame::Host };
+        let stopped = Outcome::Fault {
+            reason: Reason::Interrupted,
+            error: "stop".into(),
+            blame: Blame::Host,
+        };
 
         assert_eq!(pause_after(LIMITED, &called(&success, Target::Unseen, 4)).failures, Some(0));
         assert_eq!(pause_after(LIMITED, &called(&retry, Target::Answered, 4)).failures, Some(0));
@@ -278,7 +314,10 @@ mod tests {
             decide_key_pause(LIMITED, &called, &RetryPolicy::default(), SECOND, Jitter::new(0.0))
         };
 
-        assert_eq!((after(SECOND / 4).time, after(SECOND / 4).cause), (SECOND * 3 / 4, Some(KeyPauseCause::Rate)));
+        assert_eq!(
+            (after(SECOND / 4).time, after(SECOND / 4).cause),
+            (SECOND * 3 / 4, Some(KeyPauseCause::Rate))
+        );
         assert_eq!((after(3 * SECOND).time, after(3 * SECOND).cause), (Duration::ZERO, None));
     }
 

@@ -71,14 +71,22 @@ impl<Id: Clone + PartialEq> Key<Id> {
         let is_paused = self.rests;
 
         // Find the messages that keep their slot, and how many slots that leaves free.
-        let mut occupants = if is_ordered { self.head.iter().cloned().collect() } else { self.remaining_occupants() };
+        let mut occupants = if is_ordered {
+            self.head.iter().cloned().collect()
+        } else {
+            self.remaining_occupants()
+        };
         let is_blocked = !is_ordered && occupants.is_empty() && self.has_dead_head();
         // A claim of first attempts may take a slot from a retry, which then has to become `held`.
         let may_displace = holds_all && !is_ordered && pick == Pick::FirstAttempts;
         if may_displace && let Some(displaced) = self.retry_to_displace(&occupants, retries) {
             occupants.retain(|id| *id != displaced);
         }
-        let free = if is_paused || is_blocked { 0 } else { self.slots_max().saturating_sub(occupants.len()) };
+        let free = if is_paused || is_blocked {
+            0
+        } else {
+            self.slots_max().saturating_sub(occupants.len())
+        };
 
         // Give the free slots to waiting messages.
         let wants_slot = |message: &&KeyMessage<Id>| match message.state {
@@ -89,7 +97,11 @@ impl<Id: Clone + PartialEq> Key<Id> {
             State::Processing => message.is_due,
             State::Delivered | State::Dead => false,
         };
-        let waiting = self.messages.iter().filter(wants_slot).filter(|message| !occupants.contains(&message.id));
+        let waiting = self
+            .messages
+            .iter()
+            .filter(wants_slot)
+            .filter(|message| !occupants.contains(&message.id));
         let waiting = waiting.map(|message| message.id.clone());
         let given = if is_ordered {
             waiting.take(free).collect()
@@ -120,8 +132,9 @@ impl<Id: Clone + PartialEq> Key<Id> {
         } else {
             self.head_of_limited_key(&occupants)
         };
-        let is_unfinished =
-            |message: &KeyMessage<Id>| is_pending_or_processing(message) || message.state == State::Held;
+        let is_unfinished = |message: &KeyMessage<Id>| {
+            is_pending_or_processing(message) || message.state == State::Held
+        };
         let is_over = head.is_none() && !is_paused && !self.messages.iter().any(is_unfinished);
         Arranged { head, turns: occupants, given, held, is_over }
     }
@@ -136,8 +149,8 @@ impl<Id: Clone + PartialEq> Key<Id> {
             is_waiting && !retries.contains(&message.id) && !occupants.contains(&message.id)
         };
         let mut retries_with_slot = occupants.iter().filter(|id| retries.contains(id));
-        let is_crowded =
-            occupants.len() >= self.slots_max() && retries_with_slot.clone().count() > self.slots_max() / 2;
+        let is_crowded = occupants.len() >= self.slots_max()
+            && retries_with_slot.clone().count() > self.slots_max() / 2;
         if !is_crowded || !self.messages.iter().any(is_waiting_first_attempt) {
             return None;
         }
@@ -188,7 +201,9 @@ impl<Id: Clone + PartialEq> Key<Id> {
     /// that haven't started lose theirs. If its circuit breaker is open, they do too, except for
     /// the head, which is the probe.
     fn remaining_occupants(&self) -> Vec<Id> {
-        let may_start = |id: &Id| !self.rests && (self.failures < KEY_FAILURES_MAX || self.head.as_ref() == Some(id));
+        let may_start = |id: &Id| {
+            !self.rests && (self.failures < KEY_FAILURES_MAX || self.head.as_ref() == Some(id))
+        };
         let keeps_slot = |id: &&Id| {
             let Some(message) = self.message(id) else { return false };
             let waits_to_start = message.is_due;
@@ -200,23 +215,32 @@ impl<Id: Clone + PartialEq> Key<Id> {
     /// Returns the key's number of slots, which is one while its circuit breaker is open.
     fn slots_max(&self) -> usize {
         match self.order {
-            Order::Limited { per_key } if self.failures < KEY_FAILURES_MAX => per_key.max(1) as usize,
+            Order::Limited { per_key } if self.failures < KEY_FAILURES_MAX => {
+                per_key.max(1) as usize
+            }
             _ => 1,
         }
     }
 
-    /// Returns whether the head became a dead letter while the topic was ordered. It blocks the key until an operator
-    /// acts.
+    /// Returns whether the head became a dead letter while the topic was ordered. It blocks the key
+    /// until an operator acts.
     fn has_dead_head(&self) -> bool {
-        self.head.as_ref().and_then(|head| self.message(head)).is_some_and(|head| head.state == State::Dead)
+        self.head
+            .as_ref()
+            .and_then(|head| self.message(head))
+            .is_some_and(|head| head.state == State::Dead)
     }
 
     /// Returns the `head` to store for a limited key: the current head if it still has a slot, or
     /// else another message that has one, or else the first pending message.
     fn head_of_limited_key(&self, occupants: &[Id]) -> Option<Id> {
         let current = self.head.clone().filter(|head| occupants.contains(head));
-        let first_pending =
-            || self.messages.iter().find(|message| message.state == State::Pending).map(|message| message.id.clone());
+        let first_pending = || {
+            self.messages
+                .iter()
+                .find(|message| message.state == State::Pending)
+                .map(|message| message.id.clone())
+        };
         current.or_else(|| occupants.first().cloned()).or_else(first_pending)
     }
 
@@ -239,7 +263,10 @@ mod tests {
 
     /// A key of messages 1, 2, 3, … in these states, all due.
     fn key(order: Order, states: &[State]) -> Key<u32> {
-        let messages = (1..).zip(states).map(|(id, state)| KeyMessage { id, state: *state, is_due: true }).collect();
+        let messages = (1..)
+            .zip(states)
+            .map(|(id, state)| KeyMessage { id, state: *state, is_due: true })
+            .collect();
         Key { order, head: None, turns: Vec::new(), rests: false, failures: 0, messages }
     }
 
@@ -285,13 +312,18 @@ mod tests {
 
             let arranged = blocked.arrange(true);
 
-            assert_eq!((arranged.head, arranged.given, arranged.is_over), (Some(1), vec![], false), "{order:?}");
+            assert_eq!(
+                (arranged.head, arranged.given, arranged.is_over),
+                (Some(1), vec![], false),
+                "{order:?}"
+            );
         }
     }
 
     #[test]
     fn a_paused_key_assigns_no_slots_and_frees_the_unused_ones() {
-        let key = Key { turns: vec![1, 2], rests: true, ..running(key(TWO, &[State::Pending; 3]), &[1]) };
+        let key =
+            Key { turns: vec![1, 2], rests: true, ..running(key(TWO, &[State::Pending; 3]), &[1]) };
 
         let arranged = key.arrange(false);
 
@@ -310,9 +342,11 @@ mod tests {
 
     #[test]
     fn a_single_slot_goes_to_either_kind_but_to_a_first_attempt_after_a_failure() {
-        let key = |failures| Key { failures, ..key(Order::Limited { per_key: 1 }, &[State::Held; 2]) };
-        let given =
-            |failures, favors_retries| key(failures).arrange_with(true, &[1], Pick::Any { favors_retries }).given;
+        let key =
+            |failures| Key { failures, ..key(Order::Limited { per_key: 1 }, &[State::Held; 2]) };
+        let given = |failures, favors_retries| {
+            key(failures).arrange_with(true, &[1], Pick::Any { favors_retries }).given
+        };
 
         assert_eq!([given(0, true), given(0, false), given(1, true)], [[1], [2], [2]]);
     }

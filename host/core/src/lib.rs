@@ -1,10 +1,11 @@
 //! The domain types and pure decision functions of outboxd.
 //!
-//! A **message** is a row of the outbox. A relay **claims** a due message for one **attempt** under a **lease**, a
-//! plugin returns an **outcome**, [`decide()`] turns the outcome into a **transition**, and the store **settles** it.
+//! A **message** is a row of the outbox. A relay **claims** a due message for one **attempt** under
+//! a **lease**, a plugin returns an **outcome**, [`decide()`] turns the outcome into a
+//! **transition**, and the store **settles** it.
 //!
-//! This crate does no I/O and reads no clock or random number. Decisions take those as arguments, so every case can be
-//! tested and a simulation can be replayed.
+//! This crate does no I/O and reads no clock or random number. Decisions take those as arguments,
+//! so every case can be tested and a simulation can be replayed.
 
 mod backoff;
 mod batch;
@@ -58,12 +59,16 @@ pub use cause::reason_of_quoting_cause;
 pub use cause::{CAUSE_ERROR_CHARS, Clues, cause};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
 pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus, Settlement};
-pub use database_url::{DatabaseKind, PostgresUrl, check_mysql_url, mysql_url, postgres_url, postgres_url_at};
+pub use database_url::{
+    DatabaseKind, PostgresUrl, check_mysql_url, mysql_url, postgres_url, postgres_url_at,
+};
 pub use decide::{admit, decide};
-pub use endpoint_copy::{ENDPOINT_URL, EndpointCopy, EndpointPolicy, TenantSource, endpoint_topic, endpoint_wants};
+pub use endpoint_copy::{
+    ENDPOINT_URL, EndpointCopy, EndpointPolicy, TenantSource, endpoint_topic, endpoint_wants,
+};
 pub use endpoint_health::{
-    Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls, EndpointStanding, FailingEndpoints,
-    HealthChange,
+    Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls,
+    EndpointStanding, FailingEndpoints, HealthChange,
 };
 #[doc(hidden)]
 pub use event_types::EventTypes;
@@ -93,9 +98,12 @@ pub use text::{escape_controls, one_line, safe_text};
 pub use topic::TopicPattern;
 pub use transition::{State, Transition};
 #[doc(hidden)]
-pub use url_credentials::{ends_with_word, masked_request_line, query_parameters, request_line_with};
 pub use url_credentials::{
-    is_credential_name, is_credential_parameter, query_names, request_line, url_credentials, url_password,
+    ends_with_word, masked_request_line, query_parameters, request_line_with,
+};
+pub use url_credentials::{
+    is_credential_name, is_credential_parameter, query_names, request_line, url_credentials,
+    url_password,
 };
 
 /// The earlier names of these items, which released programs use.

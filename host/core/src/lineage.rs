@@ -9,7 +9,8 @@
 //!   headers `outboxd-original`, `-topic`, `-key`, `-tenant` and `-via`.
 //! - A follow-up with its cause's topic and key has the header `outboxd-series`.
 //!
-//! Producers' topics may contain a slash too, so a topic alone never proves that its messages are a subscriber's copies.
+//! Producers' topics may contain a slash too, so a topic alone never proves that its messages are a
+//! subscriber's copies.
 
 use std::fmt;
 
@@ -22,7 +23,8 @@ pub const ORIGINAL_HEADER: &str = "outboxd-original";
 pub const TOPIC_HEADER: &str = "outboxd-topic";
 /// The header of an endpoint copy that holds the original's key, if it had one.
 pub(crate) const KEY_HEADER: &str = "outboxd-key";
-/// The header of an endpoint copy that holds the ID of the subscriber's copy that it was made from, if any.
+/// The header of an endpoint copy that holds the ID of the subscriber's copy that it was made from,
+/// if any.
 pub(crate) const VIA_HEADER: &str = "outboxd-via";
 /// The header of a follow-up that holds the ID of the first message of its *series*: a chain of
 /// follow-ups with the same topic and key, such as a reminder that schedules the next one.
@@ -64,7 +66,9 @@ impl<'a> CopyTopic<'a> {
     pub fn parse(topic: &'a str) -> Option<CopyTopic<'a>> {
         match topic.strip_suffix(COPY_TOPIC_SUFFIX) {
             Some(plugin) => Some(CopyTopic::Endpoints { plugin }),
-            None => topic.split_once(SEPARATOR).map(|(name, original)| CopyTopic::Subscriber { name, original }),
+            None => topic
+                .split_once(SEPARATOR)
+                .map(|(name, original)| CopyTopic::Subscriber { name, original }),
         }
     }
 
@@ -79,7 +83,9 @@ impl<'a> CopyTopic<'a> {
     #[doc(hidden)]
     pub fn for_plugin(self, plugin: &'a str) -> CopyTopic<'a> {
         match self {
-            CopyTopic::Subscriber { original, .. } => CopyTopic::Subscriber { name: plugin, original },
+            CopyTopic::Subscriber { original, .. } => {
+                CopyTopic::Subscriber { name: plugin, original }
+            }
             CopyTopic::Endpoints { .. } => CopyTopic::Endpoints { plugin },
         }
     }
@@ -116,7 +122,8 @@ pub enum Lineage<'a> {
         of: Original<'a>,
         subscriber: &'a str,
     },
-    /// `via` is the ID of the subscriber's copy in between, if its plugin subscribes to the topic instead of owning it.
+    /// `via` is the ID of the subscriber's copy in between, if its plugin subscribes to the topic
+    /// instead of owning it.
     EndpointCopy {
         of: Original<'a>,
         endpoint: &'a str,
@@ -126,13 +133,21 @@ pub enum Lineage<'a> {
 
 impl<'a> Lineage<'a> {
     /// Decodes a stored message. `header` looks up a header by its name.
-    pub fn decode(topic: &'a str, key: Option<&'a str>, header: impl Fn(&str) -> Option<&'a str>) -> Lineage<'a> {
+    pub fn decode(
+        topic: &'a str,
+        key: Option<&'a str>,
+        header: impl Fn(&str) -> Option<&'a str>,
+    ) -> Lineage<'a> {
         match (CopyTopic::parse(topic), header(ORIGINAL_HEADER)) {
             (Some(CopyTopic::Subscriber { name, original }), Some(id)) => {
                 Lineage::Copy { of: Original { id, topic: original, key }, subscriber: name }
             }
             (Some(CopyTopic::Endpoints { .. }), Some(id)) => Lineage::EndpointCopy {
-                of: Original { id, topic: header(TOPIC_HEADER).unwrap_or(topic), key: header(KEY_HEADER) },
+                of: Original {
+                    id,
+                    topic: header(TOPIC_HEADER).unwrap_or(topic),
+                    key: header(KEY_HEADER),
+                },
                 endpoint: key.unwrap_or_default(),
                 via: header(VIA_HEADER),
             },
@@ -152,16 +167,24 @@ impl<'a> Lineage<'a> {
         }
     }
 
-    /// Returns the header that marks a copy of the message `id`, which also finds its copies in a search.
+    /// Returns the header that marks a copy of the message `id`, which also finds its copies in a
+    /// search.
     pub fn header_of_copies(id: MessageId) -> (String, String) {
         (ORIGINAL_HEADER.into(), id.to_string())
     }
 
-    /// Returns the stable ID of a subscriber's copy. Returns `None` for any other message, which can
-    /// only have inherited the header.
+    /// Returns the stable ID of a subscriber's copy. Returns `None` for any other message, which
+    /// can only have inherited the header.
     #[doc(hidden)]
-    pub fn stable_id(topic: &'a str, header: impl Fn(&str) -> Option<&'a str>) -> Option<MessageId> {
-        let id = header(STABLE_ID_HEADER)?.parse().ok().map(MessageId).filter(|id| id.may_be_stable())?;
+    pub fn stable_id(
+        topic: &'a str,
+        header: impl Fn(&str) -> Option<&'a str>,
+    ) -> Option<MessageId> {
+        let id = header(STABLE_ID_HEADER)?
+            .parse()
+            .ok()
+            .map(MessageId)
+            .filter(|id| id.may_be_stable())?;
         matches!(Lineage::decode(topic, None, header), Lineage::Copy { .. }).then_some(id)
     }
 
@@ -239,13 +262,18 @@ pub struct Ancestors {
     pub original: Option<MessageId>,
     /// The subscriber's copy that this endpoint copy was made from.
     pub via: Option<MessageId>,
-    /// The first message of a series of follow-ups with one topic and key. A cancel by that key ends the series.
+    /// The first message of a series of follow-ups with one topic and key. A cancel by that key
+    /// ends the series.
     pub series: Option<MessageId>,
 }
 
 impl Ancestors {
     /// Takes the same arguments as [`Lineage::decode`].
-    pub fn decode<'a>(topic: &'a str, key: Option<&'a str>, header: impl Fn(&str) -> Option<&'a str>) -> Ancestors {
+    pub fn decode<'a>(
+        topic: &'a str,
+        key: Option<&'a str>,
+        header: impl Fn(&str) -> Option<&'a str>,
+    ) -> Ancestors {
         let id = |text: Option<&str>| text?.parse().ok().map(MessageId);
         let lineage = Lineage::decode(topic, key, &header);
         Ancestors {
@@ -264,7 +292,8 @@ pub(crate) fn series(cause: &Message, topic: &str, key: Option<&str>) -> Option<
     let own_id = cause.id.to_string();
     let itself = Original { id: &own_id, topic: &cause.topic, key: cause.key.as_deref() };
     let mut candidates = [Some(itself), Lineage::of(cause).original()].into_iter().flatten();
-    let previous = candidates.find(|candidate| candidate.topic == topic && candidate.key == Some(key))?;
+    let previous =
+        candidates.find(|candidate| candidate.topic == topic && candidate.key == Some(key))?;
     // If `cause` is in no series yet, the previous message is the first of a new one.
     Some(cause.header(SERIES_HEADER).unwrap_or(previous.id).into())
 }
@@ -282,7 +311,10 @@ mod tests {
             topic: topic.into(),
             key: Some(key.into()),
             payload: Payload::Bytes(vec![]),
-            headers: headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            headers: headers
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
             created_at_ms: 0,
         }
     }
@@ -290,12 +322,20 @@ mod tests {
     #[test]
     fn a_copy_needs_both_its_topic_and_its_header() {
         let of = Original { id: "1", topic: "shop/orders", key: Some("7") };
-        let endpoint = [(ORIGINAL_HEADER, "1"), (TOPIC_HEADER, "shop/orders"), (KEY_HEADER, "7"), (VIA_HEADER, "2")];
+        let endpoint = [
+            (ORIGINAL_HEADER, "1"),
+            (TOPIC_HEADER, "shop/orders"),
+            (KEY_HEADER, "7"),
+            (VIA_HEADER, "2"),
+        ];
 
         for (message, lineage) in [
             (message("eu/orders", "7", &[]), Lineage::Original),
             (message("orders", "7", &[(ORIGINAL_HEADER, "1")]), Lineage::Original),
-            (message("crm/shop/orders", "7", &[(ORIGINAL_HEADER, "1")]), Lineage::Copy { of, subscriber: "crm" }),
+            (
+                message("crm/shop/orders", "7", &[(ORIGINAL_HEADER, "1")]),
+                Lineage::Copy { of, subscriber: "crm" },
+            ),
             (
                 message("hooks/@endpoints", "ep", &endpoint),
                 Lineage::EndpointCopy { of, endpoint: "ep", via: Some("2") },

@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use crate::binary;
 
-/// A message's UUID. It is the same in every attempt and is never reused, so receivers can use it as an idempotency
-/// key.
+/// A message's UUID. It is the same in every attempt and is never reused, so receivers can use it
+/// as an idempotency key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct MessageId(pub Uuid);
 
@@ -45,11 +45,13 @@ impl Message {
 
     /// Returns the size of the payload, the key and the headers together.
     pub fn bytes(&self) -> usize {
-        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let headers: usize =
+            self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
         self.payload.as_bytes().len() + self.key.as_ref().map_or(0, String::len) + headers
     }
 
-    /// Turns the payload from its stored form into the bytes that were published, and applies `payload_max` to those.
+    /// Turns the payload from its stored form into the bytes that were published, and applies
+    /// `payload_max` to those.
     pub fn decode_payload(&mut self, payload_bytes_max: u64) {
         let is_binary = self.headers.iter().any(|(name, _)| name == binary::CONTENT_TYPE_HEADER);
         if is_binary {
@@ -76,8 +78,8 @@ pub enum Payload {
 }
 
 impl Payload {
-    /// Marks a message whose headers were too large to read. It is unambiguous, since an empty payload is never too
-    /// large.
+    /// Marks a message whose headers were too large to read. It is unambiguous, since an empty
+    /// payload is never too large.
     pub const HEADERS_TOO_LARGE: Payload = Payload::TooLarge { bytes: 0 };
 
     /// Returns the bytes, or an empty slice if the payload was too large to read.

@@ -2,17 +2,30 @@
 
 use std::path::Path;
 
-/// Network file systems. Locks and shared memory don't work on them, and remote changes produce no events.
-const NETWORK_FILE_SYSTEMS: [&str; 11] =
-    ["nfs", "nfs4", "cifs", "smb3", "smbfs", "9p", "afs", "ceph", "glusterfs", "fuse.sshfs", "fuse.glusterfs"];
+/// Network file systems. Locks and shared memory don't work on them, and remote changes produce no
+/// events.
+const NETWORK_FILE_SYSTEMS: [&str; 11] = [
+    "nfs",
+    "nfs4",
+    "cifs",
+    "smb3",
+    "smbfs",
+    "9p",
+    "afs",
+    "ceph",
+    "glusterfs",
+    "fuse.sshfs",
+    "fuse.glusterfs",
+];
 
-/// Returns the type of network file system that `folder` is on, or `None` if it is local. `mounts` is the content of
-/// `/proc/self/mountinfo`, and `folder` must be canonical.
+/// Returns the type of network file system that `folder` is on, or `None` if it is local. `mounts`
+/// is the content of `/proc/self/mountinfo`, and `folder` must be canonical.
 pub fn network_share<'a>(mounts: &'a str, folder: &Path) -> Option<&'a str> {
     file_system(mounts, folder).filter(|kind| NETWORK_FILE_SYSTEMS.contains(kind))
 }
 
-/// Returns the file system type of the longest mount point above `folder`. Of two mounts on one point, the later wins.
+/// Returns the file system type of the longest mount point above `folder`. Of two mounts on one
+/// point, the later wins.
 fn file_system<'a>(mounts: &'a str, folder: &Path) -> Option<&'a str> {
     let mut found: Option<(usize, &str)> = None;
     for line in mounts.lines() {
@@ -22,7 +35,9 @@ fn file_system<'a>(mounts: &'a str, folder: &Path) -> Option<&'a str> {
         let Some(mount_point) = fields.nth(4) else { continue };
         let mount_point = mount_point.replace("\\040", " ");
         let Some(kind) = fields.skip_while(|field| *field != "-").nth(1) else { continue };
-        if folder.starts_with(&mount_point) && found.is_none_or(|(length, _)| mount_point.len() >= length) {
+        if folder.starts_with(&mount_point)
+            && found.is_none_or(|(length, _)| mount_point.len() >= length)
+        {
             found = Some((mount_point.len(), kind));
         }
     }

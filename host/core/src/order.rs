@@ -12,7 +12,8 @@ pub enum Order {
     None,
     /// One at a time across all relays, in publish order. Messages without a key are unordered.
     ByKey { on_dead: OnDead },
-    /// At most `per_key` at a time across all relays, in any order. Messages without a key are not limited.
+    /// At most `per_key` at a time across all relays, in any order. Messages without a key are not
+    /// limited.
     Limited { per_key: u32 },
 }
 
@@ -55,13 +56,17 @@ impl Order {
             Transition::Delivered => true,
             Transition::Pending { .. } => matches!(self, Order::Limited { .. }),
             Transition::Released { .. } => false,
-            Transition::Dead { reason: Reason::Expired | Reason::NoEndpoint | Reason::EndpointDisabled, .. } => true,
+            Transition::Dead {
+                reason: Reason::Expired | Reason::NoEndpoint | Reason::EndpointDisabled,
+                ..
+            } => true,
             Transition::Dead { .. } => on_dead == OnDead::Skip,
         }
     }
 }
 
-/// Whether an ordered topic has earlier unfinished messages of a key. A dead letter that blocks its key is unfinished.
+/// Whether an ordered topic has earlier unfinished messages of a key. A dead letter that blocks its
+/// key is unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyBacklog {
     /// The topic has no such messages for any key.
@@ -111,14 +116,18 @@ mod tests {
         let released = Transition::Released { after, reason, error: "stop".into() };
 
         assert!(limited.frees_key(&retry) && !limited.frees_key(&released));
-        assert!(limited.frees_key(&Transition::Delivered) && limited.frees_key(&dead(Reason::Cancelled)));
+        assert!(
+            limited.frees_key(&Transition::Delivered)
+                && limited.frees_key(&dead(Reason::Cancelled))
+        );
     }
 
     #[test]
     fn a_keys_pause_only_delays_a_message_that_keeps_its_slot() {
         let short = Duration::from_secs(1);
         let long = Duration::from_secs(60);
-        let retry = |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
+        let retry =
+            |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
 
         assert_eq!(BLOCK.after_rest(retry(short), long), retry(long));
         assert_eq!(Order::Limited { per_key: 1 }.after_rest(retry(short), long), retry(short));

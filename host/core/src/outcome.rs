@@ -16,14 +16,15 @@ pub enum Outcome {
     Cancel {
         error: String,
     },
-    /// The plugin did not return, for example after a trap or a timeout. `blame` decides whether the attempt counts.
+    /// The plugin did not return, for example after a trap or a timeout. `blame` decides whether
+    /// the attempt counts.
     Fault {
         reason: Reason,
         error: String,
         blame: Blame,
     },
-    /// The host dead-letters the message itself: it is exhausted, crashed, too large or expired, or its chain of
-    /// follow-ups is too long.
+    /// The host dead-letters the message itself: it is exhausted, crashed, too large or expired, or
+    /// its chain of follow-ups is too long.
     Refused {
         reason: Reason,
         error: String,
@@ -31,13 +32,16 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Returns the name that test cases and `plugin invoke` use, the error, and the requested retry delay.
+    /// Returns the name that test cases and `plugin invoke` use, the error, and the requested retry
+    /// delay.
     pub fn parts(&self) -> (&'static str, Option<&str>, Option<Duration>) {
         match self {
             Outcome::Success => ("success", None, None),
             Outcome::Retry { error, after } => ("retry", Some(error), *after),
             Outcome::Cancel { error } => ("cancel", Some(error), None),
-            Outcome::Fault { error, .. } | Outcome::Refused { error, .. } => ("fault", Some(error), None),
+            Outcome::Fault { error, .. } | Outcome::Refused { error, .. } => {
+                ("fault", Some(error), None)
+            }
         }
     }
 }
@@ -87,8 +91,8 @@ reasons! {
     Cpu = "cpu",
     /// The call asked for more memory than its limit.
     Memory = "memory",
-    /// The plugin failed after the host refused it a destination or a secret, or its follow-up or checkpoint was
-    /// refused.
+    /// The plugin failed after the host refused it a destination or a secret, or its follow-up or
+    /// checkpoint was refused.
     Denied = "denied",
     /// The message had no attempts left when it was claimed.
     Exhausted = "exhausted",
@@ -106,8 +110,8 @@ reasons! {
     Unrouted = "unrouted",
     /// The host panicked during the call, which is a bug in outboxd.
     Panic = "panic",
-    /// The previous attempt's lease expired without a result. The message keeps this reason until the new attempt is
-    /// settled.
+    /// The previous attempt's lease expired without a result. The message keeps this reason until
+    /// the new attempt is settled.
     Lapsed = "lapsed",
     /// An operator discarded the message.
     Discarded = "discarded",

@@ -9,7 +9,8 @@ use crate::{Attempt, Backoff};
 pub struct RetryPolicy {
     /// Default 25, which spans about 7 hours on average and so outlasts an evening's outage.
     pub max_attempts: u32,
-    /// The first delay of a message that is released without using an attempt. It doubles each time. Default 1 s.
+    /// The first delay of a message that is released without using an attempt. It doubles each
+    /// time. Default 1 s.
     pub pause: Duration,
     pub backoff: Backoff,
 }

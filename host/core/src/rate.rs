@@ -42,7 +42,8 @@ impl Bucket {
 
     /// Adds the tokens that accrued during `elapsed`.
     pub fn fill(&mut self, elapsed: Duration) {
-        self.tokens = (self.tokens + elapsed.as_secs_f64() * self.rate.0).min(self.rate.burst() as f64);
+        self.tokens =
+            (self.tokens + elapsed.as_secs_f64() * self.rate.0).min(self.rate.burst() as f64);
     }
 
     /// Returns the number of whole tokens, which is how many calls may start now.
@@ -108,6 +109,10 @@ mod tests {
 
         assert_eq!(bucket.whole(), 10);
         assert_eq!(Bucket::full(Rate::per_second(0.5).unwrap()).whole(), 1);
-        assert!([0.0, -1.0, f64::NAN, f64::INFINITY].iter().all(|calls| Rate::per_second(*calls).is_none()));
+        assert!(
+            [0.0, -1.0, f64::NAN, f64::INFINITY]
+                .iter()
+                .all(|calls| Rate::per_second(*calls).is_none())
+        );
     }
 }

@@ -21,8 +21,9 @@ impl Periods {
     /// the longest matching prefix. Returns `None` for forever, and if no rule matches.
     pub fn of(&self, topic: &str) -> Option<Duration> {
         let matching = self.0.iter().filter(|(pattern, _)| pattern.matches(topic));
-        let (_, period) =
-            matching.max_by_key(|(pattern, _)| (pattern.stem().len(), matches!(pattern, TopicPattern::Exact(_))))?;
+        let (_, period) = matching.max_by_key(|(pattern, _)| {
+            (pattern.stem().len(), matches!(pattern, TopicPattern::Exact(_)))
+        })?;
         *period
     }
 
@@ -39,11 +40,13 @@ mod tests {
     #[test]
     fn the_most_specific_rule_applies() {
         let rules = [("*", Some(1)), ("otp*", Some(2)), ("otp", Some(3)), ("invoices.*", None)];
-        let rules =
-            rules.map(|(topic, seconds)| (TopicPattern::parse(topic).unwrap(), seconds.map(Duration::from_secs)));
+        let rules = rules.map(|(topic, seconds)| {
+            (TopicPattern::parse(topic).unwrap(), seconds.map(Duration::from_secs))
+        });
         let periods = Periods(rules.into());
 
-        let found = ["orders", "otp.sms", "otp", "invoices.sent"].map(|topic| Some(periods.of(topic)?.as_secs()));
+        let found = ["orders", "otp.sms", "otp", "invoices.sent"]
+            .map(|topic| Some(periods.of(topic)?.as_secs()));
 
         assert_eq!(found, [Some(1), Some(2), Some(3), None]);
     }

@@ -24,7 +24,9 @@ impl Routing {
 
     /// Returns whether `topic` holds the copies that the plugin gets from one of its subscriptions.
     pub fn has_copies_in(&self, topic: &str) -> bool {
-        self.subscriptions.iter().any(|subscription| subscription.original(&self.plugin, topic).is_some())
+        self.subscriptions
+            .iter()
+            .any(|subscription| subscription.original(&self.plugin, topic).is_some())
     }
 
     /// The topic of the plugin's copies of `topic`.

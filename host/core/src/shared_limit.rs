@@ -101,16 +101,18 @@ impl Ledger {
         now_us: i64,
     ) -> Share {
         let is_leaving = wanted.slots == 0;
-        self.relays.retain(|entry| entry.expires_us > now_us && !(is_leaving && entry.relay == relay));
+        self.relays
+            .retain(|entry| entry.expires_us > now_us && !(is_leaving && entry.relay == relay));
         if is_leaving {
             return Share::default();
         }
 
         // Record what the relay asks for.
-        let mut index = self.relays.iter().position(|entry| entry.relay == relay).unwrap_or_else(|| {
-            self.relays.push(RelayEntry { relay, ..RelayEntry::default() });
-            self.relays.len() - 1
-        });
+        let mut index =
+            self.relays.iter().position(|entry| entry.relay == relay).unwrap_or_else(|| {
+                self.relays.push(RelayEntry { relay, ..RelayEntry::default() });
+                self.relays.len() - 1
+            });
         let own = &mut self.relays[index];
         own.wanted_slots = wanted.slots;
         own.plugins.clone_from(&wanted.plugins);
@@ -130,7 +132,8 @@ impl Ledger {
                 Some(_) => self.pooled_slots(index, concurrency, now_us),
                 None => self.fair_slots(index, concurrency, now_us),
             };
-            let held_by_others = self.others(index).map(|entry| entry.slots).fold(0, usize::saturating_add);
+            let held_by_others =
+                self.others(index).map(|entry| entry.slots).fold(0, usize::saturating_add);
             slots = due_slots.min(concurrency.saturating_sub(held_by_others));
         }
         // The ledger records the slots that the relay may occupy: no more than it wants, but its
@@ -142,7 +145,9 @@ impl Ledger {
         let has_free_slot = slots > wanted.running;
         let will_free_slot = slots > 0 && wanted.has_started_calls;
         own.wants_starts = wanted.starts > 0 && (has_free_slot || will_free_slot);
-        let starts = limit.rate.map(|rate| self.take_starts(index, rate, limit.concurrency, wanted.starts, now_us));
+        let starts = limit
+            .rate
+            .map(|rate| self.take_starts(index, rate, limit.concurrency, wanted.starts, now_us));
         Share { slots, starts: starts.unwrap_or_default() }
     }
 
@@ -154,7 +159,9 @@ impl Ledger {
     /// Returns a relay's fair part of the slots. They are dealt out in rounds, in which each relay
     /// that wants more gets one.
     fn fair_slots(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
-        let wanted = |entry: &RelayEntry| if entry.is_silent(now_us) { entry.slots } else { entry.wanted_slots };
+        let wanted = |entry: &RelayEntry| {
+            if entry.is_silent(now_us) { entry.slots } else { entry.wanted_slots }
+        };
         let mut undealt = concurrency;
         let mut own_slots = 0;
         for round in 0..self.relays[index].wanted_slots {
@@ -178,12 +185,16 @@ impl Ledger {
     /// if it had only a small part of the slots.
     fn pooled_slots(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
         let is_peer = |other: &usize| {
-            self.relays[*other].plugins == self.relays[index].plugins && !self.relays[*other].is_silent(now_us)
+            self.relays[*other].plugins == self.relays[index].plugins
+                && !self.relays[*other].is_silent(now_us)
         };
-        let pool: usize =
-            (0..self.relays.len()).filter(is_peer).map(|peer| self.fair_slots(peer, concurrency, now_us)).sum();
+        let pool: usize = (0..self.relays.len())
+            .filter(is_peer)
+            .map(|peer| self.fair_slots(peer, concurrency, now_us))
+            .sum();
         let earlier_peers = (0..index).filter(is_peer);
-        let left = earlier_peers.fold(pool, |left, peer| left.saturating_sub(self.relays[peer].wanted_slots));
+        let left = earlier_peers
+            .fold(pool, |left, peer| left.saturating_sub(self.relays[peer].wanted_slots));
         left.min(self.relays[index].wanted_slots)
     }
 
@@ -191,7 +202,9 @@ impl Ledger {
     /// slot, and has work for a plugin that no relay with a slot is running.
     fn is_starved(&self, index: usize, concurrency: usize, now_us: i64) -> bool {
         let own = &self.relays[index];
-        let is_served = |plugin| self.others(index).any(|other| other.slots > 0 && other.plugins.contains(plugin));
+        let is_served = |plugin| {
+            self.others(index).any(|other| other.slots > 0 && other.plugins.contains(plugin))
+        };
         let is_handover_allowed = now_us.abs_diff(self.handed_over_us) >= HANDOVER_EVERY_US as u64;
         // Otherwise the relay at the front is itself still waiting for a slot.
         let front_has_slot = self.relays[0].slots > 0;
@@ -219,14 +232,17 @@ impl Ledger {
         // would block all calls until then.
         self.last_start_us = self.last_start_us.min(now_us + HORIZON_US);
         let interval_us = microseconds(rate.interval()).max(1);
-        let first_in_us = (self.last_start_us.saturating_add(interval_us).saturating_sub(now_us)).max(0);
+        let first_in_us =
+            (self.last_start_us.saturating_add(interval_us).saturating_sub(now_us)).max(0);
 
         // Decide whether it is this relay's turn.
         let own = &self.relays[index];
-        let waiting = self.others(index).filter(|other| other.wants_starts && !other.is_silent(now_us));
+        let waiting =
+            self.others(index).filter(|other| other.wants_starts && !other.is_silent(now_us));
         let (peers, competitors): (Vec<_>, Vec<_>) =
             waiting.partition(|other| concurrency.is_some() && other.plugins == own.plugins);
-        let another_has_waited_longer = competitors.iter().any(|other| other.served_us < own.served_us);
+        let another_has_waited_longer =
+            competitors.iter().any(|other| other.served_us < own.served_us);
         let must_give_way = another_has_waited_longer && first_in_us > IMMINENT_US;
         if !own.wants_starts || must_give_way {
             return Vec::new();
@@ -234,12 +250,14 @@ impl Ledger {
 
         let mut count = wanted;
         if !peers.is_empty() {
-            let group_slots = peers.iter().fold(own.slots as f64, |slots, peer| slots + peer.slots as f64);
+            let group_slots =
+                peers.iter().fold(own.slots as f64, |slots, peer| slots + peer.slots as f64);
             let starts_per_renewal = RENEW_EVERY.div_duration_f64(rate.interval());
             let own_part = starts_per_renewal * own.slots as f64 / group_slots;
             count = wanted.min(own_part.ceil() as usize);
         }
-        let starts = Vec::from_iter((first_in_us..HORIZON_US).step_by(interval_us as usize).take(count));
+        let starts =
+            Vec::from_iter((first_in_us..HORIZON_US).step_by(interval_us as usize).take(count));
         if let Some(last) = starts.last() {
             self.last_start_us = now_us + last;
             self.relays[index].served_us = now_us;

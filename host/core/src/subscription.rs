@@ -36,7 +36,11 @@ impl Subscription {
     /// `plugin`.
     pub fn original<'a>(&self, plugin: &str, topic: &'a str) -> Option<&'a str> {
         match CopyTopic::parse(topic)? {
-            CopyTopic::Subscriber { name, original } if name == plugin && self.0.matches(original) => Some(original),
+            CopyTopic::Subscriber { name, original }
+                if name == plugin && self.0.matches(original) =>
+            {
+                Some(original)
+            }
             _ => None,
         }
     }
@@ -66,16 +70,25 @@ pub struct Spreading {
 }
 
 impl Spreading {
-    /// Makes one copy per distinct subscriber. The strictest order among them applies, because copies cannot restore an
-    /// order that was lost while copying.
-    pub fn to<'a>(subscribers: impl IntoIterator<Item = (&'a str, Order)>, topic: &str) -> Spreading {
+    /// Makes one copy per distinct subscriber. The strictest order among them applies, because
+    /// copies cannot restore an order that was lost while copying.
+    pub fn to<'a>(
+        subscribers: impl IntoIterator<Item = (&'a str, Order)>,
+        topic: &str,
+    ) -> Spreading {
         let (mut names, orders): (Vec<&str>, Vec<Order>) = subscribers.into_iter().unzip();
         names.sort_unstable();
         names.dedup();
         let strictest_first = [OnDead::Block, OnDead::Skip].map(|on_dead| Order::ByKey { on_dead });
         Spreading {
-            copies: names.iter().map(|name| FollowUp::Copy { topic: topic_of_copy(name, topic) }).collect(),
-            order: strictest_first.into_iter().find(|order| orders.contains(order)).unwrap_or_default(),
+            copies: names
+                .iter()
+                .map(|name| FollowUp::Copy { topic: topic_of_copy(name, topic) })
+                .collect(),
+            order: strictest_first
+                .into_iter()
+                .find(|order| orders.contains(order))
+                .unwrap_or_default(),
         }
     }
 }
@@ -96,7 +109,10 @@ mod tests {
             subscription("shop/*").matches("shop/orders")
                 && subscription("shop/*").overlaps(&subscription("orders").copies("shop"))
         );
-        assert_eq!(subscription("orders.*").original("mail", "mail/orders.paid"), Some("orders.paid"));
+        assert_eq!(
+            subscription("orders.*").original("mail", "mail/orders.paid"),
+            Some("orders.paid")
+        );
         assert_eq!(subscription("orders.*").original("mail", "mail/bounces"), None);
     }
 
@@ -106,7 +122,10 @@ mod tests {
 
         let fan_out = Spreading::to([("b", skip), ("a", Order::None), ("b", block)], "t");
 
-        assert_eq!(fan_out.copies, ["a/t", "b/t"].map(|topic| FollowUp::Copy { topic: topic.into() }));
+        assert_eq!(
+            fan_out.copies,
+            ["a/t", "b/t"].map(|topic| FollowUp::Copy { topic: topic.into() })
+        );
         assert_eq!(fan_out.order, block);
         assert_eq!(Spreading::to([("a", Order::Limited { per_key: 2 })], "t").order, Order::None);
     }

@@ -2,16 +2,19 @@
 
 use std::fmt;
 
-/// The longest identifier. PostgreSQL silently truncates longer ones, so they are rejected here. Bytes.
+/// The longest identifier. PostgreSQL silently truncates longer ones, so they are rejected here.
+/// Bytes.
 const NAME_BYTES_MAX: usize = 63;
 
-/// The schema of a table that is named without one. Every statement is qualified, so the search path has no effect.
+/// The schema of a table that is named without one. Every statement is qualified, so the search
+/// path has no effect.
 const SCHEMA_DEFAULT: &str = "public";
 
 /// The outbox table's name: `outbox`, `billing.outbox`, `"Odd name"."o.b"`. Default `outbox`.
 ///
-/// A part without double quotes may hold letters, digits, `_`, `$` and `-`, and keeps its case; in double quotes it may
-/// hold anything except NUL. Each part has 1 to 63 bytes. Statements get every name quoted.
+/// A part without double quotes may hold letters, digits, `_`, `$` and `-`, and keeps its case; in
+/// double quotes it may hold anything except NUL. Each part has 1 to 63 bytes. Statements get every
+/// name quoted.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct TableName {
     schema: Option<String>,
@@ -51,8 +54,8 @@ impl TableName {
         &self.table
     }
 
-    /// Returns the unquoted name of a related object, such as an index, the control table or a function. A name that
-    /// would be too long is truncated and gets a hash suffix.
+    /// Returns the unquoted name of a related object, such as an index, the control table or a
+    /// function. A name that would be too long is truncated and gets a hash suffix.
     pub fn derived(&self, suffix: &str) -> String {
         let full_name = format!("{}_{suffix}", self.table);
         if full_name.len() <= NAME_BYTES_MAX {
@@ -66,7 +69,8 @@ impl TableName {
         format!("{}{hash}", &self.table[..end])
     }
 
-    /// The quoted name of an object in the table's database, for MySQL. Without a schema it is the connection's database.
+    /// The quoted name of an object in the table's database, for MySQL. Without a schema it is the
+    /// connection's database.
     pub fn in_mysql(&self, name: &str) -> String {
         match &self.schema {
             Some(schema) => format!("{}.{}", backquoted(schema), backquoted(name)),
@@ -87,8 +91,9 @@ impl TableName {
 
 impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let format_part =
-            |part: &str| if part.chars().all(is_allowed_unquoted) { part.to_string() } else { quoted(part) };
+        let format_part = |part: &str| {
+            if part.chars().all(is_allowed_unquoted) { part.to_string() } else { quoted(part) }
+        };
         if let Some(schema) = &self.schema {
             write!(f, "{}.", format_part(schema))?;
         }
@@ -113,11 +118,13 @@ pub fn backquoted(name: &str) -> String {
 }
 
 /// Parses one identifier from the start of `rest`, and returns it with the text after its dot.
-fn parse_identifier<'a>(rest: &'a str, full_name: &str) -> Result<(String, Option<&'a str>), String> {
+fn parse_identifier<'a>(
+    rest: &'a str,
+    full_name: &str,
+) -> Result<(String, Option<&'a str>), String> {
     let (name, after) = match rest.strip_prefix('"') {
-        Some(inside) => {
-            parse_quoted_identifier(inside).ok_or_else(|| format!("table {full_name:?} has an open double quote"))?
-        }
+        Some(inside) => parse_quoted_identifier(inside)
+            .ok_or_else(|| format!("table {full_name:?} has an open double quote"))?,
         None => {
             let end = rest.find('.').unwrap_or(rest.len());
             (rest[..end].to_string(), &rest[end..])
@@ -170,7 +177,9 @@ fn is_allowed_unquoted(char: char) -> bool {
 
 /// 64-bit FNV-1a. It must never change, because names in existing databases depend on it.
 fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
+    })
 }
 
 #[cfg(test)]
@@ -202,7 +211,8 @@ mod tests {
 
     #[test]
     fn long_names_with_the_same_start_get_different_derived_names() {
-        let [a, b] = ["a", "b"].map(|end| TableName::parse(&format!("{}{end}", "x".repeat(62))).unwrap());
+        let [a, b] =
+            ["a", "b"].map(|end| TableName::parse(&format!("{}{end}", "x".repeat(62))).unwrap());
 
         assert_ne!(a.derived("control"), b.derived("control"));
         assert_ne!(a.channel(), b.channel());

@@ -2,12 +2,15 @@
 
 use std::borrow::Cow;
 
-/// Removes NUL, escapes control characters except line feed and tab, and truncates to `bytes_max` at a character
-/// boundary. Otherwise an error message could make a settle fail, forge a log line or control a terminal.
+/// Removes NUL, escapes control characters except line feed and tab, and truncates to `bytes_max`
+/// at a character boundary. Otherwise an error message could make a settle fail, forge a log line
+/// or control a terminal.
 pub fn safe_text(text: &str, bytes_max: usize) -> String {
     const ELLIPSIS: &str = "…";
     // A fast path for short, printable ASCII.
-    if text.len() + ELLIPSIS.len() <= bytes_max && text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+    if text.len() + ELLIPSIS.len() <= bytes_max
+        && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+    {
         return text.into();
     }
     let mut safe = String::with_capacity(text.len().min(bytes_max));
@@ -37,15 +40,20 @@ pub fn one_line(text: &str, chars_max: usize) -> String {
     safe.chars().take(chars_max.saturating_sub(1)).chain(['…']).collect()
 }
 
-/// Replaces each character that [`safe_text`] would escape with `escape(char)`, for formats with their own escapes.
+/// Replaces each character that [`safe_text`] would escape with `escape(char)`, for formats with
+/// their own escapes.
 pub fn escape_controls(text: &str, escape: fn(char) -> String) -> Cow<'_, str> {
     if !text.contains(needs_escape) {
         return text.into();
     }
-    text.chars().map(|char| if needs_escape(char) { escape(char) } else { char.into() }).collect::<String>().into()
+    text.chars()
+        .map(|char| if needs_escape(char) { escape(char) } else { char.into() })
+        .collect::<String>()
+        .into()
 }
 
-/// Whether a character is a control character, breaks a line in some viewers, or reorders the text around it.
+/// Whether a character is a control character, breaks a line in some viewers, or reorders the text
+/// around it.
 fn needs_escape(char: char) -> bool {
     (char.is_control() && char != '\n' && char != '\t')
         || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// An exact topic or a prefix: `orders.*` matches every topic that starts with `orders.`, and `*` matches every topic.
+/// An exact topic or a prefix: `orders.*` matches every topic that starts with `orders.`, and `*`
+/// matches every topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum TopicPattern {
     Exact(String),
@@ -21,7 +22,9 @@ impl TopicPattern {
         match text.strip_suffix('*') {
             Some(prefix) if !prefix.contains('*') => Ok(TopicPattern::Prefix(prefix.into())),
             None if !text.contains('*') => Ok(TopicPattern::Exact(text.into())),
-            _ => Err(format!("topic {text:?}: \"*\" is allowed only at the end, as in \"orders.*\"")),
+            _ => {
+                Err(format!("topic {text:?}: \"*\" is allowed only at the end, as in \"orders.*\""))
+            }
         }
     }
 
@@ -43,7 +46,9 @@ impl TopicPattern {
         use TopicPattern::{Exact, Prefix};
         match (self, other) {
             (Exact(a), Exact(b)) => a == b,
-            (Prefix(prefix), Exact(name)) | (Exact(name), Prefix(prefix)) => name.starts_with(prefix.as_str()),
+            (Prefix(prefix), Exact(name)) | (Exact(name), Prefix(prefix)) => {
+                name.starts_with(prefix.as_str())
+            }
             (Prefix(a), Prefix(b)) => a.starts_with(b.as_str()) || b.starts_with(a.as_str()),
         }
     }

@@ -191,7 +191,10 @@ impl Transcript {
     /// its own fields. If that applies to the only exchange, its `endpoint` flag is left out too.
     pub fn compact(&mut self, status: Option<u16>, response: Option<&str>) {
         for exchange in &mut self.exchanges {
-            if status.is_some() && exchange.status == status && exchange.response.as_deref() == response {
+            if status.is_some()
+                && exchange.status == status
+                && exchange.response.as_deref() == response
+            {
                 exchange.same = true;
                 exchange.status = None;
                 exchange.response = None;
@@ -257,7 +260,8 @@ impl Exchange {
         let mask_bytes = 4 * self.masks.len();
         // A fast path for a delivered webhook, which has only its request line. No character of
         // that takes more than two bytes in JSON.
-        if let Exchange { to, broker: None, failure: None, response: None, content: None, .. } = self
+        if let Exchange { to, broker: None, failure: None, response: None, content: None, .. } =
+            self
             && to.len() <= SHORT_LINE_BYTES
             && self.response_headers.is_empty()
         {
@@ -265,11 +269,17 @@ impl Exchange {
         }
         let failure = self.failure.iter().flat_map(|failure| [&failure.kind, &failure.error]);
         let strings = failure.chain([&self.to]).chain(&self.broker).chain(&self.response);
-        let header_bytes = |headers: &Headers| json_bytes(headers.iter().flat_map(|(name, value)| [name, value]));
-        let content_bytes = self.content.as_deref().map_or(0, |Content { key, id, headers, body, .. }| {
-            FIXED_BYTES + header_bytes(headers) + json_bytes(key.iter().chain(id).chain(body))
-        });
-        FIXED_BYTES + json_bytes(strings) + header_bytes(self.response_headers()) + mask_bytes + content_bytes
+        let header_bytes =
+            |headers: &Headers| json_bytes(headers.iter().flat_map(|(name, value)| [name, value]));
+        let content_bytes =
+            self.content.as_deref().map_or(0, |Content { key, id, headers, body, .. }| {
+                FIXED_BYTES + header_bytes(headers) + json_bytes(key.iter().chain(id).chain(body))
+            });
+        FIXED_BYTES
+            + json_bytes(strings)
+            + header_bytes(self.response_headers())
+            + mask_bytes
+            + content_bytes
     }
 }
 

@@ -17,7 +17,8 @@ pub enum State {
 }
 
 impl State {
-    pub const ALL: [State; 5] = [State::Pending, State::Processing, State::Held, State::Delivered, State::Dead];
+    pub const ALL: [State; 5] =
+        [State::Pending, State::Processing, State::Held, State::Delivered, State::Dead];
 
     /// Returns the value of the `state` column.
     pub fn as_str(self) -> &'static str {
@@ -40,8 +41,9 @@ impl FromStr for State {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        State::parse(text)
-            .ok_or_else(|| format!("state {text:?} is not one of {}", State::ALL.map(State::as_str).join(", ")))
+        State::parse(text).ok_or_else(|| {
+            format!("state {text:?} is not one of {}", State::ALL.map(State::as_str).join(", "))
+        })
     }
 }
 
@@ -61,8 +63,8 @@ pub enum Transition {
         reason: Reason,
         error: String,
     },
-    /// The message is due again after `after`. The error is recorded, but the attempt does not count. It is written by
-    /// `release`, not by `settle`.
+    /// The message is due again after `after`. The error is recorded, but the attempt does not
+    /// count. It is written by `release`, not by `settle`.
     Released {
         after: Duration,
         reason: Reason,
@@ -113,7 +115,8 @@ mod tests {
     fn a_keys_pause_extends_a_retrys_delay_and_leaves_a_delivery_unchanged() {
         let short = Duration::from_secs(1);
         let long = Duration::from_secs(60);
-        let retry = |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
+        let retry =
+            |after| Transition::Pending { after, reason: Reason::Retry, error: "later".into() };
 
         assert_eq!(retry(short).after_rest(long), retry(long));
         assert_eq!(retry(long).after_rest(short), retry(long));

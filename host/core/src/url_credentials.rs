@@ -45,15 +45,18 @@ impl<'a> Parts<'a> {
 /// Splits a URL without its scheme into the user information and the text from the host on.
 ///
 /// The *authority*, `user:password@host:port`, normally ends at the first `/`, `?` or `#`. But an
-/// unescaped password may contain those, as in `user:pa/ss@host`. So if the text up to there doesn't
-/// look like a host and a port, the authority continues past the first `@`.
+/// unescaped password may contain those, as in `user:pa/ss@host`. So if the text up to there
+/// doesn't look like a host and a port, the authority continues past the first `@`.
 fn split_userinfo(rest: &str) -> (&str, &str) {
-    let next_delimiter = |from: usize| rest[from..].find(['/', '?', '#']).map_or(rest.len(), |at| from + at);
+    let next_delimiter =
+        |from: usize| rest[from..].find(['/', '?', '#']).map_or(rest.len(), |at| from + at);
     let start = &rest[..next_delimiter(0)];
     let is_port = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_ipv6_or_placeholder = start.starts_with(['[', '{']);
-    let looks_like_host = is_ipv6_or_placeholder || start.split_once(':').is_none_or(|(_, port)| is_port(port));
-    let authority_end = if looks_like_host { start.len() } else { rest.find('@').map_or(0, next_delimiter) };
+    let looks_like_host =
+        is_ipv6_or_placeholder || start.split_once(':').is_none_or(|(_, port)| is_port(port));
+    let authority_end =
+        if looks_like_host { start.len() } else { rest.find('@').map_or(0, next_delimiter) };
     match rest[..authority_end].rfind('@') {
         Some(at) => (&rest[..at], &rest[at + 1..]),
         None => ("", rest),
@@ -69,12 +72,17 @@ fn parameters(text: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Whether the text is lower-case words with at most a version or a date, as in `payment-method-updates-v2`.
+/// Whether the text is lower-case words with at most a version or a date, as in
+/// `payment-method-updates-v2`.
 fn is_words(text: &str) -> bool {
-    let is_word = |word: &&str| word.len() < TOKEN_BYTES_MIN && word.bytes().all(|byte| byte.is_ascii_lowercase());
-    let is_number =
-        |word: &str| word.len() <= 4 && word.trim_start_matches('v').bytes().all(|byte| byte.is_ascii_digit());
-    // A date, such as `2024-01-31`, has three numbers of up to four digits. Allow no more than that.
+    let is_word = |word: &&str| {
+        word.len() < TOKEN_BYTES_MIN && word.bytes().all(|byte| byte.is_ascii_lowercase())
+    };
+    let is_number = |word: &str| {
+        word.len() <= 4 && word.trim_start_matches('v').bytes().all(|byte| byte.is_ascii_digit())
+    };
+    // A date, such as `2024-01-31`, has three numbers of up to four digits. Allow no more than
+    // that.
     let mut non_words = text.split(['-', '_', '.']).filter(|word| !is_word(word));
     non_words.by_ref().take(3).all(is_number) && non_words.next().is_none()
 }
@@ -85,7 +93,8 @@ fn is_token(text: &str) -> bool {
 
 fn is_query_token(value: &str) -> bool {
     let has_spaces = value.contains("%20");
-    let is_mixed = value.contains(|char: char| char.is_ascii_digit()) && value.contains(char::is_alphabetic);
+    let is_mixed =
+        value.contains(|char: char| char.is_ascii_digit()) && value.contains(char::is_alphabetic);
     let is_short_token = is_mixed && value.len() >= QUERY_TOKEN_BYTES_MIN;
     !has_spaces && (is_token(value) || is_short_token)
 }
@@ -94,7 +103,9 @@ fn is_query_token(value: &str) -> bool {
 #[doc(hidden)]
 pub fn ends_with_word(name: &str, word: &str) -> bool {
     let mut letters = name.bytes().rev().filter(|byte| !b"-_".contains(byte));
-    word.bytes().rev().all(|wanted| letters.next().is_some_and(|byte| byte.eq_ignore_ascii_case(&wanted)))
+    word.bytes()
+        .rev()
+        .all(|wanted| letters.next().is_some_and(|byte| byte.eq_ignore_ascii_case(&wanted)))
 }
 
 /// Whether a field or header of this name holds a credential, as `access_token` and `X-Api-Key` do.
@@ -115,7 +126,8 @@ pub fn is_credential_name(name: &str) -> bool {
     ];
     // Compare the last letter first, for speed. This runs for each header of each request, and most
     // names end with a different letter.
-    let last = name.bytes().rfind(|byte| !b"-_".contains(byte)).map(|byte| byte.to_ascii_lowercase());
+    let last =
+        name.bytes().rfind(|byte| !b"-_".contains(byte)).map(|byte| byte.to_ascii_lowercase());
     ENDINGS.iter().any(|word| word.bytes().next_back() == last && ends_with_word(name, word))
 }
 
@@ -127,7 +139,8 @@ pub fn is_credential_parameter(name: &str) -> bool {
         || ["signature", "credential"].iter().any(|word| ends_with_word(name, word))
 }
 
-/// Returns the password of a URL, or the user if there is no password: such a user is usually a token.
+/// Returns the password of a URL, or the user if there is no password: such a user is usually a
+/// token.
 pub fn url_password(url: &str) -> Option<&str> {
     let userinfo = Parts::of(url).userinfo;
     let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
@@ -139,7 +152,8 @@ pub fn url_password(url: &str) -> Option<&str> {
 pub fn url_credentials(url: &str) -> Vec<&str> {
     let parts = Parts::of(url);
     let password = if parts.userinfo.is_empty() { None } else { url_password(url) };
-    let token_as_user = parts.userinfo.split_once(':').map(|(user, _)| user).filter(|user| is_token(user));
+    let token_as_user =
+        parts.userinfo.split_once(':').map(|(user, _)| user).filter(|user| is_token(user));
     let in_path = parts.segments().filter(|segment| is_token(segment));
     let in_parameters = parameters(parts.query)
         .chain(parameters(parts.fragment))
@@ -162,8 +176,8 @@ pub fn query_parameters(url: &str) -> impl Iterator<Item = (&str, &str)> {
     parameters(query).filter(|(name, _)| !name.is_empty())
 }
 
-/// Formats a request in ASCII for a message's history, without user information, query values, fragment, and path
-/// segments that look like a token.
+/// Formats a request in ASCII for a message's history, without user information, query values,
+/// fragment, and path segments that look like a token.
 pub fn request_line(method: &str, url: &str) -> String {
     let mut line = request_line_with(method, url, &|_| false);
     line.truncate(REQUEST_BYTES_MAX);
@@ -212,8 +226,14 @@ mod tests {
             ("shop:canary@a.example/orders", "a.example/orders"),
             ("https://a.example/T01/canaryCANARY0123456789", "https://a.example/T01/***"),
             ("https://a.example/T01/canarycanarycanarycanary", "https://a.example/T01/***"),
-            ("https://a.example/payment-method-updates/", "https://a.example/payment-method-updates/"),
-            ("https://a.example/customer-notifications-v2", "https://a.example/customer-notifications-v2"),
+            (
+                "https://a.example/payment-method-updates/",
+                "https://a.example/payment-method-updates/",
+            ),
+            (
+                "https://a.example/customer-notifications-v2",
+                "https://a.example/customer-notifications-v2",
+            ),
             ("https://a.example/1234-5678-9012-3456-7890", "https://a.example/***"),
             ("https://a.example?key=canary&canary", "https://a.example?key=***&***"),
             ("a.example/go?to=https://b.example/canary", "a.example/go?to=***"),
@@ -230,8 +250,14 @@ mod tests {
             ("https://ghp_token@a.example", &["ghp_token"]),
             ("https://sk_live_0123456789abcdef:x@a.example", &["x", "sk_live_0123456789abcdef"]),
             ("https://a.example/bot123456:AAAAbbbbCCCCdddd/send", &["bot123456:AAAAbbbbCCCCdddd"]),
-            ("https://a.example/?Api-Key=short&v=abcd1234#access_token=abc", &["short", "abcd1234", "abc"]),
-            ("https://a.example/?database=analytics&query=INSERT%20INTO%20events2&page=20240101", &[]),
+            (
+                "https://a.example/?Api-Key=short&v=abcd1234#access_token=abc",
+                &["short", "abcd1234", "abc"],
+            ),
+            (
+                "https://a.example/?database=analytics&query=INSERT%20INTO%20events2&page=20240101",
+                &[],
+            ),
             ("https://a.example/{header.tenant-identifier}?token={{secret:KEY}}", &[]),
         ] {
             assert_eq!(url_credentials(url), credentials, "{url}");

@@ -37,8 +37,12 @@ pub struct Tokens {
 
 impl Tokens {
     pub fn from_config(config: &Config) -> Tokens {
-        let shared = |token: &Option<SecretString>| Arc::new(ArcSwapOption::from_pointee(token.clone()));
-        Tokens { admin: shared(&config.admin_token), read_only: shared(&config.admin_read_only_token) }
+        let shared =
+            |token: &Option<SecretString>| Arc::new(ArcSwapOption::from_pointee(token.clone()));
+        Tokens {
+            admin: shared(&config.admin_token),
+            read_only: shared(&config.admin_read_only_token),
+        }
     }
 }
 
@@ -65,12 +69,19 @@ impl AdminServer {
         let starting = config.admin_prefix.mount(outboxd_admin::starting(metrics.clone()));
         let router = Arc::new(ArcSwap::from_pointee(starting));
         tasks.start(|end| outboxd_admin::serve(listener, router.clone(), end));
-        info!("health and metrics are served at http://{address}; the admin UI follows once the database responds");
+        info!(
+            "health and metrics are served at http://{address}; the admin UI follows once the database responds"
+        );
         Ok(AdminServer { address, metrics, router })
     }
 
     /// Builds the state that the admin UI and the API need for every outbox.
-    pub fn shared_state(&self, config: &Config, delivery: &Delivery, tokens: Tokens) -> SharedAdminState {
+    pub fn shared_state(
+        &self,
+        config: &Config,
+        delivery: &Delivery,
+        tokens: Tokens,
+    ) -> SharedAdminState {
         let plugins = delivery.plugins.clone();
         // A plugin in a dry run must not reach this server or the databases.
         let refused_addresses = vec![self.address];
@@ -104,7 +115,9 @@ async fn wait_for_plugins(
     next: Next,
 ) -> Result<Response, (StatusCode, String)> {
     if request.uri().path() == "/readyz" {
-        loading.check_ready().map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")))?;
+        loading
+            .check_ready()
+            .map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")))?;
     }
     Ok(next.run(request).await)
 }

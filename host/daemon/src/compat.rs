@@ -23,22 +23,45 @@ impl Daemon {
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Option<Daemon>> {
         let load = Box::new(move || load().map(with_default_settings));
-        Daemon::open(with_default_settings(config), options, RequiredPlugins::None, load, metrics, shutdown).await
+        Daemon::open(
+            with_default_settings(config),
+            options,
+            RequiredPlugins::None,
+            load,
+            metrics,
+            shutdown,
+        )
+        .await
     }
 }
 
-/// Delivers what is due, and prints a summary on stderr. A database that is unavailable is an error.
+/// Delivers what is due, and prints a summary on stderr. A database that is unavailable is an
+/// error.
 pub async fn run_once(
     config: &Config,
     options: &StoreOptions,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
-    crate::once::deliver_once(&with_default_settings(config.clone()), options, RequiredPlugins::None, shutdown).await
+    crate::once::deliver_once(
+        &with_default_settings(config.clone()),
+        options,
+        RequiredPlugins::None,
+        shutdown,
+    )
+    .await
 }
 
 /// Delivers what is due in every outbox, and prints a summary on stderr.
-pub async fn run_all_once(config: &Config, shutdown: &CancellationToken) -> anyhow::Result<Stopped> {
-    crate::fleet::deliver_all_once(&with_default_settings(config.clone()), RequiredPlugins::None, shutdown).await
+pub async fn run_all_once(
+    config: &Config,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<Stopped> {
+    crate::fleet::deliver_all_once(
+        &with_default_settings(config.clone()),
+        RequiredPlugins::None,
+        shutdown,
+    )
+    .await
 }
 
 fn with_default_settings(config: Config) -> Settings {

@@ -16,7 +16,12 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 ///
 /// A default deadline is ignored, because it says nothing about how long calls take. So is the
 /// deadline of a plugin that only sends to brokers or mail servers.
-pub async fn warn_until(plugins: Arc<PluginHost>, loading: Loading, grace: Duration, end: CancellationToken) {
+pub async fn warn_until(
+    plugins: Arc<PluginHost>,
+    loading: Loading,
+    grace: Duration,
+    end: CancellationToken,
+) {
     end.run_until_cancelled(loading.wait_until_finished()).await;
     let mut warned = BTreeSet::new();
     while !end.is_cancelled() {
@@ -24,7 +29,11 @@ pub async fn warn_until(plugins: Arc<PluginHost>, loading: Loading, grace: Durat
             let deadline = Duration::from_millis(limits.map_or(0, |limits| limits.deadline_ms));
             let is_raised = deadline > Limits::default().deadline;
             let only_uses_brokers = !brokers.is_empty() && hosts.is_empty();
-            if is_raised && !only_uses_brokers && deadline > grace && warned.insert((name.clone(), deadline)) {
+            if is_raised
+                && !only_uses_brokers
+                && deadline > grace
+                && warned.insert((name.clone(), deadline))
+            {
                 tracing::warn!(plugin = %name, "plugin {name}: limits.deadline ({deadline:?}) exceeds relay.grace ({grace:?}), so a restart can interrupt its calls and repeat them; raise relay.grace and your supervisor's stop timeout");
             }
         }

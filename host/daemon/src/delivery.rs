@@ -25,7 +25,8 @@ use outboxd_config::{Config, WrongSettings};
 #[cfg(feature = "otel")]
 use outboxd_relay::traces::{CollectorTls, Traces};
 
-/// Longest time that spans may take to reach their collector once the relay has stopped. Later ones are lost.
+/// Longest time that spans may take to reach their collector once the relay has stopped. Later ones
+/// are lost.
 #[cfg(feature = "otel")]
 const TRACES_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -62,7 +63,8 @@ impl Delivery {
         // Start the plugin host.
         let databases = store.map(|store| store.seen_addresses.clone()).unwrap_or_default();
         databases.add(store.iter().flat_map(|store| store.addresses.iter().copied()));
-        let options = plugin_options_with_databases(config, admin_address.into_iter().collect(), &databases);
+        let options =
+            plugin_options_with_databases(config, admin_address.into_iter().collect(), &databases);
         let options = PluginOptions { missing_insert: store.map(missing_insert), ..options };
         let brokers = options.sandbox.brokers.clone();
         brokers.connect();
@@ -71,7 +73,9 @@ impl Delivery {
         // may mean that its plugin was renamed, and would now run with the wrong settings. The
         // guard blocks such a plugin, but only if the relay has an environment, such as
         // "production".
-        plugins.override_guard().send_modify(|guard| guard.is_enabled = config.environment.is_some());
+        plugins
+            .override_guard()
+            .send_modify(|guard| guard.is_enabled = config.environment.is_some());
 
         // Build the dispatcher that calls the plugins.
         let relay = relay_options(config);
@@ -81,7 +85,8 @@ impl Delivery {
                 config.relay.concurrency, relay.concurrency
             );
         }
-        let memory_budget = platform::memory_bytes().map_or(MEMORY_BUDGET_DEFAULT, |bytes| bytes / 2);
+        let memory_budget =
+            platform::memory_bytes().map_or(MEMORY_BUDGET_DEFAULT, |bytes| bytes / 2);
         let handlers = plugins.handlers();
         #[cfg(feature = "otel")]
         let traces = start_traces(config).map_err(WrongSettings::one)?;
@@ -92,7 +97,8 @@ impl Delivery {
         };
         let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
         // `adapt` converts the public `Handlers` trait to the one that the relay uses internally.
-        let dispatcher = Dispatcher::new(adapt(handlers), relay.settings(memory_budget), draw_jitter);
+        let dispatcher =
+            Dispatcher::new(adapt(handlers), relay.settings(memory_budget), draw_jitter);
         Ok(Delivery {
             loading: Loading::start(plugins.clone(), required),
             plugins,
@@ -131,7 +137,11 @@ fn warn_about_settings(config: &Config) {
             entry.to_string()
         );
     }
-    config.secret_files.secrets.iter().for_each(|(name, secret)| crate::rotation::warn_about_white_space(name, secret));
+    config
+        .secret_files
+        .secrets
+        .iter()
+        .for_each(|(name, secret)| crate::rotation::warn_about_white_space(name, secret));
 }
 
 /// Starts exporting traces, if a collector is configured. Its certificate is verified like a
@@ -140,9 +150,16 @@ fn warn_about_settings(config: &Config) {
 fn start_traces(config: &Config) -> Result<Option<Traces>, String> {
     let Some(collector) = &config.traces else { return Ok(None) };
     warn_if_unsupported("otlp", &["OTEL_TRACES_EXPORTER"]);
-    warn_if_unsupported("http/protobuf", &["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]);
+    warn_if_unsupported(
+        "http/protobuf",
+        &["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"],
+    );
     let config = outboxd_egress::client_config(&config.roots)?;
-    Traces::start_with_tls(collector, CollectorTls { config, describe: outboxd_egress::describe_tls_error }).map(Some)
+    Traces::start_with_tls(
+        collector,
+        CollectorTls { config, describe: outboxd_egress::describe_tls_error },
+    )
+    .map(Some)
 }
 
 /// Warns if the first of these variables that is set asks for something other than `supported`.

@@ -74,9 +74,12 @@ impl SiblingStamps {
     /// Waits until all siblings' stamps have been read, or one of them is this relay's.
     async fn wait_for_siblings(&self, name: &str) {
         let mut changes = self.0.subscribe();
-        let is_undecided =
-            |siblings: Vec<Option<Owner>>| siblings.contains(&None) && !siblings.contains(&Some(Owner::Us));
-        while is_undecided(self.siblings_of(name)) && timeout(SIBLING_WAIT_MAX, changes.changed()).await.is_ok() {
+        let is_undecided = |siblings: Vec<Option<Owner>>| {
+            siblings.contains(&None) && !siblings.contains(&Some(Owner::Us))
+        };
+        while is_undecided(self.siblings_of(name))
+            && timeout(SIBLING_WAIT_MAX, changes.changed()).await.is_ok()
+        {
             // Thousands of outboxes may be waiting. Without this delay, each would scan all the
             // others every time a stamp is read.
             tokio::time::sleep(SIBLING_WAIT_MAX / 10).await;
@@ -102,7 +105,10 @@ impl EnvironmentGuard {
     /// environment.
     pub fn with_siblings(self, stamps: &SiblingStamps, outbox: &OutboxConfig) -> EnvironmentGuard {
         let has_siblings = outbox.discovered_as.is_some() && self.environment.is_some();
-        EnvironmentGuard { siblings: has_siblings.then(|| (outbox.name.clone(), stamps.clone())), ..self }
+        EnvironmentGuard {
+            siblings: has_siblings.then(|| (outbox.name.clone(), stamps.clone())),
+            ..self
+        }
     }
 
     /// Fails if the relay has an environment and the outbox is stamped with another. Errors of the

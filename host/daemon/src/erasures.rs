@@ -70,7 +70,11 @@ impl CachedErrors {
             if !is_running {
                 return;
             }
-            let wait = if matches!(checked, Err(StoreError::Broken(_))) { BROKEN_RETRY_DELAY } else { CHECK_INTERVAL };
+            let wait = if matches!(checked, Err(StoreError::Broken(_))) {
+                BROKEN_RETRY_DELAY
+            } else {
+                CHECK_INTERVAL
+            };
             is_running = cadence.next(wait, checked.is_ok()).await;
         }
     }
@@ -103,13 +107,19 @@ impl CachedErrors {
         let counts = &self.recent.tallying;
         counts.share(store).await;
         let live = LiveCauses::load(store).await?;
-        counts.rename_causes(|cause| live.reason_if_erased(cause).map(|reason| format!("{reason} (erased)")));
+        counts.rename_causes(|cause| {
+            live.reason_if_erased(cause).map(|reason| format!("{reason} (erased)"))
+        });
         // An error is returned at the end, so that the next step still runs.
         let erased_in_database = live.erase_others(store).await;
 
         // Forget the recent failures whose messages no longer exist.
-        let mut ids =
-            Vec::from_iter(self.recent.failures().iter().filter_map(|failure| failure.id.parse().ok().map(MessageId)));
+        let mut ids = Vec::from_iter(
+            self.recent
+                .failures()
+                .iter()
+                .filter_map(|failure| failure.id.parse().ok().map(MessageId)),
+        );
         let remaining = store.statuses(&ids).await?;
         ids.retain(|id| remaining.iter().all(|status| status.id != *id));
         self.recent.forget_failures(&Vec::from_iter(ids.iter().map(MessageId::to_string)));

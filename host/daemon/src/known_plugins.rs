@@ -35,7 +35,11 @@ pub struct KnownPlugins {
 }
 
 impl KnownPlugins {
-    pub fn new(store: Arc<dyn OutboxAdmin>, environment: String, guard: watch::Sender<OverrideGuard>) -> KnownPlugins {
+    pub fn new(
+        store: Arc<dyn OutboxAdmin>,
+        environment: String,
+        guard: watch::Sender<OverrideGuard>,
+    ) -> KnownPlugins {
         KnownPlugins { store, environment, guard, recorded: None, logged_errors: BTreeMap::new() }
     }
 
@@ -69,7 +73,9 @@ impl KnownPlugins {
             recorded.insert(plugin);
         }
         let blocked = self.guard.borrow().errors();
-        for (plugin, error) in blocked.iter().filter(|(plugin, _)| !self.logged_errors.contains_key(*plugin)) {
+        for (plugin, error) in
+            blocked.iter().filter(|(plugin, _)| !self.logged_errors.contains_key(*plugin))
+        {
             warn!(%plugin, "plugin {plugin} is held back: {error}");
             // Make sure that the outbox has a record, even one without a plugin. Otherwise
             // `read_recorded` could assume an upgrade at the next start, and trust this plugin.

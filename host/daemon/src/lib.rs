@@ -59,7 +59,8 @@ pub use options::{broker_routes, outbox_options, plugin_options, store_options};
 #[doc(hidden)]
 pub use {fleet::deliver_all_once, loading::RequiredPlugins, once::deliver_once};
 
-/// A relay that is connected and serves its admin address. Some of its plugins may still be loading.
+/// A relay that is connected and serves its admin address. Some of its plugins may still be
+/// loading.
 pub struct Daemon {
     delivery: Delivery,
     outboxes: Outboxes,
@@ -97,14 +98,19 @@ impl Daemon {
         let tasks = Tasks::default();
         // Ping systemd's watchdog.
         tasks.start(systemd::alive_until);
-        // Bind the address first, so that an error shows at once and the SSRF protection knows the port.
+        // Bind the address first, so that an error shows at once and the SSRF protection knows the
+        // port.
         let server = match config.admin {
-            Some(address) => Some(AdminServer::open(address, &config, metrics.clone(), &tasks).await?),
+            Some(address) => {
+                Some(AdminServer::open(address, &config, metrics.clone(), &tasks).await?)
+            }
             None => None,
         };
         // With `[outboxes]`, the supervisor opens each outbox later, independently of the others.
         let store = if config.outboxes.is_empty() {
-            let Some(store) = open::open_when_reachable(&config, options, shutdown).await? else { return Ok(None) };
+            let Some(store) = open::open_when_reachable(&config, options, shutdown).await? else {
+                return Ok(None);
+            };
             Some(store)
         } else {
             None
@@ -121,16 +127,26 @@ impl Daemon {
         // changes the entries of `[outboxes]`.
         let tokens = Tokens::from_config(&config);
         let retention = retention::LiveRetention::new(config.retention, topic_retention);
-        let admin = server.as_ref().map(|server| server.shared_state(&config, &delivery, tokens.clone()));
+        let admin =
+            server.as_ref().map(|server| server.shared_state(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {
                 // The guard keeps the relay from changing another environment's outbox. A relay's
                 // only outbox has no name, hence the `None`.
                 let guard = EnvironmentGuard::new(store.admin.clone(), &config);
-                let outbox =
-                    OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), &config).await;
-                let relay = start_single_outbox(&outbox, &config, options, &delivery, &retention, &tasks);
-                let admin = admin.map(|admin| admin.for_outbox(&outbox, &config.database, &config.table));
+                let outbox = OpenOutbox::new(
+                    None,
+                    store,
+                    guard,
+                    &delivery.plugins,
+                    delivery.dispatcher.clone(),
+                    &config,
+                )
+                .await;
+                let relay =
+                    start_single_outbox(&outbox, &config, options, &delivery, &retention, &tasks);
+                let admin =
+                    admin.map(|admin| admin.for_outbox(&outbox, &config.database, &config.table));
                 (
                     Outboxes::One { relay: Box::new(relay), _open: Box::new(outbox) },
                     admin.map(outboxd_admin::router),
@@ -138,7 +154,14 @@ impl Daemon {
                 )
             }
             None => {
-                let fleet = Supervisor::new(&config, &delivery, admin, retention.clone(), &tasks, shutdown.clone());
+                let fleet = Supervisor::new(
+                    &config,
+                    &delivery,
+                    admin,
+                    retention.clone(),
+                    &tasks,
+                    shutdown.clone(),
+                );
                 (Outboxes::Many(fleet.clone()), fleet.router(), Some(fleet.sources()))
             }
         };
@@ -151,13 +174,27 @@ impl Daemon {
         let plugins = delivery.plugins.clone();
         tasks.start(|end| async move { plugins.watch(end).await });
         tasks.start(|end| {
-            deadlines::warn_until(delivery.plugins.clone(), delivery.loading.clone(), config.relay.grace, end)
+            deadlines::warn_until(
+                delivery.plugins.clone(),
+                delivery.loading.clone(),
+                config.relay.grace,
+                end,
+            )
         });
         tasks.start(|end| metrics::upkeep_until(metrics, end));
-        tasks.start(|end| outboxd_relay::metrics::export_limits_until(delivery.dispatcher.clone(), end));
+        tasks.start(|end| {
+            outboxd_relay::metrics::export_limits_until(delivery.dispatcher.clone(), end)
+        });
         let startup_message = startup_message(&config);
-        let reload =
-            Reload { load, config, retention, tokens, sources, plugins: delivery.plugins.clone(), shared_limits };
+        let reload = Reload {
+            load,
+            config,
+            retention,
+            tokens,
+            sources,
+            plugins: delivery.plugins.clone(),
+            shared_limits,
+        };
         tasks.start(|end| reload.run(hangup, end));
         Ok(Some(Daemon { delivery, outboxes, tasks, startup_message }))
     }
@@ -165,7 +202,11 @@ impl Daemon {
     /// Delivers until `shutdown`, then stops the background tasks.
     pub async fn run(mut self, shutdown: CancellationToken) -> Stopped {
         let announce = async {
-            if shutdown.run_until_cancelled(self.delivery.loading.wait_for_startup()).await.is_some() {
+            if shutdown
+                .run_until_cancelled(self.delivery.loading.wait_for_startup())
+                .await
+                .is_some()
+            {
                 info!("{}", self.startup_message);
                 systemd::ready();
             }
@@ -213,10 +254,13 @@ fn start_single_outbox(
 }
 
 fn startup_message(config: &Config) -> String {
-    let from = match config.outboxes.iter().map(|source| source.name()).collect::<Vec<_>>().join(", ") {
-        names if names.is_empty() => format!("{} ({})", without_password(&config.database), config.database_from),
-        names => format!("the outboxes {names}"),
-    };
+    let from =
+        match config.outboxes.iter().map(|source| source.name()).collect::<Vec<_>>().join(", ") {
+            names if names.is_empty() => {
+                format!("{} ({})", without_password(&config.database), config.database_from)
+            }
+            names => format!("the outboxes {names}"),
+        };
     format!(
         "delivering from {from} with the plugins in {:?} ({})",
         std::path::absolute(&config.plugins).unwrap_or_else(|_| config.plugins.clone()),

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use outboxd_config::{Config, OutboxConfig};
 use outboxd_core::connection::SeenAddresses;
-use outboxd_store::{Notify, OutboxAdmin, OutboxLimits, Store, StoreError, StoreOptions, StoredLimit};
+use outboxd_store::{
+    Notify, OutboxAdmin, OutboxLimits, Store, StoreError, StoreOptions, StoredLimit,
+};
 use tokio::sync::OnceCell;
 
 use crate::environment::EnvironmentGuard;
@@ -41,16 +43,22 @@ impl LimitStore {
     async fn limits(&self) -> Result<&dyn OutboxLimits, StoreError> {
         match self {
             LimitStore::Single(store) => store.limits(),
-            LimitStore::Named(named) => named.opened.get_or_try_init(|| named.open()).await?.limits(),
+            LimitStore::Named(named) => {
+                named.opened.get_or_try_init(|| named.open()).await?.limits()
+            }
         }
     }
 }
 
 impl NamedOutbox {
     async fn open(&self) -> Result<Arc<dyn OutboxAdmin>, StoreError> {
-        let options =
-            outbox_options(&self.config, &self.outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
-        let options = StoreOptions { notify: Notify::PollOnly, seen_addresses: self.databases.clone(), ..options };
+        let options = outbox_options(&self.config, &self.outbox)
+            .map_err(|error| StoreError::Broken(format!("{error:#}")))?;
+        let options = StoreOptions {
+            notify: Notify::PollOnly,
+            seen_addresses: self.databases.clone(),
+            ..options
+        };
         let store = Store::connect(&options).await?.admin;
         // Refuse an outbox that belongs to another environment, such as a copy of production.
         EnvironmentGuard::new(store.clone(), &self.config).check_at_start().await?;
@@ -64,7 +72,12 @@ impl OutboxLimits for LimitStore {
         self.limits().await?.read_limit(name).await
     }
 
-    async fn write_limit(&self, name: &str, revision: i64, state: &str) -> Result<bool, StoreError> {
+    async fn write_limit(
+        &self,
+        name: &str,
+        revision: i64,
+        state: &str,
+    ) -> Result<bool, StoreError> {
         self.limits().await?.write_limit(name, revision, state).await
     }
 }

@@ -48,7 +48,8 @@ impl Loading {
         loading
     }
 
-    /// Waits until more than `count` plugins are live, and returns how many are. Returns `None` when loading has ended.
+    /// Waits until more than `count` plugins are live, and returns how many are. Returns `None`
+    /// when loading has ended.
     pub async fn wait_for_more_live_than(&self, count: usize) -> Option<usize> {
         self.finished.run_until_cancelled(self.plugins.more_live_than(count)).await
     }
@@ -66,7 +67,9 @@ impl Loading {
     /// Waits until loading has finished, but not past the startup deadline.
     pub async fn wait_for_startup(&self) {
         if timeout_at(self.startup_deadline, self.wait_until_finished()).await.is_err() {
-            tracing::info!("some plugins are still loading; their topics wait while the others are delivered");
+            tracing::info!(
+                "some plugins are still loading; their topics wait while the others are delivered"
+            );
         }
     }
 

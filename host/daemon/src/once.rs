@@ -42,12 +42,20 @@ pub async fn deliver_once(
     // The guard keeps the relay from delivering another environment's outbox.
     let guard = EnvironmentGuard::new(store.admin.clone(), config);
     let outbox_name = None;
-    let outbox =
-        OpenOutbox::new(outbox_name, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
+    let outbox = OpenOutbox::new(
+        outbox_name,
+        store,
+        guard,
+        &delivery.plugins,
+        delivery.dispatcher.clone(),
+        config,
+    )
+    .await;
     // The only outbox needs no labels on its metrics (`identity`), and publishes every schedule.
     let handlers = delivery.handlers.clone();
     let relay = outbox.relay(identity);
-    let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
+    let delivered =
+        deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
     tasks.stop().await;
     delivery.finish_traces().await;
     let (stopped, ticks_published) = delivered?;
@@ -71,7 +79,9 @@ pub(super) async fn deliver_due(
     let mut live_plugins = 0;
     // While plugins are loading, deliver each time another becomes live, so that a slow one doesn't
     // delay the others. The loop ends at shutdown (the outer `None`) or when loading has finished.
-    while let Some(Some(count)) = shutdown.run_until_cancelled(loading.wait_for_more_live_than(live_plugins)).await {
+    while let Some(Some(count)) =
+        shutdown.run_until_cancelled(loading.wait_for_more_live_than(live_plugins)).await
+    {
         live_plugins = count;
         let stopped = relay.run_once(shutdown.clone()).await.context("cannot deliver")?.stopped;
         // `Drained` means that every call finished and was settled.
@@ -82,7 +92,8 @@ pub(super) async fn deliver_due(
     outbox.record_plugins().await;
     let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(should_publish));
     let ticks_published = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
-    let stopped = deliver_until_idle(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
+    let stopped =
+        deliver_until_idle(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
     // Write the counts for the charts, and log the topics that have messages but no plugin.
     outbox.recent.tallying.share(admin).await;
     match admin.bounded_stats().await {
@@ -117,13 +128,19 @@ async fn deliver_until_idle(
         }
         // Wait for the next rate-limited message, unless its plugin is missing or parked.
         let may_start = |topic: &str| {
-            handlers.route(topic).is_some_and(|route| !matches!(route.admission, Admission::Parked { .. }))
+            handlers
+                .route(topic)
+                .is_some_and(|route| !matches!(route.admission, Admission::Parked { .. }))
         };
-        let rate_limited = admin.spaced().await?.into_iter().filter(|waiting| may_start(&waiting.topic));
+        let rate_limited =
+            admin.spaced().await?.into_iter().filter(|waiting| may_start(&waiting.topic));
         let soonest = rate_limited.min_by_key(|waiting| waiting.wait);
         none_was_rate_limited = soonest.is_none();
         if let Some(soonest) = soonest {
-            info!("waiting {:.1?} until a key of topic {:?} is no longer paused", soonest.wait, soonest.topic);
+            info!(
+                "waiting {:.1?} until a key of topic {:?} is no longer paused",
+                soonest.wait, soonest.topic
+            );
             shutdown.run_until_cancelled(sleep(soonest.wait)).await;
         }
     }

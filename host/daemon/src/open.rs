@@ -15,7 +15,8 @@ pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, Stor
     if config.environment.is_some() {
         // An outbox can be stamped with its environment, such as `production`. Check that first, so
         // that another environment's outbox is not migrated.
-        let unmigrated_store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
+        let unmigrated_store =
+            Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
         EnvironmentGuard::new(unmigrated_store.admin, config).check_before_migrating().await?;
     }
     prepare_schema(config, options).await?;
@@ -68,8 +69,8 @@ pub fn warn_about_old_schema(options: &StoreOptions, found: &Migrated, error: &S
     );
 }
 
-/// Opens the outbox for a relay, and waits as long as the database is unavailable or another tool has yet to migrate it.
-/// Returns `None` if `shutdown` comes first.
+/// Opens the outbox for a relay, and waits as long as the database is unavailable or another tool
+/// has yet to migrate it. Returns `None` if `shutdown` comes first.
 pub async fn open_when_reachable(
     config: &Config,
     options: &StoreOptions,
@@ -80,15 +81,21 @@ pub async fn open_when_reachable(
     loop {
         // An unresponsive server can block this for up to a minute, so shutdown interrupts it. An
         // interrupted migration runs again at the next start.
-        let Some(opened) = shutdown.run_until_cancelled(open(config, options)).await else { return Ok(None) };
+        let Some(opened) = shutdown.run_until_cancelled(open(config, options)).await else {
+            return Ok(None);
+        };
         let (current_outage, error) = match opened {
             Ok(store) => {
                 database_outage.over();
                 schema_outage.over();
                 return Ok(Some(store));
             }
-            Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => (&mut database_outage, error),
-            Err(error) if config.migrate == MigrateMode::Off && error.needs_migration() => (&mut schema_outage, error),
+            Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => {
+                (&mut database_outage, error)
+            }
+            Err(error) if config.migrate == MigrateMode::Off && error.needs_migration() => {
+                (&mut schema_outage, error)
+            }
             Err(error) => return Err(error),
         };
         outboxd_relay::metrics::export_database_up(false);

@@ -25,14 +25,21 @@ pub fn store_options(config: &Config) -> anyhow::Result<StoreOptions> {
 }
 
 pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<StoreOptions> {
-    let table = TableName::parse(&outbox.table).map_err(|why| WrongSettings::of(&outbox.table_from, why))?;
-    DatabaseKind::of(&outbox.database).map_err(|why| WrongSettings::of(&outbox.database_from, why))?;
+    let table = TableName::parse(&outbox.table)
+        .map_err(|why| WrongSettings::of(&outbox.table_from, why))?;
+    DatabaseKind::of(&outbox.database)
+        .map_err(|why| WrongSettings::of(&outbox.database_from, why))?;
     Ok(StoreOptions {
         url: outbox.database.clone(),
-        url_reader: outbox.database_file.as_deref().map(|file| url_reader(file, &outbox.database, outbox)),
-        password_source: outbox.database_credential.clone().map(|settings| -> Arc<dyn PasswordSource> {
-            Arc::new(RdsTokens { credentials: config.credentials.clone(), settings })
-        }),
+        url_reader: outbox
+            .database_file
+            .as_deref()
+            .map(|file| url_reader(file, &outbox.database, outbox)),
+        password_source: outbox.database_credential.clone().map(
+            |settings| -> Arc<dyn PasswordSource> {
+                Arc::new(RdsTokens { credentials: config.credentials.clone(), settings })
+            },
+        ),
         table,
         shard: outbox.placement.as_ref().map(|placement| placement.shard),
         // Whether a migration may take over a table that the application created. It may not in an
@@ -82,9 +89,11 @@ fn url_reader(file: &Path, url: &str, outbox: &OutboxConfig) -> UrlReader {
     })
 }
 
-/// Folder of compiled plugins. It is never the plugins folder: a relay must not need to write there.
+/// Folder of compiled plugins. It is never the plugins folder: a relay must not need to write
+/// there.
 fn cache_dir() -> PathBuf {
-    let from_variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let from_variable =
+        |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let dir = from_variable("OUTBOXD_CACHE")
         .or_else(|| from_variable("CACHE_DIRECTORY"))
         .or_else(|| from_variable("XDG_CACHE_HOME").map(|dir| dir.join("outboxd")))
@@ -99,7 +108,8 @@ pub(super) fn relay_options(config: &Config) -> RelayOptions {
     RelayOptions { concurrency: config.relay.concurrency.min(calls_max), ..config.relay.clone() }
 }
 
-/// Options of the sandbox. No plugin can reach `refused_addresses`, which are the database's and the relay's own.
+/// Options of the sandbox. No plugin can reach `refused_addresses`, which are the database's and
+/// the relay's own.
 pub fn plugin_options(config: &Config, refused_addresses: Vec<SocketAddr>) -> PluginOptions {
     plugin_options_with_databases(config, refused_addresses, &SeenAddresses::default())
 }
@@ -127,7 +137,11 @@ pub(super) fn plugin_options_with_databases(
             slots: relay_options(config).calls_max(),
             secrets: config.secrets.clone(),
             credentials: config.credentials.clone(),
-            brokers: Brokers::new(broker_routes_with_databases(config, &refused_addresses, database)),
+            brokers: Brokers::new(broker_routes_with_databases(
+                config,
+                &refused_addresses,
+                database,
+            )),
             refused_addresses,
             database_addresses: database.clone(),
             roots: config.roots.clone(),
@@ -159,7 +173,11 @@ fn broker_routes_with_databases(
         };
         Route { options, guard: Arc::new(move |address| guard.check_broker(&name, address)) }
     };
-    config.brokers.iter().map(|(name, options)| (name.clone(), route(name.clone(), options.clone()))).collect()
+    config
+        .brokers
+        .iter()
+        .map(|(name, options)| (name.clone(), route(name.clone(), options.clone())))
+        .collect()
 }
 
 /// Compiles plugins in a child process, so that a component that exhausts the compiler's resources

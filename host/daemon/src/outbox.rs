@@ -13,7 +13,9 @@ use outboxd_base::redact;
 use outboxd_config::Config;
 use outboxd_plugin::{AttachedOutbox, PluginHost};
 use outboxd_relay::delivery::{Dispatcher, Relay};
-use outboxd_relay::maintenance::{Cadence, cancellations, purge, purge_topics, release_held, repaired_endpoints};
+use outboxd_relay::maintenance::{
+    Cadence, cancellations, purge, purge_topics, release_held, repaired_endpoints,
+};
 use outboxd_relay::metrics::{self, Gauges, Metered, Recent, Snapshot};
 use outboxd_store::{OutboxAdmin, Store, StoreError};
 use tokio_util::sync::CancellationToken;
@@ -73,10 +75,9 @@ impl OpenOutbox {
         // any of them is ordered, so sync them now. If that fails, no event is copied until the
         // background task succeeds. That task also reports the error.
         plugins.sync_subscribers(&attached).await.ok();
-        let mut known_plugins = config
-            .environment
-            .clone()
-            .map(|environment| KnownPlugins::new(store.admin.clone(), environment, plugins.override_guard().clone()));
+        let mut known_plugins = config.environment.clone().map(|environment| {
+            KnownPlugins::new(store.admin.clone(), environment, plugins.override_guard().clone())
+        });
         if let Some(known) = &mut known_plugins {
             // If this fails, the background task tries again and reports the error.
             known.sync().await.ok();
@@ -115,7 +116,8 @@ impl OpenOutbox {
         let store = Arc::new(label(Metered::around(self.store.delivery(), self.recent.clone())));
         let guard = self.guard.clone();
         let recent = self.recent.clone();
-        let relay = self.dispatcher.relay(store, self.name.clone()).reporting_to(recent.reports.clone());
+        let relay =
+            self.dispatcher.relay(store, self.name.clone()).reporting_to(recent.reports.clone());
         let pauses = Arc::new(PluginPauses::new(self.store.admin.clone(), self.dispatcher.clone()));
         relay.guarded_by(move || {
             let environment_check = check_environment(guard.clone(), recent.clone());
@@ -129,7 +131,11 @@ impl OpenOutbox {
 
     /// After the database has reported a missing table or column, makes the relay claim nothing
     /// until `prepare` succeeds. Its error is shown as the reason why delivery has stopped.
-    pub fn with_schema_recheck<F>(&self, relay: Relay, prepare: impl Fn() -> F + Send + Sync + 'static) -> Relay
+    pub fn with_schema_recheck<F>(
+        &self,
+        relay: Relay,
+        prepare: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Relay
     where
         F: Future<Output = Result<(), StoreError>> + Send + 'static,
     {
@@ -142,7 +148,10 @@ impl OpenOutbox {
             async move {
                 guard.check_before_migrating().await?;
                 let prepared = preparing.await;
-                let error = prepared.as_ref().err().map(|error| redact::text(&error.to_string()).into_owned());
+                let error = prepared
+                    .as_ref()
+                    .err()
+                    .map(|error| redact::text(&error.to_string()).into_owned());
                 stop_reason.send_replace(error);
                 prepared
             }
@@ -190,10 +199,16 @@ impl OpenOutbox {
 
         // Remove what is past its retention, erased or cancelled.
         let LiveRetention { global, topics } = retention;
-        self.start_writing_task(tasks, move |store, cadence| purge::purge_until(store, global.clone(), cadence));
-        self.start_writing_task(tasks, move |store, cadence| purge_topics::purge_until(store, topics.clone(), cadence));
+        self.start_writing_task(tasks, move |store, cadence| {
+            purge::purge_until(store, global.clone(), cadence)
+        });
+        self.start_writing_task(tasks, move |store, cadence| {
+            purge_topics::purge_until(store, topics.clone(), cadence)
+        });
         let errors = self.errors.clone();
-        self.start_writing_task(tasks, move |store, cadence| errors.clone().follow_erasures(store, cadence));
+        self.start_writing_task(tasks, move |store, cadence| {
+            errors.clone().follow_erasures(store, cadence)
+        });
         let poll_interval = self.poll_interval;
         self.start_writing_task(tasks, move |store, cadence| {
             cancellations::complete_until(store, poll_interval, cadence)
@@ -206,8 +221,7 @@ impl OpenOutbox {
         self.start_writing_task(tasks, move |_, cadence| {
             let plugins = plugins.clone();
             let attached = attached.clone();
-            let interval =
-                if cadence.skips_passes() { IDLE_SUBSCRIBERS_SYNC_INTERVAL } else { SUBSCRIBERS_SYNC_INTERVAL };
+            let interval = if cadence.skips_passes() { IDLE_SUBSCRIBERS_SYNC_INTERVAL } else { SUBSCRIBERS_SYNC_INTERVAL };
             let problem_kind = "deploys";
             let outage = cadence.outage(problem_kind, "recording the subscribers");
             async move { plugins.sync_subscribers_until(&attached, interval, outage, cadence.end).await }
@@ -231,7 +245,8 @@ impl OpenOutbox {
         let store = self.store.admin.clone();
         let cadence = self.cadence_factory();
         tasks.start(|end| async move {
-            // Each round waits until there is no reason to stop, and runs the task until there is one.
+            // Each round waits until there is no reason to stop, and runs the task until there is
+            // one.
             while end
                 .run_until_cancelled(stop_reason.wait_for(Option::is_none))
                 .await
@@ -254,7 +269,8 @@ impl OpenOutbox {
         let signals_new_work = self.store.outbox.watches();
         let recent = self.recent.clone();
         move |end| {
-            let mut cadence = if signals_new_work { recent.activity.cadence(end) } else { Cadence::from(end) };
+            let mut cadence =
+                if signals_new_work { recent.activity.cadence(end) } else { Cadence::from(end) };
             cadence.reports = recent.reports.clone();
             cadence
         }

@@ -26,7 +26,9 @@ impl PluginPauses {
     /// have changed since the last check.
     pub async fn check(&self) -> Result<(), StoreError> {
         let plugins = self.handlers.routing();
-        let topics = Vec::from_iter(plugins.iter().map(|plugin| (plugin.plugin.clone(), plugin.topics.clone())));
+        let topics = Vec::from_iter(
+            plugins.iter().map(|plugin| (plugin.plugin.clone(), plugin.topics.clone())),
+        );
         if *self.checked_topics.lock() == topics {
             return Ok(());
         }

@@ -34,9 +34,12 @@ impl PluginStore for StoreForPlugins {
     }
 
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), String> {
-        let added = self.admin.deploys().map_err(to_text)?.add_proof(plugin, id).await.map_err(to_text);
+        let added =
+            self.admin.deploys().map_err(to_text)?.add_proof(plugin, id).await.map_err(to_text);
         self.proof_report.set(
-            added.as_ref().err().map(|error| format!("recording which plugin versions have delivered fails: {error}")),
+            added.as_ref().err().map(|error| {
+                format!("recording which plugin versions have delivered fails: {error}")
+            }),
         );
         added
     }
@@ -50,8 +53,18 @@ impl PluginStore for StoreForPlugins {
         self.admin.deploys().map_err(to_text)?.change_sightings(add, remove).await.map_err(to_text)
     }
 
-    async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, String> {
-        self.admin.deploys().map_err(to_text)?.key_backlog(topic, key, before).await.map_err(to_text)
+    async fn key_backlog(
+        &self,
+        topic: &str,
+        key: &str,
+        before: MessageId,
+    ) -> Result<KeyBacklog, String> {
+        self.admin
+            .deploys()
+            .map_err(to_text)?
+            .key_backlog(topic, key, before)
+            .await
+            .map_err(to_text)
     }
 
     /// Discards the copies that were made for a subscriber after it disappeared at `since`, unless

@@ -17,7 +17,11 @@ impl PasswordSource for RdsTokens {
     async fn password(&self, host: &str, port: u16, user: &str) -> Result<String, StoreError> {
         let DatabaseCredential { name, region } = &self.settings;
         let host = host.to_ascii_lowercase();
-        let missing = || StoreError::Broken(format!("the name {host:?} contains no AWS region; set database_region"));
+        let missing = || {
+            StoreError::Broken(format!(
+                "the name {host:?} contains no AWS region; set database_region"
+            ))
+        };
         let region = region.as_deref().or(aws_region_of(&host)).ok_or_else(missing)?;
         let token = self.credentials.rds_token(name, region, &format!("{host}:{port}"), user).await;
         Ok(token.map_err(StoreError::Unavailable)?.expose_secret().into())

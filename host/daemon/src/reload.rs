@@ -44,14 +44,17 @@ impl Reload {
     /// Reloads at each SIGHUP, and rereads the secret files in between.
     pub async fn run(mut self, mut hangup: Signal, end: CancellationToken) {
         let report = Reports::of_process().add("configuration");
-        while let Some(waited) = end.run_until_cancelled(timeout(rotation::INTERVAL, hangup.recv())).await {
+        while let Some(waited) =
+            end.run_until_cancelled(timeout(rotation::INTERVAL, hangup.recv())).await
+        {
             match waited {
                 Err(_elapsed) => self.reread_secret_files().await,
                 Ok(None) => return,
                 Ok(Some(())) => {
                     systemd::reloading();
                     report.set(self.reload().err());
-                    // A plugin that is slow to load must not delay a secret's rotation, or the next SIGHUP.
+                    // A plugin that is slow to load must not delay a secret's rotation, or the next
+                    // SIGHUP.
                     let plugins = self.plugins.clone();
                     tokio::spawn(async move {
                         plugins.scan_anew().await;
@@ -143,13 +146,16 @@ impl Reload {
         self.retention.global.store(Arc::new(self.config.retention));
     }
 
-    /// An entry that stays keeps its old settings. Switching to or from a single `database` needs a restart.
+    /// An entry that stays keeps its old settings. Switching to or from a single `database` needs a
+    /// restart.
     fn add_and_remove_outboxes(&mut self, loaded: &Config) {
         let running = &mut self.config.outboxes;
         if running.is_empty() || loaded.outboxes.is_empty() {
             return;
         }
-        let has = |sources: &[OutboxSource], name: &str| sources.iter().any(|source| source.name() == name);
+        let has = |sources: &[OutboxSource], name: &str| {
+            sources.iter().any(|source| source.name() == name)
+        };
         for removed in running.extract_if(.., |source| !has(&loaded.outboxes, source.name())) {
             info!("SIGHUP: outboxes.{} was removed", removed.name());
         }
@@ -193,9 +199,13 @@ fn keys_needing_restart(running: &Config, loaded: &Config) -> Vec<String> {
     restart_keys
 }
 
-/// Returns the URLs of the entry `outboxes.NAME` with their passwords, unless it reads them from a file.
+/// Returns the URLs of the entry `outboxes.NAME` with their passwords, unless it reads them from a
+/// file.
 fn entry_urls<'a>(config: &'a Config, key: &str) -> Option<Vec<&'a str>> {
-    let source = config.outboxes.iter().find(|source| key.strip_prefix("outboxes.") == Some(source.name()))?;
+    let source = config
+        .outboxes
+        .iter()
+        .find(|source| key.strip_prefix("outboxes.") == Some(source.name()))?;
     source.settings().database_file.is_none().then(|| source.urls())
 }
 
@@ -212,7 +222,9 @@ fn values_by_key(config: &Config) -> BTreeMap<String, toml::Value> {
     for (key, value) in table {
         match value {
             toml::Value::Table(section) => {
-                values.extend(section.into_iter().map(|(inner, value)| (format!("{key}.{inner}"), value)));
+                values.extend(
+                    section.into_iter().map(|(inner, value)| (format!("{key}.{inner}"), value)),
+                );
             }
             value => {
                 values.insert(key, value);
@@ -241,11 +253,17 @@ mod tests {
         let dir = TempDir::new().unwrap();
         let file = dir.path().join("outboxd.toml");
         std::fs::write(&file, text).unwrap();
-        let overrides = Overrides { plugins: Some(dir.path().join("plugins")), ..Overrides::default() };
+        let overrides =
+            Overrides { plugins: Some(dir.path().join("plugins")), ..Overrides::default() };
         let load: LoadSettings = Box::new(move || {
             let text = std::fs::read_to_string(&file)?;
-            Ok(resolve_settings(Some((&file, &text)), overrides.clone(), &Environment::of_process(), Purpose::Plugins)
-                .map_err(WrongSettings)?)
+            Ok(resolve_settings(
+                Some((&file, &text)),
+                overrides.clone(),
+                &Environment::of_process(),
+                Purpose::Plugins,
+            )
+            .map_err(WrongSettings)?)
         });
         let config = load().unwrap().config;
         let options = PluginOptions { cache_dir: None, ..plugin_options(&config, vec![]) };
@@ -253,8 +271,10 @@ mod tests {
         let retention = LiveRetention::new(config.retention, TopicRetention::default());
         let tokens = Tokens::from_config(&config);
         let settings = config.relay.settings(1 << 30);
-        let dispatcher = Dispatcher::new(adapt(plugins.handlers()), settings, Arc::new(|| Jitter::new(0.5)));
-        let shared_limits = SharedLimits::new(dispatcher, Default::default(), None, &Default::default());
+        let dispatcher =
+            Dispatcher::new(adapt(plugins.handlers()), settings, Arc::new(|| Jitter::new(0.5)));
+        let shared_limits =
+            SharedLimits::new(dispatcher, Default::default(), None, &Default::default());
         (Reload { load, config, retention, tokens, sources: None, plugins, shared_limits }, dir)
     }
 
@@ -264,7 +284,8 @@ mod tests {
         let before = reload.config.clone();
         std::fs::write(dir.path().join("outboxd.toml"), text).unwrap();
         let loaded = (reload.load)();
-        let restart_keys = loaded.map(|loaded| keys_needing_restart(&before, &loaded.config)).unwrap_or_default();
+        let restart_keys =
+            loaded.map(|loaded| keys_needing_restart(&before, &loaded.config)).unwrap_or_default();
         reload.reload().ok();
         (**reload.retention.global.load(), restart_keys)
     }
@@ -276,7 +297,10 @@ mod tests {
         let url = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&url, "postgres://first:1@db").unwrap();
         let config = |password| {
-            format!("database = {{ file = {:?} }}\nlisten_database = 'postgres://u:{password}@db'", url.path())
+            format!(
+                "database = {{ file = {:?} }}\nlisten_database = 'postgres://u:{password}@db'",
+                url.path()
+            )
         };
         let (mut relay, dir) = running(&config(1));
 
@@ -302,11 +326,15 @@ mod tests {
         let (mut deletes, other) = running("[retention]\ndelivered = \"0s\"");
 
         let keeps = reload(&mut keeps, &dir, "[retention]\ndelivered = \"0s\"\ndead = \"1h\"");
-        let deletes = reload(&mut deletes, &other, "[retention]\ndelivered = \"1h\"\ndead = \"1h\"");
+        let deletes =
+            reload(&mut deletes, &other, "[retention]\ndelivered = \"1h\"\ndead = \"1h\"");
 
         let restart_keys = vec!["retention.delivered".to_owned()];
         assert_eq!(keeps, (Retention { delivered: HOUR, dead: HOUR }, restart_keys.clone()));
-        assert_eq!(deletes, (Retention { delivered: Some(Duration::ZERO), dead: HOUR }, restart_keys));
+        assert_eq!(
+            deletes,
+            (Retention { delivered: Some(Duration::ZERO), dead: HOUR }, restart_keys)
+        );
     }
 
     #[tokio::test]
@@ -317,7 +345,9 @@ mod tests {
         let with_token = format!("admin_token = {{ file = {:?} }}", secret.path());
         std::fs::write(secret.path(), "old").unwrap();
         let (mut relay, dir) = running(&with_token);
-        let token = |relay: &Reload| relay.tokens.admin.load_full().map(|token| token.expose_secret().to_owned());
+        let token = |relay: &Reload| {
+            relay.tokens.admin.load_full().map(|token| token.expose_secret().to_owned())
+        };
 
         std::fs::write(secret.path(), "new").unwrap();
         reload(&mut relay, &dir, &with_token);
@@ -342,7 +372,14 @@ mod tests {
 
         assert_eq!(
             restart_keys,
-            ["[plugin]", "listen_database", "relay.grace", "sandbox.hosts", "sqlite_synchronous", "watch"]
+            [
+                "[plugin]",
+                "listen_database",
+                "relay.grace",
+                "sandbox.hosts",
+                "sqlite_synchronous",
+                "watch"
+            ]
         );
     }
 }

@@ -15,6 +15,9 @@ pub struct LiveRetention {
 
 impl LiveRetention {
     pub fn new(global: Retention, topics: TopicRetention) -> Self {
-        LiveRetention { global: ArcSwap::from_pointee(global).into(), topics: ArcSwap::from_pointee(topics).into() }
+        LiveRetention {
+            global: ArcSwap::from_pointee(global).into(),
+            topics: ArcSwap::from_pointee(topics).into(),
+        }
     }
 }

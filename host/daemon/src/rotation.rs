@@ -21,7 +21,12 @@ pub const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads `files` and the files of `credentials` again, and applies what has changed. It blocks the
 /// thread.
-pub fn rotate(files: &mut SecretFiles, secrets: &Secrets, credentials: &Credentials, tokens: &Tokens) {
+pub fn rotate(
+    files: &mut SecretFiles,
+    secrets: &Secrets,
+    credentials: &Credentials,
+    tokens: &Tokens,
+) {
     for (name, secret) in &mut files.secrets {
         if reread(secret) {
             warn_about_white_space(name, secret);
@@ -61,7 +66,9 @@ fn rotate_admin_token(
         return;
     }
     if other.load_full().is_some_and(|other| other.expose_secret() == token.expose()) {
-        warn!("{key} has changed, but its old value stays in use: the two admin tokens must differ");
+        warn!(
+            "{key} has changed, but its old value stays in use: the two admin tokens must differ"
+        );
     } else {
         current.store(Some(Arc::new(token.value.clone())));
         info!("{key} was reloaded from its file");
@@ -83,8 +90,10 @@ pub fn warn_about_white_space(name: &str, secret: &SecretValue) {
 fn was_removed(token: &SecretValue) -> bool {
     let Some(file) = &token.file else { return false };
     let is_already_revoked = token.expose().is_empty();
-    let is_blank =
-        || file.is_file() && input::text_file(file, SETTINGS_BYTES_MAX).is_ok_and(|text| text.trim().is_empty());
+    let is_blank = || {
+        file.is_file()
+            && input::text_file(file, SETTINGS_BYTES_MAX).is_ok_and(|text| text.trim().is_empty())
+    };
     let is_gone = || file.try_exists().is_ok_and(|exists| !exists) || is_blank();
     if is_already_revoked || !is_gone() {
         return false;

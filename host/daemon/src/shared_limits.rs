@@ -1,4 +1,5 @@
-//! Applies `[limits]`, at the start and at each SIGHUP, and runs the task that renews this relay's share of each limit.
+//! Applies `[limits]`, at the start and at each SIGHUP, and runs the task that renews this relay's
+//! share of each limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +42,9 @@ impl SharedLimits {
             dispatcher,
             databases,
             tasks: tasks.clone(),
-            stores: BTreeMap::from_iter(single.map(|store| (None, Arc::new(LimitStore::Single(store.admin.clone()))))),
+            stores: BTreeMap::from_iter(
+                single.map(|store| (None, Arc::new(LimitStore::Single(store.admin.clone())))),
+            ),
             started: BTreeMap::new(),
         }
     }
@@ -59,7 +62,10 @@ impl SharedLimits {
             }
             settings.insert(
                 name.clone(),
-                SharedLimit { rate: rate.as_ref().map(|(rate, _text)| *rate), concurrency: *concurrency },
+                SharedLimit {
+                    rate: rate.as_ref().map(|(rate, _text)| *rate),
+                    concurrency: *concurrency,
+                },
             );
         }
         self.dispatcher.set_limits(settings);
@@ -68,9 +74,9 @@ impl SharedLimits {
     fn start(&mut self, config: &Config, name: &str, outbox: Option<&OutboxConfig>) {
         let outbox_name = name_of(outbox);
         if let Some(outbox) = outbox {
-            self.stores
-                .entry(outbox_name.clone())
-                .or_insert_with(|| LimitStore::named(config, outbox, self.databases.clone()).into());
+            self.stores.entry(outbox_name.clone()).or_insert_with(|| {
+                LimitStore::named(config, outbox, self.databases.clone()).into()
+            });
         }
         // The store is missing if a reload has switched from several outboxes to a single database,
         // which this relay has not opened.
@@ -79,7 +85,9 @@ impl SharedLimits {
         let dispatcher = self.dispatcher.clone();
         let span = error_span!("limits", limit = name);
         let name = name.to_owned();
-        self.tasks.start(|end| async move { dispatcher.share_limit(&name, store, end).await }.instrument(span));
+        self.tasks.start(|end| {
+            async move { dispatcher.share_limit(&name, store, end).await }.instrument(span)
+        });
     }
 }
 

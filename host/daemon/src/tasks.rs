@@ -21,7 +21,10 @@ pub struct Tasks {
 impl Tasks {
     /// Calls `task` with a cancellation token, and spawns the future. The future must return when
     /// the token is cancelled.
-    pub fn start<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(CancellationToken) -> F) {
+    pub fn start<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        task: impl FnOnce(CancellationToken) -> F,
+    ) {
         self.tasks.spawn(task(self.end.clone()).in_current_span());
     }
 

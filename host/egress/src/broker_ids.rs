@@ -103,7 +103,8 @@ mod tests {
         explicit_id: Option<&str>,
     ) -> Result<Outgoing, SendError> {
         let mut message = Outgoing { destination: destination.into(), ..Outgoing::default() };
-        ids.assign(id_prefix.into(), "events", explicit_id.map(String::from), &mut message).map(|()| message)
+        ids.assign(id_prefix.into(), "events", explicit_id.map(String::from), &mut message)
+            .map(|()| message)
     }
 
     #[test]
@@ -122,7 +123,8 @@ mod tests {
         let failed = message_with_id(&mut ids, "M", "a", None).unwrap();
         ids.note_failure("events", failed);
 
-        let sent = ["b", "a", "a"].map(|destination| message_with_id(&mut ids, "M", destination, None).unwrap().id);
+        let sent = ["b", "a", "a"]
+            .map(|destination| message_with_id(&mut ids, "M", destination, None).unwrap().id);
 
         assert_eq!(sent, ["M-2", "M", "M-3"]);
     }
@@ -134,6 +136,9 @@ mod tests {
         ids.note_failure("events", failed);
 
         assert!(message_with_id(&mut ids, "M", "a", Some("own")).is_ok());
-        assert!(matches!(message_with_id(&mut ids, "M", "b", Some("own")), Err(SendError::Refused(_))));
+        assert!(matches!(
+            message_with_id(&mut ids, "M", "b", Some("own")),
+            Err(SendError::Refused(_))
+        ));
     }
 }

@@ -47,25 +47,31 @@ impl CallEgress {
     }
 
     fn check_destination(&self, name: &str, destination: &str) -> Result<(), SendError> {
-        let is_granted = self.granted_destinations(name)?.iter().any(|pattern| pattern.matches(destination));
+        let is_granted =
+            self.granted_destinations(name)?.iter().any(|pattern| pattern.matches(destination));
         if is_granted { Ok(()) } else { Err(self.destination_not_granted(name, destination)) }
     }
 
     fn charge_broker_request(&self) -> Result<(), SendError> {
-        self.charge_request()
-            .map_err(|_| self.record_denial("the call has reached its request limit (limits.requests)".into()))
+        self.charge_request().map_err(|_| {
+            self.record_denial("the call has reached its request limit (limits.requests)".into())
+        })
     }
 
     /// Rejects a message that contains a secret's placeholder, and charges its size to the upload
     /// budget.
     fn admit_content(&self, message: &Outgoing) -> Result<(), SendError> {
-        let mut parts = message.headers.iter().map(|(_, value)| value.as_bytes()).chain([message.body()]);
+        let mut parts =
+            message.headers.iter().map(|(_, value)| value.as_bytes()).chain([message.body()]);
         if let Err(EgressError::Denied(why)) =
             parts.try_for_each(|part| self.check_unfilled(part, Place::BrokerMessage))
         {
             return Err(self.record_denial(why));
         }
-        let bytes = message.destination.len() + message.id.len() + message.header_bytes() + message.body().len();
+        let bytes = message.destination.len()
+            + message.id.len()
+            + message.header_bytes()
+            + message.body().len();
         let fits_budget = take(&self.upload_left, bytes);
         if !fits_budget {
             return Err(SendError::Refused(self.noted(EgressError::UploadSpent).to_string()));
@@ -92,7 +98,10 @@ impl CallEgress {
         let broker = self.broker(name)?;
         let started = Instant::now();
         let pending = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
-        let sent = self.send_tracking_arrival(&[message], async { vec![broker.send(message).await] }).await.remove(0);
+        let sent = self
+            .send_tracking_arrival(&[message], async { vec![broker.send(message).await] })
+            .await
+            .remove(0);
         self.end_send(pending, std::slice::from_ref(&sent));
         if matches!(sent, Err(SendError::Unavailable(_))) {
             self.note_missing_token(name, broker);
@@ -114,7 +123,9 @@ impl CallEgress {
         messages: Vec<Outgoing>,
         ids: &mut SendIds,
     ) -> Vec<Result<(), SendError>> {
-        if let Err(error) = self.granted_destinations(name).and_then(|_| self.charge_broker_request()) {
+        if let Err(error) =
+            self.granted_destinations(name).and_then(|_| self.charge_broker_request())
+        {
             return vec![Err(error); messages.len()];
         }
         let admit = |message: &Outgoing| {
@@ -123,11 +134,14 @@ impl CallEgress {
             ids.reserve(name, &message.id)
         };
         let mut results: Vec<_> = messages.iter().map(admit).collect();
-        // Send the admitted messages, and overwrite their `Ok` in `results` with the broker's result.
+        // Send the admitted messages, and overwrite their `Ok` in `results` with the broker's
+        // result.
         let (admitted_results, admitted): (Vec<_>, Vec<_>) =
             results.iter_mut().zip(&messages).filter(|(result, _)| result.is_ok()).unzip();
         let sent = self.send_admitted(name, &admitted).await;
-        for ((admitted_result, message), sent) in admitted_results.into_iter().zip(admitted).zip(sent) {
+        for ((admitted_result, message), sent) in
+            admitted_results.into_iter().zip(admitted).zip(sent)
+        {
             let may_be_sent_again = !matches!(sent, Ok(()) | Err(SendError::Refused(_)));
             if may_be_sent_again {
                 ids.release(name, message.id.clone());
@@ -139,7 +153,11 @@ impl CallEgress {
 
     /// Sends messages that were already admitted. Unlike a single send, this doesn't save an error
     /// for the call's outcome, because it would then be shown for unrelated messages too.
-    async fn send_admitted(&self, name: &str, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
+    async fn send_admitted(
+        &self,
+        name: &str,
+        messages: &[&Outgoing],
+    ) -> Vec<Result<(), SendError>> {
         if matches!(self.gateway.transport, Transport::Mock(_)) {
             let mut sent = vec![];
             for message in messages {
@@ -154,7 +172,8 @@ impl CallEgress {
         // The messages may have different destinations, so the request is paced without one.
         let pending = self.begin_send(name, "").await;
         let started = Instant::now();
-        let records = Vec::from_iter(messages.iter().map(|message| self.record_send(name, message)));
+        let records =
+            Vec::from_iter(messages.iter().map(|message| self.record_send(name, message)));
         let sent = self.send_tracking_arrival(messages, broker.send_all(messages)).await;
         records.iter().zip(&sent).for_each(|(record, sent)| record.end(sent));
         self.end_send(pending, &sent);
@@ -191,27 +210,35 @@ impl CallEgress {
     async fn begin_send(&self, name: &str, paced_as: &str) -> (PendingResponse, Option<RequestId>) {
         // Pacing has its own `Destination`: the broker, `paced_as` and the outbox message's key.
         let credential = None;
-        let destination_for_key =
-            |key: Option<&str>| Destination::new(Dependency::broker(name), credential, paced_as, key);
+        let destination_for_key = |key: Option<&str>| {
+            Destination::new(Dependency::broker(name), credential, paced_as, key)
+        };
         let is_write = true;
         let request_deadline = None;
         let pacing_id = self.wait_for_pacing(destination_for_key, is_write, request_deadline).await;
         self.contacts.lock().add(Dependency::broker(name));
-        // The call may end before the result arrives, so the send counts as having changed something
-        // at the broker (an *effect*) until it is known that it hasn't.
+        // The call may end before the result arrives, so the send counts as having changed
+        // something at the broker (an *effect*) until it is known that it hasn't.
         self.effect_count.fetch_add(1, Ordering::Relaxed);
         (PendingResponse::new(&self.target_status), pacing_id)
     }
 
     /// Records the results of a send: for pacing, for the broker's health, and in the count of
     /// effects.
-    fn end_send(&self, (pending, pacing_id): (PendingResponse, Option<RequestId>), sent: &[Result<(), SendError>]) {
+    fn end_send(
+        &self,
+        (pending, pacing_id): (PendingResponse, Option<RequestId>),
+        sent: &[Result<(), SendError>],
+    ) {
         let is_one_per_message = self.batch.get().is_some_and(|batch| batch.len() == sent.len());
         self.report_to_pacing(pacing_id, pacing_reply(sent, is_one_per_message));
         let worst_first = [Target::Failed, Target::Answered];
-        let worst = worst_first.into_iter().find(|health| sent.iter().any(|result| broker_health(result) == *health));
+        let worst = worst_first
+            .into_iter()
+            .find(|health| sent.iter().any(|result| broker_health(result) == *health));
         pending.end(worst.unwrap_or(Target::Unseen));
-        let may_be_stored = sent.iter().any(|result| matches!(result, Ok(()) | Err(SendError::Unknown(_))));
+        let may_be_stored =
+            sent.iter().any(|result| matches!(result, Ok(()) | Err(SendError::Unknown(_))));
         if !may_be_stored {
             self.effect_count.fetch_sub(1, Ordering::Relaxed);
         }
@@ -220,7 +247,9 @@ impl CallEgress {
     /// If the broker's credential has no token, saves that as the reason why the broker is
     /// unavailable.
     fn note_missing_token(&self, name: &str, broker: &Broker) {
-        if let Some(why) = broker.options().credential.as_ref().and_then(|credential| credential.failure()) {
+        if let Some(why) =
+            broker.options().credential.as_ref().and_then(|credential| credential.failure())
+        {
             self.remember(&EgressError::Unavailable(format!("broker {name:?}: {why}")));
         }
     }
@@ -265,8 +294,11 @@ impl CallEgress {
         );
         // An email's sender may be written as `Name <address>`.
         let bracketed = format!("<{destination}>");
-        let is_from_settings =
-            self.gateway.settings.iter().any(|setting| setting == destination || setting.ends_with(&bracketed));
+        let is_from_settings = self
+            .gateway
+            .settings
+            .iter()
+            .any(|setting| setting == destination || setting.ends_with(&bracketed));
         if is_from_settings {
             return self.record_denial(why);
         }
@@ -290,11 +322,16 @@ fn recipients_of(emails: &[&Outgoing]) -> String {
 /// Returns what the results of one request say about the broker's load. `is_one_per_message` means
 /// that the request had one part for each outbox message of a batch call.
 fn pacing_reply(sent: &[Result<(), SendError>], is_one_per_message: bool) -> Reply {
-    let replies = || sent.iter().map(|result| result.as_ref().map_or_else(SendError::reply, |()| Reply::Accepted));
+    let replies = || {
+        sent.iter()
+            .map(|result| result.as_ref().map_or_else(SendError::reply, |()| Reply::Accepted))
+    };
     match replies().next() {
         None => Reply::Other,
         Some(first) if replies().all(|reply| reply == first) => first,
-        _ if is_one_per_message && replies().all(|reply| matches!(reply, Reply::Accepted | Reply::Throttled)) => {
+        _ if is_one_per_message
+            && replies().all(|reply| matches!(reply, Reply::Accepted | Reply::Throttled)) =>
+        {
             Reply::PartlyThrottled
         }
         // The broker may have stored some messages, so this can't count as throttled, which means

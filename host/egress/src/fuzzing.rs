@@ -40,8 +40,12 @@ pub fn admitted(hosts: &[HostPattern], method: &Method, uri: &Uri) -> Result<Des
 /// Signs a request to an AWS service with a fixed key and time, and returns its `authorization`
 /// header.
 pub fn aws_authorization(service: &str, mut head: Parts, body: &[u8]) -> Option<HeaderValue> {
-    let signer =
-        AwsSigner { region: "eu".into(), service: service.into(), key_id: "id".into(), secret_key: "key".into() };
+    let signer = AwsSigner {
+        region: "eu".into(),
+        service: service.into(),
+        key_id: "id".into(),
+        secret_key: "key".into(),
+    };
     signer.sign(&mut head, body, UNIX_EPOCH).ok()?;
     head.headers.remove("authorization")
 }
@@ -64,7 +68,10 @@ pub fn tunnel_status(bytes: &[u8]) -> Result<Option<u16>, &'static str> {
 /// Fills the secret `KEY` into a URL that a guest has written. The secret is granted for the hosts
 /// `bound_to`.
 pub fn filled_url(written: &str, secret: &str, bound_to: HostPattern) -> Result<Uri, String> {
-    let policy = EgressPolicy { secrets: [("KEY".into(), vec![bound_to])].into(), ..EgressPolicy::default() };
+    let policy = EgressPolicy {
+        secrets: [("KEY".into(), vec![bound_to])].into(),
+        ..EgressPolicy::default()
+    };
     let secrets = [("KEY".into(), secret.into())].into_iter().collect();
     // Only the grant and the secret matter here. The gateway has no credentials, settings, open
     // connections or brokers, and the call has no message or endpoint.

@@ -18,12 +18,14 @@ impl SecretValue {
         self.value.expose_secret()
     }
 
-    /// Reads the file again, and returns whether the value has changed. A file that is missing or empty, as during a
-    /// rotation, keeps its last value. Blocks.
+    /// Reads the file again, and returns whether the value has changed. A file that is missing or
+    /// empty, as during a rotation, keeps its last value. Blocks.
     pub fn reread(&mut self) -> bool {
         // Opening a named pipe again would block until somebody writes to it.
         let file = self.file.as_ref().filter(|file| file.is_file());
-        let text = file.and_then(|file| input::text_file(file, SETTINGS_BYTES_MAX).ok()).unwrap_or_default();
+        let text = file
+            .and_then(|file| input::text_file(file, SETTINGS_BYTES_MAX).ok())
+            .unwrap_or_default();
         let text = text.trim_end_matches(['\r', '\n']);
         if text.is_empty() || text == self.expose() {
             return false;
@@ -53,7 +55,9 @@ fn confidential_parts(text: &str) -> Vec<&str> {
     }
     // Splitting a block gives its label, such as `BEGIN PRIVATE KEY`, followed by its content.
     let parts: Vec<&str> = text.split("-----").collect();
-    let keys = parts.windows(2).filter(|pair| pair[0].starts_with("BEGIN ") && pair[0].ends_with("PRIVATE KEY"));
+    let keys = parts
+        .windows(2)
+        .filter(|pair| pair[0].starts_with("BEGIN ") && pair[0].ends_with("PRIVATE KEY"));
     keys.map(|pair| pair[1]).collect()
 }
 
@@ -63,7 +67,9 @@ mod tests {
 
     #[test]
     fn only_the_private_key_of_a_pem_file_is_confidential() {
-        let block = |label: &str, body: &str| format!("-----BEGIN {label}-----{body}-----END {label}-----\n");
+        let block = |label: &str, body: &str| {
+            format!("-----BEGIN {label}-----{body}-----END {label}-----\n")
+        };
         let file = block("CERTIFICATE", "public") + &block("EC PRIVATE KEY", "hidden");
 
         assert_eq!(confidential_parts(&file), ["hidden"]);

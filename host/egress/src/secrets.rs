@@ -30,8 +30,8 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// The key that replaces a missing secret when nothing is sent: 32 zero bytes in base64.
 const DUMMY_KEY: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 
-/// The operator's secrets by name. `Debug`, errors and logs never show their values. Clones share them, so that a
-/// rotated secret reaches every plugin.
+/// The operator's secrets by name. `Debug`, errors and logs never show their values. Clones share
+/// them, so that a rotated secret reaches every plugin.
 #[derive(Clone, Default)]
 pub struct Secrets {
     values: Arc<ArcSwap<BTreeMap<String, SecretString>>>,
@@ -68,8 +68,8 @@ impl Secrets {
         self.values.load().keys().cloned().collect()
     }
 
-    /// Returns these secrets plus a dummy key, valid for both kinds of signature, for each of `names` that has no
-    /// value. Test cases use it, and never send anything.
+    /// Returns these secrets plus a dummy key, valid for both kinds of signature, for each of
+    /// `names` that has no value. Test cases use it, and never send anything.
     pub fn with_stand_ins<'a>(&self, names: impl Iterator<Item = &'a String>) -> Secrets {
         let mut all = BTreeMap::clone(&self.values.load());
         for name in names {
@@ -110,7 +110,11 @@ impl Secrets {
 
     /// Sets the `[plugin.NAME]` tables. `incomplete` lists the plugins with an override that has no
     /// value on this machine.
-    pub fn with_overrides(mut self, overrides: BTreeMap<String, String>, incomplete: Vec<String>) -> Secrets {
+    pub fn with_overrides(
+        mut self,
+        overrides: BTreeMap<String, String>,
+        incomplete: Vec<String>,
+    ) -> Secrets {
         let settings = Arc::make_mut(&mut self.settings);
         settings.overrides = overrides;
         settings.incomplete = incomplete;
@@ -131,8 +135,8 @@ impl Secrets {
         });
     }
 
-    /// Replaces the values with those of `other`, here and in every clone. A call in flight uses them from its next
-    /// request.
+    /// Replaces the values with those of `other`, here and in every clone. A call in flight uses
+    /// them from its next request.
     pub fn replace_with(&self, other: &Secrets) {
         self.values.store(other.values.load_full());
     }
@@ -140,7 +144,8 @@ impl Secrets {
 
 impl FromIterator<(String, String)> for Secrets {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(secrets: I) -> Self {
-        let secrets = secrets.into_iter().map(|(name, value)| (name, SecretString::from(value))).collect();
+        let secrets =
+            secrets.into_iter().map(|(name, value)| (name, SecretString::from(value))).collect();
         Secrets { values: Arc::new(ArcSwap::from_pointee(secrets)), settings: Arc::default() }
     }
 }
@@ -197,11 +202,18 @@ pub fn ed25519(secret: &SecretString, data: &[u8]) -> Result<[u8; 64], WrongKind
 }
 
 /// Returns the signature of a JSON Web Token. `name` is the secret's name, for errors.
-pub fn sign_token(name: &str, secret: &SecretString, algorithm: &str, data: &[u8]) -> Result<Vec<u8>, String> {
+pub fn sign_token(
+    name: &str,
+    secret: &SecretString,
+    algorithm: &str,
+    data: &[u8],
+) -> Result<Vec<u8>, String> {
     let name = format!("secret {name:?}");
     let text = secret.expose_secret();
     if algorithm == "HS256" {
-        return mac(text.as_bytes(), data).map(Vec::from).map_err(|WrongKind| format!("{name} is empty"));
+        return mac(text.as_bytes(), data)
+            .map(Vec::from)
+            .map_err(|WrongKind| format!("{name} is empty"));
     }
     // A test case has no real key, and nothing verifies its tokens. So an Ed25519 signature stands
     // in for that of any algorithm.
@@ -218,10 +230,11 @@ pub fn sign_token(name: &str, secret: &SecretString, algorithm: &str, data: &[u8
     jwt::sign_with(&name, &pem, algorithm, data)
 }
 
-/// Returns the valid `webhook-signature` entries for `content`: one for each way to interpret the secret, and none if
-/// it is not a key.
+/// Returns the valid `webhook-signature` entries for `content`: one for each way to interpret the
+/// secret, and none if it is not a key.
 pub fn webhook_signatures(secret: &SecretString, content: &[u8]) -> Vec<String> {
-    let macs = [hmac_sha256(secret, content), webhook_hmac_sha256(secret, content)].into_iter().flatten();
+    let macs =
+        [hmac_sha256(secret, content), webhook_hmac_sha256(secret, content)].into_iter().flatten();
     // Standard Webhooks labels an HMAC `v1`, and an Ed25519 signature `v1a`.
     let mut entries: Vec<String> = macs.map(|mac| format!("v1,{}", BASE64.encode(mac))).collect();
     if let Ok(signature) = ed25519(secret, content) {
@@ -240,7 +253,8 @@ mod tests {
 
     #[test]
     fn hmac_agrees_with_rfc_4231() {
-        let mac = hmac_sha256(&SecretString::from("Jefe"), b"what do ya want for nothing?").unwrap();
+        let mac =
+            hmac_sha256(&SecretString::from("Jefe"), b"what do ya want for nothing?").unwrap();
 
         assert_eq!(hex(&mac), "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
     }
@@ -265,8 +279,16 @@ mod tests {
         let signed = |secret: &str| webhook_hmac_sha256(&SecretString::from(secret), b"");
         let keys = hmac_sha256(&SecretString::from("keys"), b"");
 
-        assert!(["whsec_a2V5cw==", "a2V5cw==", "a2V5cw", " a2V5cw==\n"].iter().all(|secret| signed(secret) == keys));
-        assert!(["", "whsec_", "no base64", "whsk_a2V5cw=="].iter().all(|secret| signed(secret) == Err(WrongKind)));
+        assert!(
+            ["whsec_a2V5cw==", "a2V5cw==", "a2V5cw", " a2V5cw==\n"]
+                .iter()
+                .all(|secret| signed(secret) == keys)
+        );
+        assert!(
+            ["", "whsec_", "no base64", "whsk_a2V5cw=="]
+                .iter()
+                .all(|secret| signed(secret) == Err(WrongKind))
+        );
     }
 
     #[test]
@@ -274,7 +296,8 @@ mod tests {
         let seed: Vec<u8> = (0..32)
             .map(|i| {
                 u8::from_str_radix(
-                    &"9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60"[2 * i..2 * i + 2],
+                    &"9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60"
+                        [2 * i..2 * i + 2],
                     16,
                 )
             })
@@ -284,7 +307,10 @@ mod tests {
 
         let signature = ed25519(&secret, b"").unwrap();
 
-        assert!(hex(&signature).starts_with("e5564300c360ac729086e2cc806e828a84877f1eb8e5d974d873e06522490155"));
+        assert!(
+            hex(&signature)
+                .starts_with("e5564300c360ac729086e2cc806e828a84877f1eb8e5d974d873e06522490155")
+        );
     }
 
     #[test]
@@ -302,7 +328,8 @@ mod tests {
 
     #[test]
     fn debug_shows_names_and_no_values() {
-        let secrets: Secrets = [("API_KEY".to_string(), "hunter2-value".to_string())].into_iter().collect();
+        let secrets: Secrets =
+            [("API_KEY".to_string(), "hunter2-value".to_string())].into_iter().collect();
 
         assert_eq!(format!("{secrets:?}"), r#"["API_KEY"]"#);
     }

@@ -67,7 +67,8 @@ impl BrokerCredential {
         }
         let (bearer_token, valid_for) = self.credentials.token(&self.name).await?;
         if let Some(account) = &self.google_account {
-            let wrapped = kafka_token(bearer_token.expose_secret(), account, SystemTime::now(), valid_for);
+            let wrapped =
+                kafka_token(bearer_token.expose_secret(), account, SystemTime::now(), valid_for);
             *self.derived_from.lock() = Some(bearer_token);
             return Ok(Token { value: wrapped.into(), valid_for });
         }
@@ -91,7 +92,8 @@ impl TokenSource for BrokerCredential {
             Some(token) => token,
             None => {
                 // Record this in advance, because a send may time out before the fetch does.
-                *self.failure.lock() = Some(format!("credential {:?}: still waiting for a token", self.name));
+                *self.failure.lock() =
+                    Some(format!("credential {:?}: still waiting for a token", self.name));
                 current.await
             }
         };
@@ -119,8 +121,15 @@ impl TokenSource for BrokerCredential {
 }
 
 impl Credentials {
-    /// Returns the password with which `user` connects to the RDS database at `server`, which is `host:port`.
-    pub async fn rds_token(&self, name: &str, region: &str, server: &str, user: &str) -> Result<SecretString, String> {
+    /// Returns the password with which `user` connects to the RDS database at `server`, which is
+    /// `host:port`.
+    pub async fn rds_token(
+        &self,
+        name: &str,
+        region: &str,
+        server: &str,
+        user: &str,
+    ) -> Result<SecretString, String> {
         let (keys, _) = self.aws_keys(name).await?;
         Ok(rds_token(&keys, region, server, user, SystemTime::now()))
     }

@@ -44,7 +44,8 @@ impl CallEgress {
         Err(self.noted(EgressError::Denied(why.into())))
     }
 
-    /// Starts resolving a granted name. Other names are never resolved, because the DNS query itself could leak data.
+    /// Starts resolving a granted name. Other names are never resolved, because the DNS query
+    /// itself could leak data.
     pub fn look_up(&self, name: &str) -> Result<Lookup, EgressError> {
         self.admit_socket()?;
         let host = Host::parse(name).map_err(|why| self.noted(EgressError::Denied(why)))?;
@@ -58,7 +59,10 @@ impl CallEgress {
         let call = self.clone();
         let pending = PendingResponse::new(&self.target_status);
         Ok(AbortOnDropHandle::new(tokio::spawn(async move {
-            let found = call.resolve_and_check(host).await.inspect_err(|error| call.note_connection(Err(error)));
+            let found = call
+                .resolve_and_check(host)
+                .await
+                .inspect_err(|error| call.note_connection(Err(error)));
             // `Unseen` adds nothing to the target's status. A failure was just noted, and a
             // successful lookup doesn't show that the target works.
             pending.end(Target::Unseen);
@@ -70,7 +74,8 @@ impl CallEgress {
     /// remembers the addresses.
     async fn resolve_and_check(&self, host: Host) -> Result<Vec<IpAddr>, EgressError> {
         let connector = &self.gateway.connector;
-        let timeout = Waits::new(Timeouts::default(), self.deadline, self.call_deadline().at()).connect;
+        let timeout =
+            Waits::new(Timeouts::default(), self.deadline, self.call_deadline().at()).connect;
         let mut ips = connector.resolve(&host, timeout).await?;
         // An IP address is only checked when the guest connects to it.
         let Host::Name(name) = host else { return Ok(ips) };
@@ -89,14 +94,15 @@ impl CallEgress {
         Ok(ips)
     }
 
-    /// Checks that this call may connect to `address`. The grant must contain either the address or a name that this
-    /// call resolved to it.
+    /// Checks that this call may connect to `address`. The grant must contain either the address or
+    /// a name that this call resolved to it.
     pub fn admit_connection(&self, address: SocketAddr) -> Result<(), EgressError> {
         let admitted = self.try_admit_connection(address).inspect_err(|error| self.note(error));
         // The call's transcript shows the connection as a request without headers or a status.
         let headers = None;
         let is_for_endpoint = false;
-        let record = self.record_request(&Method::CONNECT, &address.to_string(), headers, is_for_endpoint);
+        let record =
+            self.record_request(&Method::CONNECT, &address.to_string(), headers, is_for_endpoint);
         record.end(admitted.clone().map(|()| None));
         if admitted.is_ok() {
             // The connection counts as failed until it is open, because the call may end first.
@@ -116,7 +122,8 @@ impl CallEgress {
                 Host::Ip(literal) => literal.to_canonical() == ip,
                 Host::Name(name) => resolved_names.get(name).is_some_and(|ips| ips.contains(&ip)),
             };
-            let peer = peers.find(|peer| matches_address(peer)).ok_or_else(|| not_granted(address))?;
+            let peer =
+                peers.find(|peer| matches_address(peer)).ok_or_else(|| not_granted(address))?;
             // An address that is granted literally doesn't have to be in a granted network too. It
             // only must not be the relay's own listener or its database.
             match peer.host() {

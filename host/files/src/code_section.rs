@@ -50,7 +50,10 @@ fn length_prefixed(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     // Each byte holds seven bits, the lowest first. Its top bit is set if another byte follows. A
     // 32-bit length takes at most five bytes.
     let digits = bytes.iter().take(5).position(|byte| byte & 0x80 == 0)? + 1;
-    let length = bytes[..digits].iter().rev().fold(0, |length: u64, byte| length << 7 | u64::from(byte & 0x7f));
+    let length = bytes[..digits]
+        .iter()
+        .rev()
+        .fold(0, |length: u64, byte| length << 7 | u64::from(byte & 0x7f));
     bytes[digits..].split_at_checked(usize::try_from(length).ok()?)
 }
 
@@ -75,7 +78,10 @@ mod tests {
         for length in [0, 1, 114, 115, 70_000] {
             let code = vec![7; length];
 
-            assert_eq!(split(&with_code(COMPONENT, &code).into()), (Bytes::from(COMPONENT), Bytes::from(code)));
+            assert_eq!(
+                split(&with_code(COMPONENT, &code).into()),
+                (Bytes::from(COMPONENT), Bytes::from(code))
+            );
         }
     }
 

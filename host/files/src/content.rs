@@ -12,7 +12,8 @@ use crate::embedded::engine::ENGINE;
 use crate::executable::Executable;
 use crate::imports::{self, Import};
 
-/// A plugin's file with its manifest and signature, read once: the same bytes are hashed, checked and compiled.
+/// A plugin's file with its manifest and signature, read once: the same bytes are hashed, checked
+/// and compiled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content {
     /// The component, or the text of a source file.
@@ -22,8 +23,8 @@ pub struct Content {
     pub manifest: Option<String>,
     /// The text of `NAME.wasm.minisig`, `NAME.ts.minisig` and so on.
     pub signature: Option<String>,
-    /// The version's ID: the SHA-256 of component and manifest, in hex. For a built-in component it covers only the
-    /// manifest, so that upgrading outboxd does not break pins.
+    /// The version's ID: the SHA-256 of component and manifest, in hex. For a built-in component it
+    /// covers only the manifest, so that upgrading outboxd does not break pins.
     pub digest: String,
     /// The hash of `component`, without the manifest. For a source file it includes the extension.
     pub component_sha256: [u8; 32],
@@ -31,12 +32,14 @@ pub struct Content {
     pub is_built_in: bool,
     /// What is compiled: the component without its code section, or the JavaScript engine.
     pub executable: Executable,
-    /// The content of the component's code section, or the files that the source file imports. Empty if it has none.
+    /// The content of the component's code section, or the files that the source file imports.
+    /// Empty if it has none.
     pub code: Bytes,
 }
 
 impl Content {
-    /// `manifest` is `None` if there is no `NAME.toml`. If it names a built-in component, that replaces `component`.
+    /// `manifest` is `None` if there is no `NAME.toml`. If it names a built-in component, that
+    /// replaces `component`.
     pub fn new(component: Bytes, manifest: Option<String>) -> Content {
         let built_in = manifest.as_deref().and_then(component_of);
         let is_built_in = built_in.is_some();
@@ -49,26 +52,44 @@ impl Content {
         let hasher = hasher.chain_update(&component[executable.bytes.len()..]);
         let component_sha256 = hasher.clone().finalize().into();
         let digest_hasher = if is_built_in { Sha256::new() } else { hasher };
-        let digest = hex::encode(digest_hasher.chain_update(manifest.as_deref().unwrap_or_default()).finalize());
+        let digest = hex::encode(
+            digest_hasher.chain_update(manifest.as_deref().unwrap_or_default()).finalize(),
+        );
         let source_file = None;
         let signature = None;
-        Content { component, source_file, manifest, signature, digest, component_sha256, is_built_in, executable, code }
+        Content {
+            component,
+            source_file,
+            manifest,
+            signature,
+            digest,
+            component_sha256,
+            is_built_in,
+            executable,
+            code,
+        }
     }
 
-    /// A JavaScript or TypeScript file, which the embedded engine runs. The digest does not cover the engine, so that
-    /// upgrading outboxd does not break pins.
+    /// A JavaScript or TypeScript file, which the embedded engine runs. The digest does not cover
+    /// the engine, so that upgrading outboxd does not break pins.
     pub fn of_source(file: &str, text: Bytes, manifest: Option<String>) -> Content {
         // The extension decides how the text is parsed.
         let extension = file.rsplit('.').next().unwrap_or_default();
-        let component_sha256: [u8; 32] =
-            Sha256::new().chain_update(extension).chain_update([0]).chain_update(&text).finalize().into();
+        let component_sha256: [u8; 32] = Sha256::new()
+            .chain_update(extension)
+            .chain_update([0])
+            .chain_update(&text)
+            .finalize()
+            .into();
         // Hash the source's hash, and not its text. Source and manifest are both text, so a hash of
         // their concatenation would stay the same if lines moved from one to the other.
         let digest = Sha256::new().chain_update("source").chain_update(component_sha256);
         Content {
             component: text,
             source_file: Some(file.into()),
-            digest: hex::encode(digest.chain_update(manifest.as_deref().unwrap_or_default()).finalize()),
+            digest: hex::encode(
+                digest.chain_update(manifest.as_deref().unwrap_or_default()).finalize(),
+            ),
             manifest,
             signature: None,
             component_sha256,
@@ -78,12 +99,18 @@ impl Content {
         }
     }
 
-    /// Adds the files that a source file imports, in the form of [`Content::code`]. The digest covers their paths and texts.
+    /// Adds the files that a source file imports, in the form of [`Content::code`]. The digest
+    /// covers their paths and texts.
     pub fn with_imports(mut self, code: Bytes) -> Content {
         for Import { path, text, .. } in imports::decode(&code) {
-            let file = Sha256::new().chain_update(path).chain_update([0]).chain_update(text).finalize();
+            let file =
+                Sha256::new().chain_update(path).chain_update([0]).chain_update(text).finalize();
             self.digest = hex::encode(
-                Sha256::new().chain_update("import").chain_update(self.digest).chain_update(file).finalize(),
+                Sha256::new()
+                    .chain_update("import")
+                    .chain_update(self.digest)
+                    .chain_update(file)
+                    .finalize(),
             );
         }
         Content { code, ..self }
@@ -111,10 +138,16 @@ mod tests {
 
     #[test]
     fn the_digest_of_a_source_covers_its_language_its_text_and_its_manifest() {
-        let versions = [("a.ts", "one", "two"), ("a.js", "one", "two"), ("a.ts", "on", "etwo"), ("a.ts", "one", "")];
+        let versions = [
+            ("a.ts", "one", "two"),
+            ("a.js", "one", "two"),
+            ("a.ts", "on", "etwo"),
+            ("a.ts", "one", ""),
+        ];
 
-        let digests =
-            versions.map(|(file, text, toml)| Content::of_source(file, text.into(), Some(toml.into())).digest);
+        let digests = versions.map(|(file, text, toml)| {
+            Content::of_source(file, text.into(), Some(toml.into())).digest
+        });
 
         assert_eq!(std::collections::BTreeSet::from(digests).len(), versions.len());
     }

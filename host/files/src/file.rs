@@ -1,4 +1,5 @@
-//! Checks the name of a file in the plugin folder, and reads it without blocking on a pipe or a device.
+//! Checks the name of a file in the plugin folder, and reads it without blocking on a pipe or a
+//! device.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -19,7 +20,9 @@ const NAME_CHARS_MAX: usize = 100;
 pub fn check_name(stem: &str) -> Result<(), String> {
     match TopicPattern::parse(stem) {
         Ok(TopicPattern::Exact(_)) => {}
-        Ok(TopicPattern::Prefix(_)) => return Err("its name ends with \"*\"; name topics in the manifest".into()),
+        Ok(TopicPattern::Prefix(_)) => {
+            return Err("its name ends with \"*\"; name topics in the manifest".into());
+        }
         Err(why) => return Err(why),
     }
     if stem != valid_name(stem) {
@@ -33,7 +36,10 @@ pub fn check_name(stem: &str) -> Result<(), String> {
 /// Returns the closest name that a plugin may have: `crm (1)` becomes `crm--1-`.
 pub fn valid_name(stem: &str) -> String {
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || matches!(char, '-' | '_' | '.');
-    stem.chars().take(NAME_CHARS_MAX).map(|char| if is_allowed(char) { char } else { '-' }).collect()
+    stem.chars()
+        .take(NAME_CHARS_MAX)
+        .map(|char| if is_allowed(char) { char } else { '-' })
+        .collect()
 }
 
 /// Fails unless the metadata belongs to a regular file.
@@ -47,8 +53,8 @@ pub fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
 }
 
 pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
-    // The file may have been replaced by a pipe since it was listed, so open it without blocking and check its type
-    // again.
+    // The file may have been replaced by a pipe since it was listed, so open it without blocking
+    // and check its type again.
     let file: File = fs::OpenOptions::new().read(true).custom_flags(O_NONBLOCK).open(path)?;
     require_regular(file.metadata()?)?;
     Ok(file)

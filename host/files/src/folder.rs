@@ -15,15 +15,17 @@ use std::path::{Path, PathBuf};
 
 use crate::content::Content;
 use crate::embedded::builtin::component_of;
-use crate::file::{COMPONENT_BYTES_MAX, MANIFEST_BYTES_MAX, check_name, read_regular, require_regular};
+use crate::file::{
+    COMPONENT_BYTES_MAX, MANIFEST_BYTES_MAX, check_name, read_regular, require_regular,
+};
 use crate::imports::{self, Import};
 use crate::source::{self, SOURCE_BYTES_MAX, has_handler, is_source};
 
 /// The largest signature that is read. Bytes.
 const SIGNATURE_BYTES_MAX: u64 = 64 << 10;
 
-/// The metadata that changes with a file's content. A changed stamp causes a read, and the digest then decides whether
-/// it is a new version.
+/// The metadata that changes with a file's content. A changed stamp causes a read, and the digest
+/// then decides whether it is a new version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stamp {
     dev: u64,
@@ -48,8 +50,8 @@ impl Stamp {
 /// The stamps of a plugin's main file, and of its manifest and signature if it has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamps {
-    /// The main file's precedence: zero for a component, and higher for each source extension. Among
-    /// files with the same name, the one with the lowest rank is the plugin.
+    /// The main file's precedence: zero for a component, and higher for each source extension.
+    /// Among files with the same name, the one with the lowest rank is the plugin.
     rank: usize,
     main_file: Stamp,
     manifest: Option<Stamp>,
@@ -82,8 +84,8 @@ pub struct Found {
     pub content: Option<Content>,
 }
 
-/// Returns whether the file represents a plugin: a manifest with a built-in component, or else `NAME.wasm`, or else a
-/// source file that exports a handler.
+/// Returns whether the file represents a plugin: a manifest with a built-in component, or else
+/// `NAME.wasm`, or else a source file that exports a handler.
 pub fn is_plugin(path: &Path) -> bool {
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("wasm") => !names_built_in(&manifest_of(path)).unwrap_or(false),
@@ -93,7 +95,9 @@ pub fn is_plugin(path: &Path) -> bool {
             // plugin, which must not count as removed.
             Err(error) => error.kind() == io::ErrorKind::PermissionDenied && !has_code(path),
         },
-        _ => may_be_a_plugin(path) && source_with_handler(path).is_some_and(|source| source == path),
+        _ => {
+            may_be_a_plugin(path) && source_with_handler(path).is_some_and(|source| source == path)
+        }
     }
 }
 
@@ -102,7 +106,8 @@ pub fn has_code(manifest: &Path) -> bool {
     exists(&manifest.with_extension("wasm")) || source_with_handler(manifest).is_some()
 }
 
-/// Returns whether this source file would be a plugin if only it were readable and exported a handler.
+/// Returns whether this source file would be a plugin if only it were readable and exported a
+/// handler.
 pub fn is_ignored_source(path: &Path) -> bool {
     let has_precedence = || sources_beside(path).next().is_some_and(|first| first == path);
     may_be_a_plugin(path) && has_precedence() && source_with_handler(path).is_none()
@@ -111,7 +116,8 @@ pub fn is_ignored_source(path: &Path) -> bool {
 /// Returns the name of the plugin that a file of this name would belong to.
 pub fn plugin_name(file: &str) -> Option<&str> {
     let (name, extension) = file.rsplit_once('.')?;
-    (matches!(extension, "wasm" | "toml") || source::EXTENSIONS.contains(&extension)).then_some(name)
+    (matches!(extension, "wasm" | "toml") || source::EXTENSIONS.contains(&extension))
+        .then_some(name)
 }
 
 /// Lists the source files that have the same name as `path`, in their order of precedence.
@@ -129,8 +135,11 @@ fn may_be_a_plugin(path: &Path) -> bool {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     // A plugin project's folder can serve as the plugin folder. Its `plugin.ts` is not a plugin
     // then: the component that is built from it is.
-    let is_project_source =
-        || stem == "plugin" && exists(&path.with_file_name("package.json")) && !exists(&manifest_of(path));
+    let is_project_source = || {
+        stem == "plugin"
+            && exists(&path.with_file_name("package.json"))
+            && !exists(&manifest_of(path))
+    };
     is_source(path)
         && !stem.starts_with(['.', '_'])
         && !exists(&path.with_extension("wasm"))
@@ -154,7 +163,8 @@ pub fn read_one(path: &Path) -> Result<(String, Content), String> {
     let name = path.file_stem().and_then(|stem| stem.to_str()).ok_or("its name is not UTF-8")?;
     check_name(name)?;
     let found = read_plugin(path, None).map_err(|error| error.to_string())?;
-    let content = found.and_then(|found| found.content).ok_or("it changed while it was read; try again")?;
+    let content =
+        found.and_then(|found| found.content).ok_or("it changed while it was read; try again")?;
     Ok((name.into(), content))
 }
 
@@ -177,16 +187,24 @@ pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Fou
         return Ok(Some(Found { file: path.into(), stamps, content: None }));
     }
 
-    let main_file = if is_source(path) { read_source(path)? } else { read_regular(path, COMPONENT_BYTES_MAX)? };
-    let manifest =
-        if stamps.manifest.is_some() { Some(read_regular(&manifest_of(path), MANIFEST_BYTES_MAX)?) } else { None };
-    let signature =
-        if stamps.signature.is_some() { Some(read_regular(&signature_of(path), SIGNATURE_BYTES_MAX)?) } else { None };
+    let main_file =
+        if is_source(path) { read_source(path)? } else { read_regular(path, COMPONENT_BYTES_MAX)? };
+    let manifest = if stamps.manifest.is_some() {
+        Some(read_regular(&manifest_of(path), MANIFEST_BYTES_MAX)?)
+    } else {
+        None
+    };
+    let signature = if stamps.signature.is_some() {
+        Some(read_regular(&signature_of(path), SIGNATURE_BYTES_MAX)?)
+    } else {
+        None
+    };
 
     // Check that nothing changed meanwhile. The source and its imports were first read before the
     // stamps were taken, so they are compared by their content.
     if let Some(source) = source {
-        let is_unchanged = source == main_file && read_imports(path, &source).is_ok_and(|reread| reread == imports);
+        let is_unchanged = source == main_file
+            && read_imports(path, &source).is_ok_and(|reread| reread == imports);
         if !is_unchanged {
             return Ok(None);
         }
@@ -195,18 +213,23 @@ pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Fou
         return Ok(None);
     }
 
-    let text = |part, bytes| String::from_utf8(bytes).map_err(|_| io::Error::other(format!("its {part} is not UTF-8")));
+    let text = |part, bytes| {
+        String::from_utf8(bytes).map_err(|_| io::Error::other(format!("its {part} is not UTF-8")))
+    };
     let manifest = manifest.map(|bytes| text("manifest", bytes)).transpose()?;
     let signature = signature.map(|bytes| text("signature", bytes)).transpose()?;
     let content = match path.file_name() {
-        Some(file) if is_source(path) => Content::of_source(&file.to_string_lossy(), main_file.into(), manifest)
-            .with_imports(imports::encode(&imports)),
+        Some(file) if is_source(path) => {
+            Content::of_source(&file.to_string_lossy(), main_file.into(), manifest)
+                .with_imports(imports::encode(&imports))
+        }
         _ => Content::new(main_file.into(), manifest),
     };
     Ok(Some(Found { file: path.into(), stamps, content: Some(content.signed(signature)) }))
 }
 
-/// Lists the files that a source file imports, directly or not, relative to its folder. An error leaves the list empty.
+/// Lists the files that a source file imports, directly or not, relative to its folder. An error
+/// leaves the list empty.
 #[doc(hidden)]
 pub fn imported_by(path: &Path) -> Vec<String> {
     let imports = read_source(path).and_then(|source| imports::read(path, &source));
@@ -216,7 +239,8 @@ pub fn imported_by(path: &Path) -> Vec<String> {
 fn read_imports(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
     let mut imports = imports::read(path, source)?;
     for import in &mut imports {
-        let signature = read_regular(&signature_of(&path.with_file_name(&import.path)), SIGNATURE_BYTES_MAX);
+        let signature =
+            read_regular(&signature_of(&path.with_file_name(&import.path)), SIGNATURE_BYTES_MAX);
         import.signature = signature.ok().map(|bytes| String::from_utf8_lossy(&bytes).into());
     }
     Ok(imports)
@@ -249,7 +273,9 @@ fn read_stamps(path: &Path, imports: &[Import]) -> io::Result<Stamps> {
         let is_linked_manifest = || part == "manifest" && file.is_symlink();
         match fs::metadata(&file).and_then(require_regular) {
             Ok(meta) => Ok(Some(Stamp::of(&meta))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_linked_manifest() => Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_linked_manifest() => {
+                Ok(None)
+            }
             Err(error) => Err(io::Error::other(format!("its {part}: {error}"))),
         }
     };
@@ -289,17 +315,31 @@ mod tests {
     fn a_source_file_is_a_plugin_only_if_nothing_of_its_name_takes_precedence() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).unwrap();
-        let plugins = ["both.ts", "built.wasm", "module.mjs", "orders.v2.js", "print.toml", "stale.js"];
-        let others =
-            ["both.js", "built.ts", "print.ts", "plugin.ts", "types.d.ts", "_off.ts", ".#a.ts", "a.ts~", "a.cjs"];
+        let plugins =
+            ["both.ts", "built.wasm", "module.mjs", "orders.v2.js", "print.toml", "stale.js"];
+        let others = [
+            "both.js",
+            "built.ts",
+            "print.ts",
+            "plugin.ts",
+            "types.d.ts",
+            "_off.ts",
+            ".#a.ts",
+            "a.ts~",
+            "a.cjs",
+        ];
         plugins.iter().chain(&others).for_each(|name| write(name, "export function handle() {}"));
         write("print.toml", "component = \"builtin:print\"");
-        ["package.json", "stale.ts", "helper.ts", "helper.js"].iter().for_each(|name| write(name, "{}"));
+        ["package.json", "stale.ts", "helper.ts", "helper.js"]
+            .iter()
+            .for_each(|name| write(name, "{}"));
         fs::create_dir(dir.path().join("highlight.js")).unwrap();
         let files_where = |matches: fn(&Path) -> bool| {
             let entries = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap());
-            let mut names: Vec<_> =
-                entries.filter(|entry| matches(&entry.path())).map(|entry| entry.file_name()).collect();
+            let mut names: Vec<_> = entries
+                .filter(|entry| matches(&entry.path()))
+                .map(|entry| entry.file_name())
+                .collect();
             names.sort();
             names
         };

@@ -30,14 +30,19 @@ pub(crate) struct Import {
 
 /// Encodes the imports as JSON, which is the format of [`crate::Content::code`] and of the engine.
 pub(crate) fn encode(imports: &[Import]) -> Bytes {
-    if imports.is_empty() { Bytes::new() } else { serde_json::to_vec(imports).unwrap_or_default().into() }
+    if imports.is_empty() {
+        Bytes::new()
+    } else {
+        serde_json::to_vec(imports).unwrap_or_default().into()
+    }
 }
 
 pub(crate) fn decode(code: &[u8]) -> Vec<Import> {
     serde_json::from_slice(code).unwrap_or_default()
 }
 
-/// Reads the files that the source file `main_file` imports, directly or not, without their signatures.
+/// Reads the files that the source file `main_file` imports, directly or not, without their
+/// signatures.
 pub(crate) fn read(main_file: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
     let folder = main_file.with_file_name(".");
     let main_name = main_file.file_name().unwrap_or_default().to_string_lossy();
@@ -55,10 +60,14 @@ pub(crate) fn read(main_file: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
             return Err(invalid("it links to a file outside the plugin folder"));
         }
         if imports.len() == IMPORTS_MAX {
-            return Err(invalid(&format!("a plugin can import at most {IMPORTS_MAX} files; create a project instead")));
+            return Err(invalid(&format!(
+                "a plugin can import at most {IMPORTS_MAX} files; create a project instead"
+            )));
         }
-        let bytes = read_regular(&file, SOURCE_BYTES_MAX).map_err(|error| invalid(&error.to_string()))?;
-        let text = String::from_utf8(bytes).map_err(|_| invalid("it is not valid UTF-8; save it as UTF-8"))?;
+        let bytes =
+            read_regular(&file, SOURCE_BYTES_MAX).map_err(|error| invalid(&error.to_string()))?;
+        let text = String::from_utf8(bytes)
+            .map_err(|_| invalid("it is not valid UTF-8; save it as UTF-8"))?;
         if !is_data(&path) {
             unread.extend(paths_in(&path, &text));
         }
@@ -88,7 +97,8 @@ fn paths_in(file: &str, text: &str) -> Vec<String> {
 /// may not, because tools keep credentials there.
 fn is_data(path: &str) -> bool {
     let is_hidden = path.split('/').any(|segment| segment.starts_with('.'));
-    !is_hidden && path.rsplit_once('.').is_some_and(|(_, extension)| DATA_EXTENSIONS.contains(&extension))
+    !is_hidden
+        && path.rsplit_once('.').is_some_and(|(_, extension)| DATA_EXTENSIONS.contains(&extension))
 }
 
 /// Returns whether a string that follows the text `before` is the path of an import. An import of
@@ -106,7 +116,9 @@ fn is_import(before: &str) -> bool {
         return before.ends_with("import") && !is_in_comment(before);
     };
     // The clause is the text between the nearest `import` or `export` and `from`.
-    let find_last = |keyword: &'static str| code.rmatch_indices(keyword).find(|(at, _)| !is_in_comment(&code[..*at]));
+    let find_last = |keyword: &'static str| {
+        code.rmatch_indices(keyword).find(|(at, _)| !is_in_comment(&code[..*at]))
+    };
     let nearest = find_last("import").max(find_last("export"));
     let clause = nearest.map_or("", |(at, keyword)| code[at + keyword.len()..].trim());
     !names_only_types(clause)
@@ -117,8 +129,11 @@ fn names_only_types(clause: &str) -> bool {
     if clause.starts_with("type ") || clause.starts_with("type{") {
         return true;
     }
-    let Some(names) = clause.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else { return false };
-    names.contains("type ") && names.split(',').map(str::trim).all(|name| name.is_empty() || name.starts_with("type "))
+    let Some(names) = clause.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else {
+        return false;
+    };
+    names.contains("type ")
+        && names.split(',').map(str::trim).all(|name| name.is_empty() || name.starts_with("type "))
 }
 
 /// Guesses whether the text `before` ends inside a comment, from how its last line starts.
@@ -128,7 +143,8 @@ fn is_in_comment(before: &str) -> bool {
     line.starts_with("//") || is_in_block_comment
 }
 
-/// Returns the path that `specifier`, such as `../lib.ts`, means in `file`, or `None` if it leaves the folder.
+/// Returns the path that `specifier`, such as `../lib.ts`, means in `file`, or `None` if it leaves
+/// the folder.
 fn resolve(file: &str, specifier: &str) -> Option<String> {
     let mut path: Vec<&str> = file.split('/').collect();
     path.pop();

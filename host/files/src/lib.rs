@@ -33,8 +33,8 @@ pub use embedded::engine::ENGINE;
 pub use executable::Executable;
 pub use file::{COMPONENT_BYTES_MAX, MANIFEST_BYTES_MAX, check_name, read_regular, valid_name};
 pub use folder::{
-    Found, Stamps, has_code, imported_by, is_ignored_source, is_plugin, plugin_name, read_one, read_plugin,
-    sources_beside,
+    Found, Stamps, has_code, imported_by, is_ignored_source, is_plugin, plugin_name, read_one,
+    read_plugin, sources_beside,
 };
 pub use limits::{Limits, MEMORY_BYTES_MAX};
 pub use source::{has_handler, is_source};

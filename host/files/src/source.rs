@@ -22,13 +22,16 @@ pub(crate) const SOURCE_BYTES_MAX: u64 = 1 << 20;
 /// Returns whether the file has a JavaScript or TypeScript extension, and is not a type declaration
 /// such as `types.d.ts`.
 pub fn is_source(path: &Path) -> bool {
-    let is_declaration = path.file_stem().is_some_and(|stem| stem.as_encoded_bytes().ends_with(b".d"));
+    let is_declaration =
+        path.file_stem().is_some_and(|stem| stem.as_encoded_bytes().ends_with(b".d"));
     extension_index(path).is_some() && !is_declaration
 }
 
 /// Returns the index of the file's extension in [`EXTENSIONS`].
 pub(crate) fn extension_index(path: &Path) -> Option<usize> {
-    EXTENSIONS.iter().position(|known| path.extension().is_some_and(|extension| extension == *known))
+    EXTENSIONS
+        .iter()
+        .position(|known| path.extension().is_some_and(|extension| extension == *known))
 }
 
 /// Returns whether the file is readable and exports a handler.
@@ -55,12 +58,15 @@ fn read_start_and_end(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Returns whether the source text seems to export a handler.
 pub(crate) fn exports_handle(text: &str) -> bool {
-    let mentions_handle = text.contains("handle") && words(text).any(|word| matches!(word, "handle" | "handleBatch"));
+    let mentions_handle =
+        text.contains("handle") && words(text).any(|word| matches!(word, "handle" | "handleBatch"));
     // `handler` and the default export may be objects with a method `handle`. They count only if
     // the text mentions such a method somewhere.
     let is_handler = |name: &str| matches!(name, "handle" | "handleBatch" | "handler" | "default");
     let mut exports = text.match_indices("export").filter(|(at, _)| starts_statement(&text[..*at]));
-    mentions_handle && exports.any(|(at, word)| exported_names(&text[at + word.len()..]).into_iter().any(is_handler))
+    mentions_handle
+        && exports
+            .any(|(at, word)| exported_names(&text[at + word.len()..]).into_iter().any(is_handler))
 }
 
 /// Returns whether a new statement can start after the text `before`.
@@ -79,7 +85,8 @@ fn exported_names(statement: &str) -> Vec<&str> {
     }
     let Some(list) = statement.trim_start().strip_prefix('{') else {
         // A declaration has at most two keywords before its name, as in `async function handle`.
-        let is_keyword = |word: &&str| matches!(*word, "async" | "function" | "const" | "let" | "var");
+        let is_keyword =
+            |word: &&str| matches!(*word, "async" | "function" | "const" | "let" | "var");
         return words(statement).take(3).find(|word| !is_keyword(word)).into_iter().collect();
     };
     // Otherwise it is a list, such as `{ a as b, c }`.

@@ -15,8 +15,8 @@ pub struct Trust {
     pub pins: BTreeMap<String, Vec<String>>,
     /// Refuses plugins without a pin. Default false.
     pub require_pins: bool,
-    /// Every plugin must carry a signature by this key, in `NAME.wasm.minisig` or `NAME.ts.minisig`. A built-in
-    /// one needs a pin instead. Default: none.
+    /// Every plugin must carry a signature by this key, in `NAME.wasm.minisig` or
+    /// `NAME.ts.minisig`. A built-in one needs a pin instead. Default: none.
     pub minisign_key: Option<MinisignKey>,
 }
 
@@ -30,8 +30,9 @@ pub struct MinisignKey {
 impl MinisignKey {
     /// Parses a key.
     pub fn parse(text: &str) -> Result<MinisignKey, String> {
-        let key = PublicKey::from_base64(text)
-            .map_err(|_| format!("{text:?} is not a minisign public key; use the second line of minisign.pub"))?;
+        let key = PublicKey::from_base64(text).map_err(|_| {
+            format!("{text:?} is not a minisign public key; use the second line of minisign.pub")
+        })?;
         Ok(MinisignKey { text: text.into(), key })
     }
 }
@@ -47,7 +48,10 @@ impl Trust {
     pub fn admit(&self, name: &str, content: &Content) -> Result<(), String> {
         match self.pins.get(name) {
             Some(pins) if !pins.contains(&content.digest) => {
-                return Err(format!("its digest {} is not among its pins in [trust.pins]", content.digest));
+                return Err(format!(
+                    "its digest {} is not among its pins in [trust.pins]",
+                    content.digest
+                ));
             }
             None if self.require_pins => {
                 return Err("it has no pin, and [trust] require_pins is set; add its digest to [trust.pins]".into());
@@ -55,8 +59,8 @@ impl Trust {
             Some(_) | None => {}
         }
         match &self.minisign_key {
-            // A built-in component has no file to sign. Without a pin, anyone who can write a manifest could send
-            // messages and secrets elsewhere.
+            // A built-in component has no file to sign. Without a pin, anyone who can write a
+            // manifest could send messages and secrets elsewhere.
             Some(_) if content.is_built_in && self.pins.contains_key(name) => Ok(()),
             Some(_) if content.is_built_in => Err("its component is built in and cannot be signed, and [trust] minisign_key requires a signature; add its digest to [trust.pins]".into()),
             Some(MinisignKey { key, .. }) => check_signatures(key, name, content),
@@ -69,12 +73,19 @@ impl Trust {
 fn check_signatures(key: &PublicKey, name: &str, content: &Content) -> Result<(), String> {
     let signature = content.signature.as_deref();
     let Some(file) = &content.source_file else {
-        return check_signature(key, &format!("{name}.wasm"), "component", &content.component, signature);
+        return check_signature(
+            key,
+            &format!("{name}.wasm"),
+            "component",
+            &content.component,
+            signature,
+        );
     };
     // For a source file, `component` holds its text, and `code` holds the files that it imports.
     check_signature(key, file, "source file", &content.component, signature)?;
     imports::decode(&content.code).iter().try_for_each(|Import { path, text, signature }| {
-        let checked = check_signature(key, path, "source file", text.as_bytes(), signature.as_deref());
+        let checked =
+            check_signature(key, path, "source file", text.as_bytes(), signature.as_deref());
         checked.map_err(|why| format!("its import {path}: {why}"))
     })
 }
@@ -88,13 +99,19 @@ fn check_signature(
 ) -> Result<(), String> {
     let file = format!("{file}.minisig");
     let Some(text) = signature else {
-        return Err(format!("it is not signed, and [trust] minisign_key requires a signature; put {file} beside it"));
+        return Err(format!(
+            "it is not signed, and [trust] minisign_key requires a signature; put {file} beside it"
+        ));
     };
-    let signature = Signature::decode(text).map_err(|error| format!("{file} is not a minisign signature: {error}"))?;
-    // `true` also accepts the legacy signatures of `minisign -l`, which are plain Ed25519 over the whole file.
+    let signature = Signature::decode(text)
+        .map_err(|error| format!("{file} is not a minisign signature: {error}"))?;
+    // `true` also accepts the legacy signatures of `minisign -l`, which are plain Ed25519 over the
+    // whole file.
     match key.verify(bytes, &signature, true) {
         Ok(()) => Ok(()),
-        Err(Error::UnexpectedKeyId) => Err(format!("{file} was signed with a different key than [trust] minisign_key")),
+        Err(Error::UnexpectedKeyId) => {
+            Err(format!("{file} was signed with a different key than [trust] minisign_key"))
+        }
         Err(error) => Err(format!("{file} does not match the {kind_of_file}: {error}")),
     }
 }
@@ -146,7 +163,10 @@ wLMDjy9FLAuxZ3q4NlEvkgtyhrr0gtTu6KC4KBJdITbbOeAi1zBIYo0v4iTgt8jJpIidRJnp94ABQkJA
 
     #[test]
     fn only_signed_components_are_admitted_if_a_key_is_given() {
-        let with_key = |key: &str| Trust { minisign_key: Some(MinisignKey::parse(key).unwrap()), ..Trust::default() };
+        let with_key = |key: &str| Trust {
+            minisign_key: Some(MinisignKey::parse(key).unwrap()),
+            ..Trust::default()
+        };
         let trust = with_key(KEY);
 
         assert_eq!(trust.admit("shop", &content("test", Some(SIGNATURE))), Ok(()));
@@ -154,7 +174,11 @@ wLMDjy9FLAuxZ3q4NlEvkgtyhrr0gtTu6KC4KBJdITbbOeAi1zBIYo0v4iTgt8jJpIidRJnp94ABQkJA
             (&trust, content("test", None), "put shop.wasm.minisig beside it"),
             (&trust, content("test", Some("nonsense")), "is not a minisign signature"),
             (&trust, content("tesT", Some(SIGNATURE)), "does not match the component"),
-            (&with_key(&KEY.replace("RWQf", "RWQA")), content("test", Some(SIGNATURE)), "with a different key"),
+            (
+                &with_key(&KEY.replace("RWQf", "RWQA")),
+                content("test", Some(SIGNATURE)),
+                "with a different key",
+            ),
         ] {
             let error = trust.admit("shop", &content).unwrap_err();
             assert!(error.contains(expected), "{error}");
@@ -163,9 +187,15 @@ wLMDjy9FLAuxZ3q4NlEvkgtyhrr0gtTu6KC4KBJdITbbOeAi1zBIYo0v4iTgt8jJpIidRJnp94ABQkJA
 
     #[test]
     fn a_built_in_component_needs_a_pin_instead_of_a_signature_and_the_pin_covers_its_manifest() {
-        let built_in = |more: &str| Content::new("".into(), Some(format!("component = \"builtin:print\"\n{more}")));
+        let built_in = |more: &str| {
+            Content::new("".into(), Some(format!("component = \"builtin:print\"\n{more}")))
+        };
         let pins = [("print".into(), vec![built_in("").digest])].into();
-        let trust = Trust { pins, require_pins: false, minisign_key: Some(MinisignKey::parse(KEY).unwrap()) };
+        let trust = Trust {
+            pins,
+            require_pins: false,
+            minisign_key: Some(MinisignKey::parse(KEY).unwrap()),
+        };
 
         assert_eq!(trust.admit("print", &built_in("")), Ok(()));
         assert!(trust.admit("print", &built_in("[grants]\nhosts = [\"*\"]")).is_err());
@@ -174,14 +204,21 @@ wLMDjy9FLAuxZ3q4NlEvkgtyhrr0gtTu6KC4KBJdITbbOeAi1zBIYo0v4iTgt8jJpIidRJnp94ABQkJA
 
     #[test]
     fn a_source_file_needs_a_signature_of_its_own_bytes() {
-        let trust = Trust { minisign_key: Some(MinisignKey::parse(KEY).unwrap()), ..Trust::default() };
+        let trust =
+            Trust { minisign_key: Some(MinisignKey::parse(KEY).unwrap()), ..Trust::default() };
         let admit = |text: &'static str, signature: Option<&str>| {
-            trust.admit("shop", &Content::of_source("shop.ts", text.into(), None).signed(signature.map(str::to_owned)))
+            trust.admit(
+                "shop",
+                &Content::of_source("shop.ts", text.into(), None)
+                    .signed(signature.map(str::to_owned)),
+            )
         };
 
         assert_eq!(admit("test", Some(SIGNATURE)), Ok(()));
         assert!(admit("test", None).unwrap_err().contains("put shop.ts.minisig beside it"));
-        assert!(admit("tesT", Some(SIGNATURE)).unwrap_err().contains("does not match the source file"));
+        assert!(
+            admit("tesT", Some(SIGNATURE)).unwrap_err().contains("does not match the source file")
+        );
     }
 
     #[test]

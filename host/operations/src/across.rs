@@ -95,7 +95,11 @@ impl<S: Clone> Across<S> {
                     && let Some(index) = server.waiting.pop_front()
                 {
                     server.running += 1;
-                    queries.push(run_with_timeout(index, work(self.targets[index].handle.clone()), self.patience));
+                    queries.push(run_with_timeout(
+                        index,
+                        work(self.targets[index].handle.clone()),
+                        self.patience,
+                    ));
                 }
             }
             // Then wait for one to finish, which makes room for the next.
@@ -122,7 +126,9 @@ impl<S: Clone> Across<S> {
     fn mark_unavailable(&mut self, failed: BTreeMap<usize, StoreError>) -> Result<(), StoreError> {
         for (index, target) in std::mem::take(&mut self.targets).into_iter().enumerate() {
             match failed.get(&index) {
-                Some(error) => self.unavailable.push(Unavailable { outbox: target.name, error: error.to_string() }),
+                Some(error) => self
+                    .unavailable
+                    .push(Unavailable { outbox: target.name, error: error.to_string() }),
                 None => self.targets.push(target),
             }
         }
@@ -142,13 +148,18 @@ impl<S: Clone> Across<S> {
     }
 
     /// Runs `work` for each outbox, and returns the results sorted by the outbox's name.
-    pub async fn all<T, Work>(&mut self, work: impl Fn(S) -> Work) -> Result<Vec<Target<T>>, StoreError>
+    pub async fn all<T, Work>(
+        &mut self,
+        work: impl Fn(S) -> Work,
+    ) -> Result<Vec<Target<T>>, StoreError>
     where
         Work: Future<Output = Result<T, StoreError>>,
     {
         let mut all = Vec::new();
-        self.each(work, |Target { name, server, .. }, result| all.push(Target { name, server, handle: result }))
-            .await?;
+        self.each(work, |Target { name, server, .. }, result| {
+            all.push(Target { name, server, handle: result })
+        })
+        .await?;
         all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
@@ -185,9 +196,9 @@ async fn run_with_timeout<T>(
     patience: Option<Duration>,
 ) -> (usize, Result<T, StoreError>) {
     let result = match patience {
-        Some(patience) => timeout(patience, work)
-            .await
-            .unwrap_or_else(|_| Err(StoreError::Unavailable(format!("no response within {} s", patience.as_secs())))),
+        Some(patience) => timeout(patience, work).await.unwrap_or_else(|_| {
+            Err(StoreError::Unavailable(format!("no response within {} s", patience.as_secs())))
+        }),
         None => work.await,
     };
     (index, result)
@@ -204,7 +215,11 @@ mod tests {
     /// Outboxes whose handle is how long they take to respond.
     fn outboxes(servers: &[(&str, usize, Duration)]) -> Across<Duration> {
         let targets = servers.iter().flat_map(|&(server, count, handle)| {
-            (0..count).map(move |number| Target { name: format!("{server}{number}"), server: server.into(), handle })
+            (0..count).map(move |number| Target {
+                name: format!("{server}{number}"),
+                server: server.into(),
+                handle,
+            })
         });
         Across { patience: Some(TIMEOUT), ..Across::new(targets.collect(), vec![]) }
     }
@@ -216,7 +231,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_hung_server_does_not_delay_other_servers() {
-        let mut across = outboxes(&[("hung", 1000, TIMEOUT * 100), ("healthy", 1000, Duration::from_millis(1))]);
+        let mut across =
+            outboxes(&[("hung", 1000, TIMEOUT * 100), ("healthy", 1000, Duration::from_millis(1))]);
         let started = Instant::now();
         across.deadline = Some(started + TIMEOUT);
 
@@ -229,7 +245,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn hung_outboxes_do_not_fail_the_other_outboxes_of_their_server() {
-        let mut across = outboxes(&[("a", 3 * PER_SERVER_MAX, TIMEOUT * 100), ("a", 50, Duration::from_secs(1))]);
+        let mut across = outboxes(&[
+            ("a", 3 * PER_SERVER_MAX, TIMEOUT * 100),
+            ("a", 50, Duration::from_secs(1)),
+        ]);
 
         assert_eq!(across.all(respond).await.unwrap().len(), 50);
     }
@@ -252,7 +271,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_query_fails_if_no_outbox_responds() {
-        let error = outboxes(&[("a", 2, TIMEOUT * 2)]).all(respond).await.err().unwrap().to_string();
+        let error =
+            outboxes(&[("a", 2, TIMEOUT * 2)]).all(respond).await.err().unwrap().to_string();
 
         assert!(error.contains("no outbox responds; a0: "), "{error}");
     }

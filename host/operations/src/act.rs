@@ -64,19 +64,30 @@ impl Action {
         let advice = match (self, states) {
             (Action::Redrive, [State::Pending]) => "; use retry-now for pending messages",
             (Action::RetryNow, [State::Dead]) => "; use redrive for dead letters",
-            (Action::Discard, [State::Delivered]) => "; use \"outboxd purge\" to delete delivered messages",
-            (Action::Discard, [State::Processing]) => "; name a message by its ID to discard it while it is in flight",
+            (Action::Discard, [State::Delivered]) => {
+                "; use \"outboxd purge\" to delete delivered messages"
+            }
+            (Action::Discard, [State::Processing]) => {
+                "; name a message by its ID to discard it while it is in flight"
+            }
             _ => "",
         };
-        let list = |states: &[State]| states.iter().map(|state| state.as_str()).collect::<Vec<_>>().join(" or ");
-        format!("{} applies to {} messages, not to {} ones{advice}", self.as_str(), list(self.states()), list(states))
+        let list = |states: &[State]| {
+            states.iter().map(|state| state.as_str()).collect::<Vec<_>>().join(" or ")
+        };
+        format!(
+            "{} applies to {} messages, not to {} ones{advice}",
+            self.as_str(),
+            list(self.states()),
+            list(states)
+        )
     }
 }
 
 /// Converts a rate such as `20/s` to the interval between two messages.
 pub fn spacing(rate: &str) -> Result<Duration, String> {
-    let rate =
-        outboxd_base::toml_reader::parse_rate(rate).ok_or("expected a number and a time, for example 20/s or 30/m")?;
+    let rate = outboxd_base::toml_reader::parse_rate(rate)
+        .ok_or("expected a number and a time, for example 20/s or 30/m")?;
     Ok(Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX))
 }
 
@@ -124,15 +135,20 @@ impl Plan {
         }
     }
 
-    /// Plans an action on the messages that match `terms`. Relative times count back from `at_ms`. The error
-    /// names an invalid term.
+    /// Plans an action on the messages that match `terms`. Relative times count back from `at_ms`.
+    /// The error names an invalid term.
     pub fn of_terms(action: Action, terms: &Terms, at_ms: i64) -> Result<Plan, String> {
         Plan::matching(action, terms, at_ms, &[])
     }
 
     /// Like [`Self::of_terms`], but the terms may also name one of `plugins`.
     #[doc(hidden)]
-    pub fn matching(action: Action, terms: &Terms, at_ms: i64, plugins: &[Routing]) -> Result<Plan, String> {
+    pub fn matching(
+        action: Action,
+        terms: &Terms,
+        at_ms: i64,
+        plugins: &[Routing],
+    ) -> Result<Plan, String> {
         let filter = terms.filter_at(at_ms, plugins)?;
         let wrong_state_error = action.wrong_state_error(&filter.query.search.states);
         // A discard includes dead letters only if the filter asks for them.
@@ -141,7 +157,8 @@ impl Plan {
             Action::Discard if !may_ask_for_dead => &[State::Pending, State::Held][..],
             _ => action.states(),
         };
-        let Filter { mut query, mut recipients, in_doubt } = filter.within(states).ok_or(wrong_state_error)?;
+        let Filter { mut query, mut recipients, in_doubt } =
+            filter.within(states).ok_or(wrong_state_error)?;
         // An *event* is a message as it was published, and a *recipient* is a plugin or customer
         // that gets a copy of it. A discard includes the copies only if the filter names a
         // recipient. Otherwise, commands written for a released version would discard more now.
@@ -202,10 +219,19 @@ impl Plan {
 
     /// Returns the copies that `selected` leaves out, and that [`Self::with_recipients`] would add.
     #[doc(hidden)]
-    pub async fn left_out(&self, store: &dyn OutboxAdmin, selected: &Selected) -> Result<LeftOut, StoreError> {
-        // An operator who names messages by ID, topic or key may mean events, including their copies.
+    pub async fn left_out(
+        &self,
+        store: &dyn OutboxAdmin,
+        selected: &Selected,
+    ) -> Result<LeftOut, StoreError> {
+        // An operator who names messages by ID, topic or key may mean events, including their
+        // copies.
         let may_name_events = match self.query() {
-            Some(query) => query.id.is_some() || !query.search.topics.is_empty() || !query.search.keys.is_empty(),
+            Some(query) => {
+                query.id.is_some()
+                    || !query.search.topics.is_empty()
+                    || !query.search.keys.is_empty()
+            }
             None => true,
         };
         // If the selection stopped at its limit, that may be why a copy is missing.
@@ -227,7 +253,13 @@ impl Plan {
         let ids = match &self.scope {
             Scope::Ids(ids) => ids.clone(),
             Scope::Matching(filter) => {
-                find::all_of(store, &Filter { in_doubt: true, ..Filter::clone(filter) }, None, usize::MAX).await?
+                find::all_of(
+                    store,
+                    &Filter { in_doubt: true, ..Filter::clone(filter) },
+                    None,
+                    usize::MAX,
+                )
+                .await?
             }
         };
         Ok(self.in_doubt_among(store, ids).await?.len() as u64)
@@ -251,7 +283,9 @@ impl Plan {
         for ids in ids.chunks(BATCH as usize) {
             let messages = store.listed(ids, Extent::CAUSES).await?;
             let doubtful = messages.into_iter().filter(|message| is_in_doubt(&message.summary));
-            found.extend(doubtful.filter_map(|message| message.summary.id.parse().ok().map(MessageId)));
+            found.extend(
+                doubtful.filter_map(|message| message.summary.id.parse().ok().map(MessageId)),
+            );
         }
         Ok(found)
     }
@@ -266,9 +300,12 @@ impl Plan {
         if self.skips_in_doubt() {
             // Every message in doubt has this reason, but so do some other dead letters. The
             // messages that have it must be loaded to tell them apart.
-            let maybe_in_doubt =
-                statuses.iter().filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
-            let skipped = self.in_doubt_among(store, maybe_in_doubt.map(|status| status.id).collect()).await?;
+            let maybe_in_doubt = statuses
+                .iter()
+                .filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
+            let skipped = self
+                .in_doubt_among(store, maybe_in_doubt.map(|status| status.id).collect())
+                .await?;
             statuses.retain(|status| !skipped.contains(&status.id));
         }
         Ok(statuses)
@@ -294,12 +331,18 @@ impl Plan {
             Action::Redrive => format!("redrive {}", count("dead letter")),
             Action::StopRedrive => format!("stop the redrive of {}", count("message")),
             Action::RetryNow => format!("retry {} now", count("pending message")),
-            Action::Discard => format!("discard {}", count(if are_dead { "dead letter" } else { "message" })),
+            Action::Discard => {
+                format!("discard {}", count(if are_dead { "dead letter" } else { "message" }))
+            }
         }
     }
 
     /// Finds the oldest `limit` messages that the action applies to, and changes nothing.
-    pub async fn select(&self, store: &dyn OutboxAdmin, limit: usize) -> Result<Selected, StoreError> {
+    pub async fn select(
+        &self,
+        store: &dyn OutboxAdmin,
+        limit: usize,
+    ) -> Result<Selected, StoreError> {
         let is_limited = limit < usize::MAX;
         match (self.action, &self.scope) {
             (Action::Redrive, Scope::Matching(filter)) if is_limited => {
@@ -309,8 +352,8 @@ impl Plan {
         }
     }
 
-    /// Selects by time of death instead of by ID. A redriven message that dies again then goes to the back, so that
-    /// repeating a limited redrive reaches every dead letter.
+    /// Selects by time of death instead of by ID. A redriven message that dies again then goes to
+    /// the back, so that repeating a limited redrive reaches every dead letter.
     async fn select_earliest_deaths(
         &self,
         store: &dyn OutboxAdmin,
@@ -336,7 +379,10 @@ impl Plan {
             // can stop once enough messages died before the last scanned one was published.
             let time_in_last_id = ids.last().and_then(|id| id.0.get_timestamp());
             let scanned_until_ms = time_in_last_id.map(|time| time.to_unix().0 as i64 * 1000);
-            if earliest.get(limit).is_some_and(|latest_kept| latest_kept.dead_at_ms < scanned_until_ms) {
+            if earliest
+                .get(limit)
+                .is_some_and(|latest_kept| latest_kept.dead_at_ms < scanned_until_ms)
+            {
                 break;
             }
         }
@@ -347,13 +393,21 @@ impl Plan {
         Ok(selected)
     }
 
-    /// Narrows a selection that the operator was shown to the messages that the action still applies to.
-    pub async fn reselect(&self, store: &dyn OutboxAdmin, shown: &Selected) -> Result<Selected, StoreError> {
-        Ok(Selected { more: shown.more, ..self.select_among(store, Some(&shown.ids), usize::MAX).await? })
+    /// Narrows a selection that the operator was shown to the messages that the action still
+    /// applies to.
+    pub async fn reselect(
+        &self,
+        store: &dyn OutboxAdmin,
+        shown: &Selected,
+    ) -> Result<Selected, StoreError> {
+        Ok(Selected {
+            more: shown.more,
+            ..self.select_among(store, Some(&shown.ids), usize::MAX).await?
+        })
     }
 
-    /// Selects at most `limit` messages in the order of their IDs. If `candidates` is given, only those
-    /// IDs, which must be sorted, are considered.
+    /// Selects at most `limit` messages in the order of their IDs. If `candidates` is given, only
+    /// those IDs, which must be sorted, are considered.
     async fn select_among(
         &self,
         store: &dyn OutboxAdmin,
@@ -363,8 +417,11 @@ impl Plan {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
         match &self.scope {
             Scope::Ids(ids) => {
-                let ids =
-                    if self.action == Action::StopRedrive { redriven_among(store, ids).await? } else { ids.clone() };
+                let ids = if self.action == Action::StopRedrive {
+                    redriven_among(store, ids).await?
+                } else {
+                    ids.clone()
+                };
                 self.add_all_applicable(store, &mut selected, ids, candidates, limit).await?;
             }
             Scope::Matching(filter) => {
@@ -413,13 +470,16 @@ impl Plan {
             Action::Redrive => status.state == State::Dead,
             // Stopping makes a message a dead letter again. At the head of an ordered key's queue,
             // that would block the key, so such a message is left alone.
-            Action::StopRedrive => status.state == State::Pending && !status.is_head && !status.may_become_head,
+            Action::StopRedrive => {
+                status.state == State::Pending && !status.is_head && !status.may_become_head
+            }
             Action::RetryNow => status.state == State::Pending,
             Action::Discard => status.state != State::Delivered && !status.is_discarded(),
         };
         let is_expired = self.action == Action::Redrive && status.is_expired;
         // Without the reason of a failure, a message isn't waiting for a retry, but for its delay.
-        let is_scheduled = self.action == Action::RetryNow && !status.is_due && status.reason.is_none();
+        let is_scheduled =
+            self.action == Action::RetryNow && !status.is_due && status.reason.is_none();
         if !applies || selected.more {
             return;
         }
@@ -434,7 +494,8 @@ impl Plan {
         }
     }
 
-    /// Changes the selected messages in batches, and writes the audit log. `progress` gets the total after each batch.
+    /// Changes the selected messages in batches, and writes the audit log. `progress` gets the
+    /// total after each batch.
     pub async fn carry_out(
         &self,
         store: &dyn OutboxAdmin,
@@ -451,21 +512,31 @@ impl Plan {
         // A message may have changed its state since it was selected. If the filter no longer
         // matches that state, the message must stay unchanged.
         let selection = match self.query() {
-            Some(query) => Selection::InStates { ids: selected.ids.clone(), states: query.search.states.clone() },
+            Some(query) => Selection::InStates {
+                ids: selected.ids.clone(),
+                states: query.search.states.clone(),
+            },
             None => Selection::Ids(selected.ids.clone()),
         };
         let no_limit = u64::MAX;
         // `changes` writes an entry to the audit log, and only then awaits the work.
         let work = bulk::change(store, change, &selection, no_limit, progress);
-        let done = person.changes(store, self.action.as_str(), &self.audit_description, work).await?;
+        let done =
+            person.changes(store, self.action.as_str(), &self.audit_description, work).await?;
         Ok(Done { more: selected.more, ..done })
     }
 }
 
 /// Returns the messages among `ids` that were redriven, and have had no attempt since.
-async fn redriven_among(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+async fn redriven_among(
+    store: &dyn OutboxAdmin,
+    ids: &[MessageId],
+) -> Result<Vec<MessageId>, StoreError> {
     let messages = store.listed(ids, Extent::CAUSES).await?;
-    let redriven: HashSet<&str> =
-        messages.iter().filter(|message| message.is_redriven()).map(|message| message.summary.id.as_str()).collect();
+    let redriven: HashSet<&str> = messages
+        .iter()
+        .filter(|message| message.is_redriven())
+        .map(|message| message.summary.id.as_str())
+        .collect();
     Ok(ids.iter().copied().filter(|id| redriven.contains(id.to_string().as_str())).collect())
 }

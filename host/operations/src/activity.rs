@@ -29,7 +29,10 @@ impl Curves {
     fn merge(&mut self, other: &Curves) {
         add_up(&mut self.delivered, &other.delivered);
         add_up(&mut self.failed, &other.failed);
-        self.waited_ms.iter_mut().zip(&other.waited_ms).for_each(|(longest, ms)| *longest = (*longest).max(*ms));
+        self.waited_ms
+            .iter_mut()
+            .zip(&other.waited_ms)
+            .for_each(|(longest, ms)| *longest = (*longest).max(*ms));
     }
 }
 
@@ -44,7 +47,8 @@ pub struct Activity {
     /// The start of the first slot. Milliseconds since the epoch.
     pub since_ms: i64,
     pub slot_ms: i64,
-    /// The numbers cover all relays. If false, they are this relay's, because the database has none.
+    /// The numbers cover all relays. If false, they are this relay's, because the database has
+    /// none.
     pub is_of_fleet: bool,
     /// The oldest slots are incomplete, because there are too many topics and causes.
     pub is_cut: bool,
@@ -57,10 +61,16 @@ pub struct Activity {
 impl Activity {
     /// Sums the rollups of `topics`, or of all topics if that list is empty. `is_of_fleet` says
     /// whether the rollups cover all relays.
-    pub fn new(tallies: &Tallies, period: Period, topics: &[String], is_of_fleet: bool) -> Activity {
+    pub fn new(
+        tallies: &Tallies,
+        period: Period,
+        topics: &[String],
+        is_of_fleet: bool,
+    ) -> Activity {
         let first_slot = tallies.slot_now + 1 - period.slots();
         let zeros = vec![0; period.slots() as usize];
-        let empty_curves = || Curves { delivered: zeros.clone(), failed: zeros.clone(), waited_ms: zeros.clone() };
+        let empty_curves =
+            || Curves { delivered: zeros.clone(), failed: zeros.clone(), waited_ms: zeros.clone() };
         let mut activity = Activity {
             since_ms: first_slot * period.slot_ms(),
             slot_ms: period.slot_ms(),
@@ -70,16 +80,26 @@ impl Activity {
             topics: BTreeMap::new(),
             causes: BTreeMap::new(),
         };
-        for (slot, tally) in tallies.rows.iter().filter(|(_, tally)| topics.is_empty() || topics.contains(&tally.topic))
+        for (slot, tally) in tallies
+            .rows
+            .iter()
+            .filter(|(_, tally)| topics.is_empty() || topics.contains(&tally.topic))
         {
             // A slot can be in the future if the database's clock was set back.
-            let Some(index) = usize::try_from(slot - first_slot).ok().filter(|index| *index < zeros.len()) else {
+            let Some(index) =
+                usize::try_from(slot - first_slot).ok().filter(|index| *index < zeros.len())
+            else {
                 continue;
             };
             activity.total.add(index, tally);
-            activity.topics.entry(tally.topic.clone()).or_insert_with(empty_curves).add(index, tally);
+            activity
+                .topics
+                .entry(tally.topic.clone())
+                .or_insert_with(empty_curves)
+                .add(index, tally);
             if tally.failed > 0 {
-                activity.causes.entry(tally.cause.clone()).or_insert_with(|| zeros.clone())[index] += tally.failed;
+                activity.causes.entry(tally.cause.clone()).or_insert_with(|| zeros.clone())
+                    [index] += tally.failed;
             }
         }
         activity
@@ -87,7 +107,12 @@ impl Activity {
 
     /// Returns a period that ends now and has no activity, as the starting value for [`Self::add`].
     pub fn empty(period: Period) -> Activity {
-        Activity::new(&Tallies { slot_now: now_ms() / period.slot_ms(), rows: vec![] }, period, &[], true)
+        Activity::new(
+            &Tallies { slot_now: now_ms() / period.slot_ms(), rows: vec![] },
+            period,
+            &[],
+            true,
+        )
     }
 
     /// Adds the activity of another outbox. Slots are matched by their position and not by their

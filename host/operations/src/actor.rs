@@ -76,9 +76,12 @@ impl Person {
             Ok(Done { changed, .. }) | Err(ChangeError { changed, .. }) => *changed,
         };
         entry.changed = i64::try_from(changed).ok();
-        let summary = format!("{action} of {} by {} ({via}): {changed} changed", entry.what, entry.who);
+        let summary =
+            format!("{action} of {} by {} ({via}): {changed} changed", entry.what, entry.who);
         match store.keep(&entry).await {
-            Err(error) => warn!("{summary}; the change was made, but is missing from the audit log: {error}"),
+            Err(error) => {
+                warn!("{summary}; the change was made, but is missing from the audit log: {error}")
+            }
             // A command prints its own result.
             Ok(()) if self.via == Via::Command => {}
             Ok(()) => info!("{summary}"),
@@ -100,7 +103,10 @@ impl Person {
             Switch::Skip(key) => ("skip", Some(key), store.skip_key(topic, key)),
             Switch::ResumeKey(key) => ("resume-key", Some(key), store.resume_key(topic, key)),
         };
-        let what = format!("topic {topic:?}{}", key.map(|key| format!(", key {key:?}")).unwrap_or_default());
+        let what = format!(
+            "topic {topic:?}{}",
+            key.map(|key| format!(", key {key:?}")).unwrap_or_default()
+        );
         let done = self.changes(store, action, &what, async { Ok(change.await?.into()) }).await;
         let done = done.map_err(|failure| failure.error)?;
         Ok(if done.changed > 0 { Changed::Yes } else { Changed::No })

@@ -50,8 +50,8 @@ const VALUE_BYTES_MIN: usize = 4;
 pub struct Redaction {
     /// Names of fields at any depth, and of headers. `key` is also the message's key.
     pub fields: Vec<String>,
-    /// Also redacts fields with the usual names of credentials and personal data, email addresses, configured secrets
-    /// and credentials in URLs.
+    /// Also redacts fields with the usual names of credentials and personal data, email addresses,
+    /// configured secrets and credentials in URLs.
     pub usual: bool,
 }
 
@@ -63,19 +63,25 @@ struct Redacted {
 }
 
 impl Redaction {
-    /// Redacts the fields, then their values wherever else they appear, and returns the fields' names. A named field
-    /// that does not exist is an error: it is probably misspelt, and its value would stay in the file.
+    /// Redacts the fields, then their values wherever else they appear, and returns the fields'
+    /// names. A named field that does not exist is an error: it is probably misspelt, and its value
+    /// would stay in the file.
     pub(super) fn apply(&self, parts: &mut [&mut ExactJson]) -> Result<BTreeSet<String>, String> {
         let mut redacted = Redacted::default();
         // A string outside any field is reported under the name `payload`.
         parts.iter_mut().for_each(|part| self.redact_fields("payload", part, &mut redacted));
-        let was_found = |field: &&String| redacted.names.iter().any(|name| name.eq_ignore_ascii_case(field));
+        let was_found =
+            |field: &&String| redacted.names.iter().any(|name| name.eq_ignore_ascii_case(field));
         if let Some(field) = self.fields.iter().find(|field| !was_found(field)) {
             return Err(format!("it has no field or header {field:?} to redact"));
         }
         self.redact_values_elsewhere(parts, &redacted);
         // The name of a field can itself be an email address, which must not be reported.
-        Ok(redacted.names.into_iter().map(|name| if is_email(&name) { REDACTED_EMAIL.into() } else { name }).collect())
+        Ok(redacted
+            .names
+            .into_iter()
+            .map(|name| if is_email(&name) { REDACTED_EMAIL.into() } else { name })
+            .collect())
     }
 
     /// The first pass: redacts the sensitive fields in `value`, at any depth. `name` is the name of
@@ -90,13 +96,17 @@ impl Redaction {
                     }
                 }
             }
-            ExactJson::Array(items) => items.iter_mut().for_each(|item| self.redact_fields(name, item, redacted)),
+            ExactJson::Array(items) => {
+                items.iter_mut().for_each(|item| self.redact_fields(name, item, redacted))
+            }
             ExactJson::String(text) => {
-                let is_json = edit_nested_json(text, &mut |json| self.redact_fields(name, json, redacted));
+                let is_json =
+                    edit_nested_json(text, &mut |json| self.redact_fields(name, json, redacted));
                 if is_json || !self.usual {
                     return;
                 }
-                // In plain text, redact configured secrets, credentials in URLs, and email addresses.
+                // In plain text, redact configured secrets, credentials in URLs, and email
+                // addresses.
                 let masked = redact::text_with_urls(text).replace(redact::MASK, REDACTED);
                 if masked != *text {
                     redacted.names.insert(name.into());
@@ -112,13 +122,15 @@ impl Redaction {
 
     /// The second pass: replaces the values that the first pass has found, wherever else they are.
     fn redact_values_elsewhere(&self, parts: &mut [&mut ExactJson], redacted: &Redacted) {
-        let mut values: Vec<&String> = redacted.values.iter().filter(|text| text.len() >= VALUE_BYTES_MIN).collect();
+        let mut values: Vec<&String> =
+            redacted.values.iter().filter(|text| text.len() >= VALUE_BYTES_MIN).collect();
         // Skip a value such as `example`, because replacing it would damage the replacement text.
         values.retain(|value| !REDACTED_EMAIL.contains(*value));
         // Longest first, because one value may contain another.
         values.sort_by_key(|text| Reverse(text.len()));
-        let redact_text =
-            |text: &str| values.iter().fold(text.to_owned(), |text, value| text.replace(*value, REDACTED));
+        let redact_text = |text: &str| {
+            values.iter().fold(text.to_owned(), |text, value| text.replace(*value, REDACTED))
+        };
         // A value can also be the name of a field, as in a map by email address. But a field such
         // as `password`, whose value was redacted, keeps its name.
         let redact_name = |name: &str| {
@@ -140,8 +152,8 @@ impl Redaction {
     fn is_sensitive(&self, name: &str) -> bool {
         let normalized = name.to_lowercase().replace(['-', '_'], "");
         let is_listed = self.fields.iter().any(|field| field.eq_ignore_ascii_case(name));
-        let has_usual_name =
-            outboxd_core::is_credential_name(name) || SENSITIVE_WORDS.iter().any(|word| normalized.contains(word));
+        let has_usual_name = outboxd_core::is_credential_name(name)
+            || SENSITIVE_WORDS.iter().any(|word| normalized.contains(word));
         is_listed || (self.usual && has_usual_name)
     }
 }
@@ -169,10 +181,12 @@ impl Redacted {
 /// does not count.
 fn is_email(word: &str) -> bool {
     let is_of_url = |user: &str| user.contains("://") && user.ends_with(REDACTED);
-    word.split_once('@').is_some_and(|(user, host)| !user.is_empty() && !is_of_url(user) && host.contains('.'))
+    word.split_once('@')
+        .is_some_and(|(user, host)| !user.is_empty() && !is_of_url(user) && host.contains('.'))
 }
 
-/// Applies `change` to the JSON object or array that a string contains. Returns false if it contains none.
+/// Applies `change` to the JSON object or array that a string contains. Returns false if it
+/// contains none.
 fn edit_nested_json(text: &mut String, change: &mut dyn FnMut(&mut ExactJson)) -> bool {
     let mut json = ExactJson::structured(text);
     if matches!(json, ExactJson::String(_)) {
@@ -195,11 +209,16 @@ fn rename_fields(value: &mut ExactJson, rename: &dyn Fn(&str) -> String) {
             for (index, (name, mut value)) in std::mem::take(fields).into_iter().enumerate() {
                 rename_fields(&mut value, rename);
                 let name = rename(&name);
-                fields.insert(if fields.contains_key(&name) { format!("{index}-{name}") } else { name }, value);
+                fields.insert(
+                    if fields.contains_key(&name) { format!("{index}-{name}") } else { name },
+                    value,
+                );
             }
         }
         ExactJson::Array(items) => items.iter_mut().for_each(|item| rename_fields(item, rename)),
-        ExactJson::String(text) => _ = edit_nested_json(text, &mut |json| rename_fields(json, rename)),
+        ExactJson::String(text) => {
+            _ = edit_nested_json(text, &mut |json| rename_fields(json, rename))
+        }
         _ => {}
     }
 }

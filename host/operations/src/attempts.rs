@@ -57,8 +57,12 @@ impl FullStory {
     /// Says in one phrase how the message ended, or what it is waiting for.
     pub fn headline(&self) -> String {
         match &self.recipients {
-            Some(recipients) if recipients.total() == 0 => "routed, but nobody subscribes to it".into(),
-            Some(recipients) => format!("routed to {}", counted(recipients.total() as u64, "recipient")),
+            Some(recipients) if recipients.total() == 0 => {
+                "routed, but nobody subscribes to it".into()
+            }
+            Some(recipients) => {
+                format!("routed to {}", counted(recipients.total() as u64, "recipient"))
+            }
             None => self.story.headline(),
         }
     }
@@ -99,7 +103,8 @@ pub struct RecordedExchange {
     pub content_cut: bool,
 }
 
-/// Headers and the body, before the host added secrets, credentials, and an endpoint's headers and signature.
+/// Headers and the body, before the host added secrets, credentials, and an endpoint's headers and
+/// signature.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct RecordedContent {
     /// The key of a broker message.
@@ -132,9 +137,9 @@ pub(super) async fn history_details(
     };
     let is_for_endpoint = CopyTopic::is_for_endpoints(&message.summary.topic);
     let details = |entry: &HistoryEntry| {
-        let index = stored
-            .iter()
-            .position(|candidate| (candidate.entry.at_ms, candidate.entry.attempt) == (entry.at_ms, entry.attempt));
+        let index = stored.iter().position(|candidate| {
+            (candidate.entry.at_ms, candidate.entry.attempt) == (entry.at_ms, entry.attempt)
+        });
         let mut details = index.map(|index| stored.remove(index)).unwrap_or_default();
         // A stored transcript leaves out the status and the response that its entry already has.
         details.transcript.expand(entry.http_status, entry.response.as_deref(), is_for_endpoint);
@@ -150,7 +155,8 @@ impl AttemptRecord {
         id: MessageId,
         message: &MessageDetail,
     ) -> Result<Vec<AttemptRecord>, StoreError> {
-        let payload = message.binary_payload().or_else(|| message.payload.clone().map(String::into_bytes));
+        let payload =
+            message.binary_payload().or_else(|| message.payload.clone().map(String::into_bytes));
         let record = |details: EntryDetails| AttemptRecord {
             log: details.log,
             was_routed: details.copies.is_some(),
@@ -162,8 +168,10 @@ impl AttemptRecord {
     /// Converts a transcript. `payload` is the message's current payload, or `None` if it is too
     /// large to show. `payload_bytes` is its size in either case.
     pub fn of(transcript: Transcript, payload: Option<&[u8]>, payload_bytes: u64) -> AttemptRecord {
-        let exchanges =
-            transcript.exchanges.into_iter().map(|exchange| RecordedExchange::of(exchange, payload, payload_bytes));
+        let exchanges = transcript
+            .exchanges
+            .into_iter()
+            .map(|exchange| RecordedExchange::of(exchange, payload, payload_bytes));
         AttemptRecord {
             exchanges: exchanges.collect(),
             exchanges_omitted: transcript.exchanges_omitted,
@@ -179,8 +187,9 @@ impl AttemptRecord {
 
     /// Describes the exchanges that were not recorded, if there are any.
     pub fn describe_omitted(&self) -> Option<String> {
-        (self.exchanges_omitted > 0)
-            .then(|| format!("{} before the last one", counted(self.exchanges_omitted as u64, "exchange")))
+        (self.exchanges_omitted > 0).then(|| {
+            format!("{} before the last one", counted(self.exchanges_omitted as u64, "exchange"))
+        })
     }
 
     /// Returns the details of an exchange. `index` counts only the exchanges of this
@@ -205,8 +214,10 @@ impl RecordedExchange {
         let content = exchange.content.map(|content| {
             // A body that equalled the payload is stored only as a checksum. Show the payload in
             // its place, unless a repair has changed the payload since.
-            let matches_current_payload =
-                |sum| content.body_bytes == payload_bytes && payload.is_none_or(|payload| checksum(payload) == sum);
+            let matches_current_payload = |sum| {
+                content.body_bytes == payload_bytes
+                    && payload.is_none_or(|payload| checksum(payload) == sum)
+            };
             let payload_checksum = content.payload;
             let body_is_payload = payload_checksum.is_some_and(matches_current_payload);
             let was_repaired = payload_checksum.is_some() && !body_is_payload;
@@ -214,7 +225,8 @@ impl RecordedExchange {
                 Some(payload) if body_is_payload => str::from_utf8(payload).ok(),
                 _ => None,
             };
-            let redacted_payload = payload_text.map(|text| outboxd_base::redact::sent_payload(text).into_owned());
+            let redacted_payload =
+                payload_text.map(|text| outboxd_base::redact::sent_payload(text).into_owned());
             RecordedContent {
                 body: content.body.or(redacted_payload),
                 body_bytes: content.body_bytes,
@@ -231,7 +243,9 @@ impl RecordedExchange {
             broker: exchange.broker,
             took_ms: exchange.ms,
             http_status: exchange.status,
-            error: exchange.failure.map(|failure| if failure.error.is_empty() { failure.kind } else { failure.error }),
+            error: exchange
+                .failure
+                .map(|failure| if failure.error.is_empty() { failure.kind } else { failure.error }),
             response: exchange.response,
             response_cut: exchange.cut,
             content,
@@ -245,14 +259,19 @@ impl RecordedExchange {
     }
 
     pub fn target(&self) -> String {
-        self.broker.as_ref().map_or(self.destination.clone(), |broker| format!("{broker} {}", self.destination))
+        self.broker
+            .as_ref()
+            .map_or(self.destination.clone(), |broker| format!("{broker} {}", self.destination))
     }
 
     /// Returns the error or the HTTP status. A success without a status is `confirmed` for a send,
     /// and `allowed` for a TCP connection.
     pub fn result(&self) -> String {
         let without_status = if self.broker.is_some() { "confirmed" } else { "allowed" };
-        self.error.clone().or(self.http_status.map(|status| status.to_string())).unwrap_or(without_status.into())
+        self.error
+            .clone()
+            .or(self.http_status.map(|status| status.to_string()))
+            .unwrap_or(without_status.into())
     }
 
     pub fn has_failed(&self) -> bool {
@@ -262,7 +281,8 @@ impl RecordedExchange {
     /// The parts that were recorded, each with its name.
     pub fn details(&self) -> Vec<(&'static str, String)> {
         let lines = |headers: &BTreeMap<String, String>| {
-            Vec::from_iter(headers.iter().map(|(name, value)| format!("{name}: {value}"))).join("\n")
+            Vec::from_iter(headers.iter().map(|(name, value)| format!("{name}: {value}")))
+                .join("\n")
         };
         let mut details = Vec::new();
         if let Some(content) = &self.content {
@@ -277,7 +297,8 @@ impl RecordedExchange {
         if self.content_cut {
             details.push(("body", NOT_KEPT.into()));
         }
-        details.push(("response", with_truncation_note(self.response.as_deref(), self.response_cut)));
+        details
+            .push(("response", with_truncation_note(self.response.as_deref(), self.response_cut)));
         details.retain(|(_, text)| !text.is_empty());
         details
     }

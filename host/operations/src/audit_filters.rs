@@ -20,7 +20,8 @@ const CONTAINED_CHARS_MIN: usize = 4;
 /// Decides which filters an erasure removes.
 #[derive(Default)]
 pub(super) struct AuditFilters {
-    /// The keys, tenants and header values that name the person, unescaped like the values of filters.
+    /// The keys, tenants and header values that name the person, unescaped like the values of
+    /// filters.
     names: BTreeSet<String>,
     /// The [`normalized`] texts that operators have searched for, and that no erased message has
     /// contained so far. The ones that remain at the end are unrelated to the erasure.
@@ -29,8 +30,10 @@ pub(super) struct AuditFilters {
 
 impl AuditFilters {
     pub fn of<'a>(descriptions: impl Iterator<Item = &'a str>) -> AuditFilters {
-        let unmatched_searches =
-            descriptions.flat_map(parse_filters).filter_map(|filter| filter.searched_text()).collect();
+        let unmatched_searches = descriptions
+            .flat_map(parse_filters)
+            .filter_map(|filter| filter.searched_text())
+            .collect();
         AuditFilters { names: BTreeSet::new(), unmatched_searches }
     }
 
@@ -53,9 +56,10 @@ impl AuditFilters {
     /// Returns the description with its erased values replaced, or `None` if it has none.
     pub fn rewrite(&self, description: &str) -> Option<String> {
         let erased = parse_filters(description).into_iter().filter(|filter| self.is_erased(filter));
-        let rewritten = erased.fold(description.to_owned(), |text, LoggedFilter { kind, quoted, .. }| {
-            text.replace(&format!("{kind} {quoted}"), &format!("{kind} (erased)"))
-        });
+        let rewritten =
+            erased.fold(description.to_owned(), |text, LoggedFilter { kind, quoted, .. }| {
+                text.replace(&format!("{kind} {quoted}"), &format!("{kind} (erased)"))
+            });
         (rewritten != description).then_some(rewritten)
     }
 
@@ -70,7 +74,8 @@ impl AuditFilters {
         let is_in_erased_message = !self.unmatched_searches.contains(&text);
         // A search that contains a name is erased even if no erased message matches it, because
         // retention may already have deleted the message that it found.
-        let is_in_search = |name: String| name.chars().count() >= CONTAINED_CHARS_MIN && text.contains(&name);
+        let is_in_search =
+            |name: String| name.chars().count() >= CONTAINED_CHARS_MIN && text.contains(&name);
         is_in_erased_message || self.names.iter().map(|name| normalized(name)).any(is_in_search)
     }
 }
@@ -93,7 +98,11 @@ impl LoggedFilter<'_> {
 
     /// The value, without the name of a header.
     fn bare_value(&self) -> &str {
-        if self.kind == "header" { self.value.split_once('=').unwrap_or_default().1 } else { &self.value }
+        if self.kind == "header" {
+            self.value.split_once('=').unwrap_or_default().1
+        } else {
+            &self.value
+        }
     }
 
     /// Returns the normalized text that a message must contain to match this filter, or `None` if
@@ -101,10 +110,14 @@ impl LoggedFilter<'_> {
     fn searched_text(&self) -> Option<String> {
         let text = match self.kind {
             // A search in one field of the payload is reduced to the value that it looks for.
-            "text" => FieldSearch::parse(&self.value).map_or(self.value.clone(), |field| field.value),
+            "text" => {
+                FieldSearch::parse(&self.value).map_or(self.value.clone(), |field| field.value)
+            }
             // A cause is `REASON: ERROR`, with a `#` for each masked value. Take the longest part
             // of the error that is not masked.
-            "cause" => self.value.split_once(": ")?.1.split('#').max_by_key(|part| part.len())?.into(),
+            "cause" => {
+                self.value.split_once(": ")?.1.split('#').max_by_key(|part| part.len())?.into()
+            }
             "header" => self.bare_value().into(),
             // The start of a key can't equal a name, so it is treated as a search.
             "key" if self.is_truncated => self.value.clone(),
@@ -152,7 +165,11 @@ fn closing_quote(quoted: &str) -> Option<usize> {
 
 /// Removes what a search ignores: case, JSON escapes and spacing.
 fn normalized(text: &str) -> String {
-    unescaped(text).chars().filter(|char| !char.is_whitespace()).flat_map(char::to_lowercase).collect()
+    unescaped(text)
+        .chars()
+        .filter(|char| !char.is_whitespace())
+        .flat_map(char::to_lowercase)
+        .collect()
 }
 
 #[cfg(test)]
@@ -170,10 +187,14 @@ mod tests {
 
     #[test]
     fn a_key_is_erased_however_it_was_quoted() {
-        for key in ["ann", "7", "สมศักดิ์", "Zoe\u{308}", "a \"b\" \\ \n\u{a0}\u{e0041}😀"] {
+        for key in ["ann", "7", "สมศักดิ์", "Zoe\u{308}", "a \"b\" \\ \n\u{a0}\u{e0041}😀"]
+        {
             let description = format!("topic \"ann\", key {key:?}, key \"bob\"");
 
-            assert_eq!(after_erasure(&description, key, ""), "topic \"ann\", key (erased), key \"bob\"");
+            assert_eq!(
+                after_erasure(&description, key, ""),
+                "topic \"ann\", key (erased), key \"bob\""
+            );
         }
     }
 
@@ -200,6 +221,9 @@ mod tests {
 
     #[test]
     fn a_key_is_erased_from_a_truncated_description() {
-        assert_eq!(after_erasure("key \"bob\", key \"erika.mu…", "erika.muster", ""), "key \"bob\", key (erased)");
+        assert_eq!(
+            after_erasure("key \"bob\", key \"erika.mu…", "erika.muster", ""),
+            "key \"bob\", key (erased)"
+        );
     }
 }

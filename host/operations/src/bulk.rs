@@ -54,7 +54,11 @@ impl From<StoreError> for ChangeError {
 }
 
 fn progress_prefix(changed: &u64) -> String {
-    if *changed == 0 { String::new() } else { format!("{changed} messages were changed before an error: ") }
+    if *changed == 0 {
+        String::new()
+    } else {
+        format!("{changed} messages were changed before an error: ")
+    }
 }
 
 /// Changes the first `limit` selected messages. `progress` gets the total after each batch.

@@ -41,7 +41,8 @@ pub struct Group {
     pub example: Option<String>,
     /// The start of that message's error.
     pub error: Option<String>,
-    /// The dead and waiting messages of each outbox with this cause. Present if several outboxes were asked.
+    /// The dead and waiting messages of each outbox with this cause. Present if several outboxes
+    /// were asked.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outboxes: BTreeMap<String, u64>,
 }
@@ -49,7 +50,11 @@ pub struct Group {
 impl Group {
     /// Writes `36 times since 02:14 UTC`.
     pub fn how_often(&self) -> Option<String> {
-        Some(format!("{} since {} UTC", counted(self.attempts, "time"), times::minute(self.since_ms?)))
+        Some(format!(
+            "{} since {} UTC",
+            counted(self.attempts, "time"),
+            times::minute(self.since_ms?)
+        ))
     }
 }
 
@@ -62,13 +67,21 @@ pub struct Causes {
 }
 
 /// Groups the newest failed messages of `topics`, or of all topics if that list is empty.
-pub async fn causes(store: &dyn OutboxAdmin, activity: &Activity, topics: &[String]) -> Result<Causes, StoreError> {
+pub async fn causes(
+    store: &dyn OutboxAdmin,
+    activity: &Activity,
+    topics: &[String],
+) -> Result<Causes, StoreError> {
     causes_of(store, activity, &Search { topics: topics.into(), ..Search::default() }.into()).await
 }
 
 /// Like [`causes`], for the topics and the plugins of a filter.
 #[doc(hidden)]
-pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Filter) -> Result<Causes, StoreError> {
+pub async fn causes_of(
+    store: &dyn OutboxAdmin,
+    activity: &Activity,
+    filter: &Filter,
+) -> Result<Causes, StoreError> {
     let topics = &filter.query.search.topics;
     let mut messages = Vec::new();
     let mut more = false;
@@ -76,14 +89,21 @@ pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Fi
     // last state in the list.
     let (waiting, dead) = UNDELIVERED.split_at(UNDELIVERED.len() - 1);
     for states in [dead, waiting] {
-        let search = Search { states: states.into(), topics: topics.clone(), failed: true, ..Search::default() };
+        let search = Search {
+            states: states.into(),
+            topics: topics.clone(),
+            failed: true,
+            ..Search::default()
+        };
         // The two searches share `COUNT_MAX`. Each examines at most `WINDOW` messages.
         let limit = COUNT_MAX.saturating_sub(messages.len()).max(SEARCH_LIMIT_MIN);
-        let (scanned, listed) = filter.recipients.scan_failures(store, &search, WINDOW, limit as u32).await?;
+        let (scanned, listed) =
+            filter.recipients.scan_failures(store, &search, WINDOW, limit as u32).await?;
         more |= scanned.stopped_at.is_some();
         messages.extend(listed);
         if states == dead {
-            add_other_reasons(store, search, &filter.recipients, scanned.stopped_at, &mut messages).await?;
+            add_other_reasons(store, search, &filter.recipients, scanned.stopped_at, &mut messages)
+                .await?;
         }
     }
     // IDs grow with time, so this puts the newest first.
@@ -95,7 +115,12 @@ pub async fn causes_of(store: &dyn OutboxAdmin, activity: &Activity, filter: &Fi
 /// It does not include endpoints' copies, because their rollups don't record the event's topic.
 /// `is_of_fleet` says whether `tallies` cover all relays, or only this one.
 #[doc(hidden)]
-pub fn activity_of(filter: &Filter, mut tallies: Tallies, period: Period, is_of_fleet: bool) -> Activity {
+pub fn activity_of(
+    filter: &Filter,
+    mut tallies: Tallies,
+    period: Period,
+    is_of_fleet: bool,
+) -> Activity {
     // `is_cut` means that the store reached its limit of rows and left out old rollups. It counts
     // the rows, so call it before removing any.
     let is_cut = tallies.is_cut();
@@ -103,10 +128,12 @@ pub fn activity_of(filter: &Filter, mut tallies: Tallies, period: Period, is_of_
     let plugin_topics = &filter.recipients.topics;
     tallies.rows.retain(|(_, tally)| {
         let original_topic = CopyTopic::original_of(&tally.topic);
-        let is_topic_or_original = |topic: &String| *topic == tally.topic || original_topic == Some(topic.as_str());
-        let matches_topics = wanted_topics.is_empty() || wanted_topics.iter().any(is_topic_or_original);
-        let matches_plugins =
-            plugin_topics.is_empty() || plugin_topics.iter().any(|pattern| pattern.matches(&tally.topic));
+        let is_topic_or_original =
+            |topic: &String| *topic == tally.topic || original_topic == Some(topic.as_str());
+        let matches_topics =
+            wanted_topics.is_empty() || wanted_topics.iter().any(is_topic_or_original);
+        let matches_plugins = plugin_topics.is_empty()
+            || plugin_topics.iter().any(|pattern| pattern.matches(&tally.topic));
         matches_topics && matches_plugins
     });
     let all_topics: &[String] = &[];
@@ -128,16 +155,23 @@ async fn add_other_reasons(
     const FEW_MATCHES: usize = SEARCH_LIMIT_MIN / 2;
     for _ in 0..SEARCHES_MAX {
         let count = |reason: &Reason| {
-            messages.iter().filter(|message| message.summary.reason.as_deref() == Some(reason.as_str())).count()
+            messages
+                .iter()
+                .filter(|message| message.summary.reason.as_deref() == Some(reason.as_str()))
+                .count()
         };
-        let reasons = Vec::from_iter(Reason::ALL.iter().copied().filter(|reason| count(reason) < FEW_MATCHES));
+        let reasons = Vec::from_iter(
+            Reason::ALL.iter().copied().filter(|reason| count(reason) < FEW_MATCHES),
+        );
         if reasons.is_empty() {
             break;
         }
         // A search goes from new to old, so it continues just below the ID at which it stopped.
         let Some(next_id) = stopped_at.and_then(|id| id.0.as_u128().checked_sub(1)) else { break };
-        let older = Search { ids: Uuid::nil()..=Uuid::from_u128(next_id), reasons, ..search.clone() };
-        let (scanned, listed) = recipients.scan_failures(store, &older, WINDOW, SEARCH_LIMIT_MIN as u32).await?;
+        let older =
+            Search { ids: Uuid::nil()..=Uuid::from_u128(next_id), reasons, ..search.clone() };
+        let (scanned, listed) =
+            recipients.scan_failures(store, &older, WINDOW, SEARCH_LIMIT_MIN as u32).await?;
         stopped_at = scanned.stopped_at;
         messages.extend(listed);
     }
@@ -149,10 +183,16 @@ async fn add_other_reasons(
 pub fn group(activity: &Activity, messages: &[Listed]) -> Vec<Group> {
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for (cause, curve) in &activity.causes {
-        let since_ms = curve.iter().position(|count| *count > 0).map(|index| activity.start_ms(index));
+        let since_ms =
+            curve.iter().position(|count| *count > 0).map(|index| activity.start_ms(index));
         groups.insert(
             cause.clone(),
-            Group { attempts: curve.iter().sum(), since_ms, curve: curve.clone(), ..Group::default() },
+            Group {
+                attempts: curve.iter().sum(),
+                since_ms,
+                curve: curve.clone(),
+                ..Group::default()
+            },
         );
     }
     for message in messages {
@@ -168,7 +208,8 @@ pub fn group(activity: &Activity, messages: &[Listed]) -> Vec<Group> {
             group.error = summary.last_error.clone();
         }
     }
-    let mut groups: Vec<Group> = groups.into_iter().map(|(cause, group)| Group { cause, ..group }).collect();
+    let mut groups: Vec<Group> =
+        groups.into_iter().map(|(cause, group)| Group { cause, ..group }).collect();
     groups.sort_by_key(|group| Reverse((group.dead + group.waiting, group.attempts)));
     groups
 }

@@ -62,7 +62,8 @@ pub struct Group {
     pub example: String,
 }
 
-/// Finds the newest `limit` messages that the plugin has handled. A query without states means delivered and dead ones.
+/// Finds the newest `limit` messages that the plugin has handled. A query without states means
+/// delivered and dead ones.
 pub async fn choose(
     store: &dyn OutboxAdmin,
     plugin: &OnePlugin,
@@ -77,14 +78,16 @@ pub async fn choose(
     }
     // The store's list of topics may miss a topic that has only delivered messages. So if the
     // plugin has a topic pattern, all topics are searched, and `was_handled` filters them.
-    let plugin_topics: Vec<String> = plugin.manifest.topics.iter().map(ToString::to_string).collect();
+    let plugin_topics: Vec<String> =
+        plugin.manifest.topics.iter().map(ToString::to_string).collect();
     let has_pattern = plugin_topics.iter().any(|topic| topic.ends_with('*'));
     if query.search.topics.is_empty() && !has_pattern {
         query.search.topics = plugin_topics;
     }
     let was_handled = |Listed { summary, last: last_attempt, .. }: &Listed| {
         // With endpoints, the handler only gets the endpoints' copies. The host routes the rest.
-        let is_only_routed = plugin.manifest.endpoints.is_some() && !CopyTopic::is_for_endpoints(&summary.topic);
+        let is_only_routed =
+            plugin.manifest.endpoints.is_some() && !CopyTopic::is_for_endpoints(&summary.topic);
         last_attempt.is_some() && handles(plugin, &summary.topic) && !is_only_routed
     };
     let mut scan = Scan::new(store, &filter, None).await?;
@@ -92,7 +95,9 @@ pub async fn choose(
     while let Some(ids) = scan.next(usize::MAX).await? {
         for ids in ids.chunks(BATCH as usize) {
             let handled = store.listed(ids, Extent::CAUSES).await?.into_iter().filter(was_handled);
-            chosen.extend(handled.filter_map(|message| message.summary.id.parse().ok().map(MessageId)));
+            chosen.extend(
+                handled.filter_map(|message| message.summary.id.parse().ok().map(MessageId)),
+            );
             if chosen.len() >= limit {
                 chosen.truncate(limit);
                 return Ok(chosen);
@@ -116,7 +121,8 @@ pub async fn compare(
             Some(recording) => {
                 // Ignore the checkpoint, or neither version would run the steps before it.
                 let recording = Recording { checkpoint: None, ..recording };
-                compare_one(old, new, id, &recording, &Playback::load(store, id, &recording).await?).await
+                compare_one(old, new, id, &recording, &Playback::load(store, id, &recording).await?)
+                    .await
             }
             None => Err("there is no such message".into()),
         };
@@ -126,13 +132,18 @@ pub async fn compare(
             Ok(differences) => {
                 comparison.different += 1;
                 for (field, difference) in differences {
-                    groups.entry(field).or_insert(Group { difference, count: 0, example: id.to_string() }).count += 1;
+                    groups
+                        .entry(field)
+                        .or_insert(Group { difference, count: 0, example: id.to_string() })
+                        .count += 1;
                 }
             }
         }
     }
     comparison.differences = groups.into_values().collect();
-    comparison.differences.sort_by_key(|group| Reverse((group.difference.is_idempotency_key, group.count)));
+    comparison
+        .differences
+        .sort_by_key(|group| Reverse((group.difference.is_idempotency_key, group.count)));
     Ok(comparison)
 }
 
@@ -160,8 +171,11 @@ async fn compare_one(
         return Err("the message was delivered, but the old version fails with its record".into());
     }
 
-    let new_run =
-        if handles(new, &summary.topic) { Some(run_plugin(new, &claim, playback, replay).await?) } else { None };
+    let new_run = if handles(new, &summary.topic) {
+        Some(run_plugin(new, &claim, playback, replay).await?)
+    } else {
+        None
+    };
     let redactor = Redactor::default();
     let mut differences = Differences::new(RecordRedactor::new(&redactor, Some(&claim.message)));
     let Some(new_run) = new_run else {
@@ -171,10 +185,16 @@ async fn compare_one(
     };
     // If a request has no complete recorded response, what the plugin does after it is meaningless.
     // The requests up to and including that one are still compared.
-    let missing_response =
-        [&old_run, &new_run].into_iter().filter_map(|run| first_missing_response(run, playback)).min();
+    let missing_response = [&old_run, &new_run]
+        .into_iter()
+        .filter_map(|run| first_missing_response(run, playback))
+        .min();
     let comparable = missing_response.map_or(usize::MAX, |(position, _)| position + 1);
-    differences.compare_lists("request", &mock_requests(&old_run, comparable), &mock_requests(&new_run, comparable));
+    differences.compare_lists(
+        "request",
+        &mock_requests(&old_run, comparable),
+        &mock_requests(&new_run, comparable),
+    );
     if missing_response.is_none() {
         differences.compare_values(
             "signing keys",
@@ -199,34 +219,55 @@ async fn compare_one(
 }
 
 /// Runs the old version, and fails unless it sends what was recorded.
-async fn reproduce_record(old: &OnePlugin, claim: &Claim, playback: &Playback, replay: Replay) -> Result<Run, String> {
+async fn reproduce_record(
+    old: &OnePlugin,
+    claim: &Claim,
+    playback: &Playback,
+    replay: Replay,
+) -> Result<Run, String> {
     let old_run = run_plugin(old, claim, playback, replay).await?;
     // Most runs match the record exactly, and need no control run. So first use the run as its own
     // control, which excuses no value as a timestamp or as random.
     if check_against_record(&old_run, &old_run, playback).is_err() {
         // The control run has another clock and attempt number. Its salt is arbitrary, and gives it
         // other signatures, secrets and stand-ins for masked values.
-        let later = Replay { time_ms: replay.time_ms + CONTROL_DELAY_MS, step_ms: CONTROL_STEP_MS, salt: "z" };
-        let control = run_plugin(old, &Claim { attempt: Attempt(2), ..claim.clone() }, playback, later).await?;
+        let later = Replay {
+            time_ms: replay.time_ms + CONTROL_DELAY_MS,
+            step_ms: CONTROL_STEP_MS,
+            salt: "z",
+        };
+        let control =
+            run_plugin(old, &Claim { attempt: Attempt(2), ..claim.clone() }, playback, later)
+                .await?;
         check_against_record(&old_run, &control, playback)?;
     }
     Ok(old_run)
 }
 
 /// Calls the plugin with the recorded responses. A made-up *stand-in* replaces each masked value.
-async fn run_plugin(plugin: &OnePlugin, claim: &Claim, playback: &Playback, replay: Replay) -> Result<Run, String> {
+async fn run_plugin(
+    plugin: &OnePlugin,
+    claim: &Claim,
+    playback: &Playback,
+    replay: Replay,
+) -> Result<Run, String> {
     let replies = playback.with_distinct_stand_ins(replay.salt);
     let checkpoint = None;
     plugin
         .run(
             claim,
             checkpoint,
-            Responses::Recorded { replies: &replies, confirms: &playback.confirms, replay: Some(replay) },
+            Responses::Recorded {
+                replies: &replies,
+                confirms: &playback.confirms,
+                replay: Some(replay),
+            },
         )
         .await
 }
 
-/// Fails unless the old version has sent what was recorded, up to the first response that the record lacks.
+/// Fails unless the old version has sent what was recorded, up to the first response that the
+/// record lacks.
 fn check_against_record(old: &Run, control: &Run, playback: &Playback) -> Result<(), String> {
     // For each request of the run, the index of the recorded reply that it got.
     let used_replies = Vec::from_iter(old.script.iter().flat_map(|script| script.used()));
@@ -241,14 +282,20 @@ fn check_against_record(old: &Run, control: &Run, playback: &Playback) -> Result
         // An earlier response may have had an ID masked that the plugin knows, for example from a
         // setting. The plugin can't recognize it now and may behave differently, so only an exact
         // match is trusted.
-        if may_have_masked_id && !old_requests.get(index).is_some_and(|replayed| is_identical(recorded, replayed)) {
-            return Err("an ID is masked in a response, and the record can't confirm the requests after it".into());
+        if may_have_masked_id
+            && !old_requests.get(index).is_some_and(|replayed| is_identical(recorded, replayed))
+        {
+            return Err(
+                "an ID is masked in a response, and the record can't confirm the requests after it"
+                    .into(),
+            );
         }
         if playback.are_incomplete[reply] {
             return Ok(());
         }
-        may_have_masked_id |=
-            unredacted_requests.get(index).is_some_and(|request| may_hide_known_id(recorded, &request.url));
+        may_have_masked_id |= unredacted_requests
+            .get(index)
+            .is_some_and(|request| may_hide_known_id(recorded, &request.url));
     }
     if used_replies.len() < playback.requests.len() {
         return Err("the old version doesn't make all the recorded requests".into());
@@ -267,7 +314,12 @@ fn check_against_record(old: &Run, control: &Run, playback: &Playback) -> Result
 
 /// Fails if the old version's exchange at `index` differs from `recorded`, apart from the values
 /// that also differ in the control run.
-fn check_exchange(recorded: &Exchange, old: &[&Exchange], control: &[&Exchange], index: usize) -> Result<(), String> {
+fn check_exchange(
+    recorded: &Exchange,
+    old: &[&Exchange],
+    control: &[&Exchange],
+    index: usize,
+) -> Result<(), String> {
     let Some(replayed) = old.get(index).copied() else { return Ok(()) };
     match mismatch(recorded, replayed, control.get(index).copied().unwrap_or(replayed)) {
         Some(part) => Err(format!("the old version sends another {part} than was recorded")),
@@ -277,8 +329,14 @@ fn check_exchange(recorded: &Exchange, old: &[&Exchange], control: &[&Exchange],
 
 /// Returns the HTTP requests in a run's transcript, except those that the host denied.
 fn transcript_requests(run: &Run) -> Vec<&Exchange> {
-    let was_denied = |exchange: &Exchange| exchange.failure.as_ref().is_some_and(|failure| failure.kind == "denied");
-    run.transcript.exchanges.iter().filter(|exchange| exchange.broker.is_none() && !was_denied(exchange)).collect()
+    let was_denied = |exchange: &Exchange| {
+        exchange.failure.as_ref().is_some_and(|failure| failure.kind == "denied")
+    };
+    run.transcript
+        .exchanges
+        .iter()
+        .filter(|exchange| exchange.broker.is_none() && !was_denied(exchange))
+        .collect()
 }
 
 /// Returns the broker sends in a run's transcript.
@@ -291,14 +349,21 @@ fn transcript_sends(run: &Run) -> Vec<&Exchange> {
 fn first_missing_response(run: &Run, playback: &Playback) -> Option<(usize, &'static str)> {
     run.script.as_ref()?.used().into_iter().enumerate().find_map(|(position, reply)| match reply {
         None => Some((position, "a request has no recorded response")),
-        Some(reply) => playback.are_incomplete[reply]
-            .then_some((position, "a response was not recorded whole; see `record` in the manifest")),
+        Some(reply) => playback.are_incomplete[reply].then_some((
+            position,
+            "a response was not recorded whole; see `record` in the manifest",
+        )),
     })
 }
 
 /// Returns the first `count` requests as the mock targets received them, without redaction.
 fn mock_requests(run: &Run, count: usize) -> Vec<Output> {
-    run.script.iter().flat_map(|script| script.received()).take(count).map(Output::request).collect()
+    run.script
+        .iter()
+        .flat_map(|script| script.received())
+        .take(count)
+        .map(Output::request)
+        .collect()
 }
 
 /// Lists the names of the secrets that the run has signed with.

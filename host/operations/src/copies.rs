@@ -27,7 +27,9 @@ pub fn failed<'a>(topics: &'a [TopicStats], named: &[impl AsRef<str>]) -> Vec<Fa
     let is_named = |topic: &str| named.iter().any(|name| name.as_ref() == topic);
     let mut failed = Vec::new();
     for stats in topics {
-        let Some(CopyTopic::Subscriber { name: subscriber, original }) = CopyTopic::parse(&stats.topic) else {
+        let Some(CopyTopic::Subscriber { name: subscriber, original }) =
+            CopyTopic::parse(&stats.topic)
+        else {
             continue;
         };
         // A topic's last error may belong to a discarded message. So it proves that a message is
@@ -41,7 +43,8 @@ pub fn failed<'a>(topics: &'a [TopicStats], named: &[impl AsRef<str>]) -> Vec<Fa
     failed
 }
 
-/// Keeps the items whose `topic` really holds copies. A producer's topic can have the same form, as `eu/orders` does.
+/// Keeps the items whose `topic` really holds copies. A producer's topic can have the same form, as
+/// `eu/orders` does.
 pub async fn confirmed<T: Send>(
     store: &dyn OutboxAdmin,
     items: Vec<T>,
@@ -52,7 +55,8 @@ pub async fn confirmed<T: Send>(
         let topic = topic(&item);
         let mut ids = Vec::new();
         for state in [State::Pending, State::Held, State::Dead] {
-            let filter = MessageFilter { state: Some(state), topic: Some(topic.into()), reason: None };
+            let filter =
+                MessageFilter { state: Some(state), topic: Some(topic.into()), reason: None };
             ids.extend(
                 store
                     .list(&filter, None, SAMPLE)
@@ -63,7 +67,9 @@ pub async fn confirmed<T: Send>(
         }
         let sample = store.replays()?.replay_facts(&ids).await?;
         let is_copy = |headers: &[(String, String)]| {
-            let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+            let header = |name: &str| {
+                headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+            };
             Lineage::decode(topic, None, header) != Lineage::Original
         };
         if sample.iter().all(|message| is_copy(&message.headers)) {
@@ -75,7 +81,14 @@ pub async fn confirmed<T: Send>(
 
 impl FailedCopies<'_> {
     pub fn describe(&self) -> String {
-        let what = if self.dead > 0 { counted(self.dead, "dead letter") } else { "failed attempts".into() };
-        format!("the subscriber {:?} has {what} among its copies of {:?}", self.subscriber, self.original)
+        let what = if self.dead > 0 {
+            counted(self.dead, "dead letter")
+        } else {
+            "failed attempts".into()
+        };
+        format!(
+            "the subscriber {:?} has {what} among its copies of {:?}",
+            self.subscriber, self.original
+        )
     }
 }

@@ -34,7 +34,11 @@ impl CopyInfo {
     ) -> Option<CopyInfo> {
         let lineage = Lineage::decode(&summary.topic, summary.key.as_deref(), &header);
         let event = lineage.original()?;
-        let endpoint = if let Lineage::EndpointCopy { endpoint, .. } = lineage { Some(endpoint) } else { None };
+        let endpoint = if let Lineage::EndpointCopy { endpoint, .. } = lineage {
+            Some(endpoint)
+        } else {
+            None
+        };
         let tenant = if endpoint.is_some() { header(TENANT_HEADER) } else { None };
         Some(CopyInfo {
             event_id: event.id.into(),
@@ -55,7 +59,9 @@ impl CopyInfo {
     /// plugin.
     pub fn recipient_in_full(&self) -> String {
         match &self.endpoint {
-            Some(endpoint) => format!("{} (endpoint {endpoint}, plugin {})", self.recipient(), self.plugin),
+            Some(endpoint) => {
+                format!("{} (endpoint {endpoint}, plugin {})", self.recipient(), self.plugin)
+            }
             None => self.plugin.clone(),
         }
     }

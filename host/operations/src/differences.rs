@@ -82,9 +82,11 @@ impl<'a> Differences<'a> {
             match (old.get(index), new.get(index)) {
                 (Some(old), Some(new)) if name == "request 1" => self.compare_outputs("", old, new),
                 (Some(old), Some(new)) => self.compare_outputs(&format!("{name} "), old, new),
-                (old, new) => {
-                    self.compare_values(&name, old.map(|output| &*output.title), new.map(|output| &*output.title))
-                }
+                (old, new) => self.compare_values(
+                    &name,
+                    old.map(|output| &*output.title),
+                    new.map(|output| &*output.title),
+                ),
             }
         }
     }
@@ -105,7 +107,11 @@ impl<'a> Differences<'a> {
                 (_, Some(error), _) => format!("{outcome}: {error}"),
                 _ => outcome,
             };
-            self.compare_values("outcome", Some(&with_error(old_outcome, old)), Some(&with_error(new_outcome, new)));
+            self.compare_values(
+                "outcome",
+                Some(&with_error(old_outcome, old)),
+                Some(&with_error(new_outcome, new)),
+            );
         }
         self.compare_bodies("checkpoint", old.saved.as_deref(), new.saved.as_deref());
         let [old_follow_ups, new_follow_ups] = [old, new].map(|call| {
@@ -124,7 +130,9 @@ impl<'a> Differences<'a> {
     }
 
     fn compare_outputs(&mut self, prefix: &str, old: &Output, new: &Output) {
-        for ((name, old), (_, new)) in old.fields.iter().zip(&new.fields).filter(|(old, new)| old != new) {
+        for ((name, old), (_, new)) in
+            old.fields.iter().zip(&new.fields).filter(|(old, new)| old != new)
+        {
             // A broker drops duplicates by the `id`.
             let is_idempotency_key = *name == "id";
             self.add(&format!("{prefix}{name}"), is_idempotency_key, [old.clone(), new.clone()]);
@@ -132,12 +140,16 @@ impl<'a> Differences<'a> {
         let header_names = old.headers.keys().chain(new.headers.keys());
         for name in header_names.filter(|name| old.headers.get(*name) != new.headers.get(*name)) {
             let is_idempotency_key = is_idempotency_header(name) || name == "webhook-id";
-            let values =
-                [old, new].map(|output| output.headers.get(name).map(|value| self.redactor.header(name, value)));
+            let values = [old, new].map(|output| {
+                output.headers.get(name).map(|value| self.redactor.header(name, value))
+            });
             self.add(&format!("{prefix}header.{name}"), is_idempotency_key, values);
         }
         let is_form = |output: &Output| {
-            output.headers.get("content-type").is_some_and(|kind| kind.contains("x-www-form-urlencoded"))
+            output
+                .headers
+                .get("content-type")
+                .is_some_and(|kind| kind.contains("x-www-form-urlencoded"))
         };
         // Compare forms field by field. If that finds nothing, compare the bodies as they are.
         let count_before = self.by_field.len();
@@ -155,8 +167,11 @@ impl<'a> Differences<'a> {
         if old == new {
             return;
         }
-        let texts = [old, new]
-            .map(|body| body.map(|body| str::from_utf8(body).map_or_else(|_| binary::to_base64(body), Into::into)));
+        let texts = [old, new].map(|body| {
+            body.map(|body| {
+                str::from_utf8(body).map_or_else(|_| binary::to_base64(body), Into::into)
+            })
+        });
         let is_idempotency_key = false;
         match texts.each_ref().map(|text| text.as_ref()?.parse::<ExactJson>().ok()) {
             [Some(old), Some(new)] => self.compare_json(field, Some(&old), Some(&new)),
@@ -189,8 +204,10 @@ impl<'a> Differences<'a> {
     pub fn compare_values(&mut self, field: &str, old: Option<&str>, new: Option<&str>) {
         if old != new {
             let name = field.to_lowercase().replace(['-', '_'], "");
-            let is_idempotency_key = name.ends_with("idempotencykey") || name.ends_with("deduplicationid");
-            let shown = |value: &str| if is_credential_name(field) { MASK } else { value }.to_owned();
+            let is_idempotency_key =
+                name.ends_with("idempotencykey") || name.ends_with("deduplicationid");
+            let shown =
+                |value: &str| if is_credential_name(field) { MASK } else { value }.to_owned();
             self.add(field, is_idempotency_key, [old.map(shown), new.map(shown)]);
         }
     }
@@ -200,7 +217,12 @@ impl<'a> Differences<'a> {
         self.by_field.entry(field.into()).or_insert_with(|| {
             let redacted = values.map(|value| value.map(|value| self.redactor.body(&value).0));
             let [old, new] = excerpts(redacted);
-            Difference { field: one_line(&redact::text(field), VALUE_CHARS_MAX), is_idempotency_key, old, new }
+            Difference {
+                field: one_line(&redact::text(field), VALUE_CHARS_MAX),
+                is_idempotency_key,
+                old,
+                new,
+            }
         });
     }
 }

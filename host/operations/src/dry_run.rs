@@ -10,7 +10,10 @@
 
 use std::collections::BTreeMap;
 
-use outboxd_core::{Attempt, Claim, Jitter, LeaseId, MessageId, Order, State, Transition, decide, masked_request_line};
+use outboxd_core::{
+    Attempt, Claim, Jitter, LeaseId, MessageId, Order, State, Transition, decide,
+    masked_request_line,
+};
 use outboxd_plugin::{BrokerSend, Exchange, OnePlugin, Responses, Run};
 use outboxd_store::{Copies, OutboxAdmin, StoreError};
 use serde::Serialize;
@@ -50,13 +53,15 @@ pub struct Tried {
     pub error: Option<String>,
     /// The error that the message has in the outbox.
     pub error_before: Option<String>,
-    /// Each request with its response, which ends with `(recorded)` or `(assumed)` unless it is real.
+    /// Each request with its response, which ends with `(recorded)` or `(assumed)` unless it is
+    /// real.
     pub requests: Vec<String>,
     /// Each message to a broker, with its result.
     pub sends: Vec<String>,
     /// The topics of the follow-ups.
     pub published: Vec<String>,
-    /// The attempt failed after a simulated response with a missing or partial body, which may be the reason.
+    /// The attempt failed after a simulated response with a missing or partial body, which may be
+    /// the reason.
     #[serde(skip)]
     pub may_need_a_body: bool,
 }
@@ -134,7 +139,11 @@ pub async fn choose_by(
         let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
         search.topics = topics.filter(|topic| handles(plugin, topic)).collect();
     }
-    if search.topics.is_empty() { Ok(vec![]) } else { find::all_of(store, &filter, None, limit).await }
+    if search.topics.is_empty() {
+        Ok(vec![])
+    } else {
+        find::all_of(store, &filter, None, limit).await
+    }
 }
 
 pub(super) fn handles(plugin: &OnePlugin, topic: &str) -> bool {
@@ -166,7 +175,8 @@ impl DryRun {
     pub fn details(&self) -> Vec<(&str, String)> {
         let mut details = Vec::<(&str, String)>::new();
         for (label, value) in self.tried.details() {
-            let index_within_label = details.iter().filter(|(earlier, _)| *earlier == label).count();
+            let index_within_label =
+                details.iter().filter(|(earlier, _)| *earlier == label).count();
             details.push((label, value.clone()));
             details.extend(self.record.details_of(label, index_within_label));
         }
@@ -191,18 +201,23 @@ pub async fn try_with_record(
         return Ok(DryRun::skipped(base, "there is no such message".into()));
     };
     let summary = &recording.message.summary;
-    let base = Tried { topic: summary.topic.clone(), error_before: summary.last_error.clone(), ..base };
+    let base =
+        Tried { topic: summary.topic.clone(), error_before: summary.last_error.clone(), ..base };
     let call_result = match response_source {
-        ResponseSource::Live => {
-            call(plugin, id, &recording, Responses::Live).await.map(|run| (run, RecordedPositions::new()))
-        }
+        ResponseSource::Live => call(plugin, id, &recording, Responses::Live)
+            .await
+            .map(|run| (run, RecordedPositions::new())),
         ResponseSource::Recorded => {
-            call_as_recorded(plugin, id, &recording, &Playback::load(store, id, &recording).await?).await
-        }
-        ResponseSource::Assumed(simulated) => match simulated.replies(store, &summary.topic).await? {
-            Ok(replies) => call(plugin, id, &recording, Responses::InOrder(&with_last_repeated(replies)))
+            call_as_recorded(plugin, id, &recording, &Playback::load(store, id, &recording).await?)
                 .await
-                .map(|run| (run, RecordedPositions::new())),
+        }
+        ResponseSource::Assumed(simulated) => match simulated.replies(store, &summary.topic).await?
+        {
+            Ok(replies) => {
+                call(plugin, id, &recording, Responses::InOrder(&with_last_repeated(replies)))
+                    .await
+                    .map(|run| (run, RecordedPositions::new()))
+            }
             Err(why) => Err(why),
         },
     };
@@ -211,7 +226,8 @@ pub async fn try_with_record(
         Err(why) => return Ok(DryRun::skipped(base, why)),
     };
     // What a relay would do with the message after this call, ignoring any `Retry-After`.
-    let transition = decide(invoked.outcome, None, Attempt(1), &plugin.manifest.retry, Jitter::new(0.0));
+    let transition =
+        decide(invoked.outcome, None, Attempt(1), &plugin.manifest.retry, Jitter::new(0.0));
 
     // Find out whether the last request got a 2xx whose body was missing or partial. The plugin may
     // then have failed only because the response was simulated.
@@ -222,7 +238,8 @@ pub async fn try_with_record(
     };
     let ends_with_incomplete_success = invoked.requests.last().is_some_and(|last| {
         let is_success = last.answer.starts_with('2');
-        let is_recorded_in_full = recorded_positions.get(&(invoked.requests.len() - 1)) == Some(&true);
+        let is_recorded_in_full =
+            recorded_positions.get(&(invoked.requests.len() - 1)) == Some(&true);
         is_success && !is_recorded_in_full
     });
 
@@ -242,15 +259,25 @@ pub async fn try_with_record(
         format!("{broker} {destination} -> {answer}{source}")
     };
     let tried = Tried {
-        may_need_a_body: transition != Transition::Delivered && may_lack_bodies && ends_with_incomplete_success,
+        may_need_a_body: transition != Transition::Delivered
+            && may_lack_bodies
+            && ends_with_incomplete_success,
         sends: invoked.sends.iter().map(describe_send).collect(),
-        result: if matches!(transition, Transition::Released { .. }) { "retry" } else { transition.result() },
+        result: if matches!(transition, Transition::Released { .. }) {
+            "retry"
+        } else {
+            transition.result()
+        },
         error: transition.cause().map(|(_, error)| error.into()),
         requests: invoked.requests.iter().enumerate().map(describe_request).collect(),
         published: invoked.published.into_iter().map(|draft| draft.topic).collect(),
         ..base
     };
-    let record = AttemptRecord::of(transcript, recording.payload().ok().as_deref(), recording.message.payload_bytes);
+    let record = AttemptRecord::of(
+        transcript,
+        recording.payload().ok().as_deref(),
+        recording.message.payload_bytes,
+    );
     Ok(DryRun { tried, record })
 }
 
@@ -273,7 +300,9 @@ async fn call(
     recording: &Recording,
     responses: Responses<'_>,
 ) -> Result<Run, String> {
-    plugin.run(&simulated_claim(plugin, id, recording)?, recording.checkpoint.clone(), responses).await
+    plugin
+        .run(&simulated_claim(plugin, id, recording)?, recording.checkpoint.clone(), responses)
+        .await
 }
 
 /// The requests that got a recorded response. The key is the request's position among the call's
@@ -287,14 +316,23 @@ async fn call_as_recorded(
     recording: &Recording,
     playback: &Playback,
 ) -> Result<(Run, RecordedPositions), String> {
-    let first_run =
-        call(plugin, id, recording, Responses::Recorded { replies: &playback.replies, confirms: &[], replay: None })
-            .await?;
+    let first_run = call(
+        plugin,
+        id,
+        recording,
+        Responses::Recorded { replies: &playback.replies, confirms: &[], replay: None },
+    )
+    .await?;
     // A request that the host denied has a position, but uses no reply.
-    let requests = first_run.transcript.exchanges.iter().filter(|exchange| exchange.broker.is_none()).enumerate();
-    let allowed_requests = Vec::from_iter(
-        requests.filter(|(_, exchange)| exchange.failure.as_ref().is_none_or(|failure| failure.kind != "denied")),
-    );
+    let requests = first_run
+        .transcript
+        .exchanges
+        .iter()
+        .filter(|exchange| exchange.broker.is_none())
+        .enumerate();
+    let allowed_requests = Vec::from_iter(requests.filter(|(_, exchange)| {
+        exchange.failure.as_ref().is_none_or(|failure| failure.kind != "denied")
+    }));
     // For each allowed request, the index of the recorded reply that it got, if any.
     let used_replies = first_run.script.as_ref().map(|script| script.used()).unwrap_or_default();
     let mut positions = RecordedPositions::new();
@@ -329,7 +367,11 @@ async fn call_as_recorded(
 }
 
 /// Builds the claim that a relay would pass to the plugin for the message's first attempt.
-pub(super) fn simulated_claim(plugin: &OnePlugin, id: MessageId, recording: &Recording) -> Result<Claim, String> {
+pub(super) fn simulated_claim(
+    plugin: &OnePlugin,
+    id: MessageId,
+    recording: &Recording,
+) -> Result<Claim, String> {
     let mut message = recording.message_for_plugin(id)?;
     let topic = &recording.message.summary.topic;
     if !handles(plugin, topic) {

@@ -12,8 +12,8 @@ use outboxd_base::redact;
 use outboxd_base::times::now_ms;
 use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, in_doubt, one_line};
 use outboxd_store::{
-    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, KeySummary, NewEndpoint,
-    OutboxAdmin, Search, StoreError, new_endpoint_secret,
+    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, KeySummary,
+    NewEndpoint, OutboxAdmin, Search, StoreError, new_endpoint_secret,
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -67,7 +67,11 @@ pub struct Update {
 /// Fails unless endpoints are enabled in this outbox. The error names the command that enables
 /// them.
 pub async fn require_enabled(store: &dyn OutboxAdmin) -> Result<(), OperationError> {
-    if store.schema().await?.has_endpoints { Ok(()) } else { Err(OperationError::Invalid(rules::NOT_ENABLED.into())) }
+    if store.schema().await?.has_endpoints {
+        Ok(())
+    } else {
+        Err(OperationError::Invalid(rules::NOT_ENABLED.into()))
+    }
 }
 
 pub async fn list(
@@ -93,20 +97,28 @@ pub async fn list_by_state(
     limit: u32,
 ) -> Result<EndpointPage, OperationError> {
     let parse = |text: &str| {
-        let unknown = format!("unknown endpoint state {:?}; use enabled, failing or disabled", one_line(text, 40));
+        let unknown = format!(
+            "unknown endpoint state {:?}; use enabled, failing or disabled",
+            one_line(text, 40)
+        );
         text.parse::<EndpointState>().map_err(|_| OperationError::Invalid(unknown))
     };
     if state != Some(FAILING) {
-        let filter = EndpointFilter { tenant: tenant.map(Into::into), state: state.map(parse).transpose()? };
+        let filter =
+            EndpointFilter { tenant: tenant.map(Into::into), state: state.map(parse).transpose()? };
         return list(store, &filter, after, limit).await;
     }
-    // The store cannot filter by failure, so read enabled endpoints until enough of them are failing.
-    let filter = EndpointFilter { tenant: tenant.map(Into::into), state: Some(EndpointState::Enabled) };
+    // The store cannot filter by failure, so read enabled endpoints until enough of them are
+    // failing.
+    let filter =
+        EndpointFilter { tenant: tenant.map(Into::into), state: Some(EndpointState::Enabled) };
     let mut endpoints = Vec::new();
     let mut after = after.map(String::from);
     loop {
         let page = list(store, &filter, after.as_deref(), 1000).await?;
-        endpoints.extend(page.endpoints.into_iter().filter(|endpoint| endpoint.failing_since_ms.is_some()));
+        endpoints.extend(
+            page.endpoints.into_iter().filter(|endpoint| endpoint.failing_since_ms.is_some()),
+        );
         after = page.next;
         if after.is_none() || endpoints.len() > limit as usize {
             let next = truncate_to_page(&mut endpoints, limit).map(|last| last.id.clone());
@@ -122,20 +134,37 @@ pub fn split_topics<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<String> {
 }
 
 /// Loads an endpoint. If `tenant` is given, another tenant's endpoint is reported as missing.
-pub async fn find(store: &dyn OutboxAdmin, id: &str, tenant: Option<&str>) -> Result<Endpoint, OperationError> {
+pub async fn find(
+    store: &dyn OutboxAdmin,
+    id: &str,
+    tenant: Option<&str>,
+) -> Result<Endpoint, OperationError> {
     require_valid(check_text("the endpoint ID", id))?;
     require_enabled(store).await?;
-    let endpoint = store.endpoint(id).await?.filter(|endpoint| tenant.is_none_or(|tenant| tenant == endpoint.tenant));
+    let endpoint = store
+        .endpoint(id)
+        .await?
+        .filter(|endpoint| tenant.is_none_or(|tenant| tenant == endpoint.tenant));
     endpoint.map(redacted).ok_or_else(|| not_found(id))
 }
 
 /// Returns the tenant of each key that is an endpoint's ID. The tenants only label a list of keys,
 /// so a database error is ignored.
 #[doc(hidden)]
-pub async fn tenants_of_keys(store: &dyn OutboxAdmin, keys: &[KeySummary]) -> BTreeMap<String, String> {
-    let ids =
-        Vec::from_iter(keys.iter().filter(|key| CopyTopic::is_for_endpoints(&key.topic)).map(|key| key.key.clone()));
-    let targets = if ids.is_empty() { Vec::new() } else { store.endpoint_targets(&ids).await.unwrap_or_default() };
+pub async fn tenants_of_keys(
+    store: &dyn OutboxAdmin,
+    keys: &[KeySummary],
+) -> BTreeMap<String, String> {
+    let ids = Vec::from_iter(
+        keys.iter()
+            .filter(|key| CopyTopic::is_for_endpoints(&key.topic))
+            .map(|key| key.key.clone()),
+    );
+    let targets = if ids.is_empty() {
+        Vec::new()
+    } else {
+        store.endpoint_targets(&ids).await.unwrap_or_default()
+    };
     targets.into_iter().map(|target| (target.endpoint.id, target.endpoint.tenant)).collect()
 }
 
@@ -145,13 +174,13 @@ pub async fn deliveries(
     after: Option<MessageId>,
     limit: u32,
 ) -> Result<DeliveryPage, OperationError> {
-    let mut deliveries =
-        store.endpoint_deliveries(&endpoint.id, &endpoint.tenant, after, limit.saturating_add(1)).await?;
+    let mut deliveries = store
+        .endpoint_deliveries(&endpoint.id, &endpoint.tenant, after, limit.saturating_add(1))
+        .await?;
     // The stored error has advice for the operator. Replace it, because customers see this list.
-    for delivery in deliveries
-        .iter_mut()
-        .filter(|delivery| in_doubt::is_in_doubt(delivery.reason.as_deref(), delivery.error.as_deref()))
-    {
+    for delivery in deliveries.iter_mut().filter(|delivery| {
+        in_doubt::is_in_doubt(delivery.reason.as_deref(), delivery.error.as_deref())
+    }) {
         delivery.error = Some(IN_DOUBT.into());
     }
     let next = truncate_to_page(&mut deliveries, limit).map(|last| last.id.clone());
@@ -204,10 +233,14 @@ pub async fn update(
             redact::MASK
         )));
     }
-    let fields = [("URL", url.is_some()), ("topics", topics.is_some()), ("headers", headers.is_some())];
-    let fields: Vec<&str> = fields.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect();
+    let fields =
+        [("URL", url.is_some()), ("topics", topics.is_some()), ("headers", headers.is_some())];
+    let fields: Vec<&str> =
+        fields.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect();
     if fields.is_empty() {
-        return Err(OperationError::Invalid("nothing to update; pass a new URL, topics or headers".into()));
+        return Err(OperationError::Invalid(
+            "nothing to update; pass a new URL, topics or headers".into(),
+        ));
     }
     let detail = format!(": {}", fields.join(", "));
     let has_url = url.is_some();
@@ -221,8 +254,11 @@ pub async fn update(
     )
     .await?;
     // A new URL raises the revision. Passing the same URL again doesn't.
-    let has_url_changed =
-        has_url && store.endpoint(&endpoint.id).await?.is_some_and(|updated| updated.revision != endpoint.revision);
+    let has_url_changed = has_url
+        && store
+            .endpoint(&endpoint.id)
+            .await?
+            .is_some_and(|updated| updated.revision != endpoint.revision);
     if has_url_changed {
         close_circuit_breaker(store, endpoint).await?;
     }
@@ -232,7 +268,8 @@ pub async fn update(
 /// Parses the grace period of a rotation, or returns the default if none is given.
 pub fn parse_grace(grace: Option<&str>) -> Result<Duration, OperationError> {
     let Some(grace) = grace else { return Ok(rules::GRACE_DEFAULT) };
-    let invalid = || OperationError::Invalid(format!("grace {grace:?} is not a time such as 0s, 30m or 24h"));
+    let invalid =
+        || OperationError::Invalid(format!("grace {grace:?} is not a time such as 0s, 30m or 24h"));
     outboxd_base::toml_reader::parse_duration(grace).ok_or_else(invalid)
 }
 
@@ -249,7 +286,9 @@ pub async fn rotate(
     require_valid(rules::check_secret(&secret).and(rules::check_grace(grace)))?;
     let detail = format!(": grace period of {} s", grace.as_secs());
     let rotation = EndpointChange::Rotate { secret: secret.clone(), grace };
-    change_and_audit(store, person, endpoint, "rotate-endpoint", &detail, rotation).await.map(|()| secret)
+    change_and_audit(store, person, endpoint, "rotate-endpoint", &detail, rotation)
+        .await
+        .map(|()| secret)
 }
 
 pub async fn disable(
@@ -261,11 +300,24 @@ pub async fn disable(
     let reason = reason.unwrap_or("manual");
     require_valid(check_text("the reason", reason))?;
     let disabling = EndpointChange::Disable { reason: reason.into() };
-    change_and_audit(store, person, endpoint, "disable-endpoint", &format!(": {reason:?}"), disabling).await
+    change_and_audit(
+        store,
+        person,
+        endpoint,
+        "disable-endpoint",
+        &format!(": {reason:?}"),
+        disabling,
+    )
+    .await
 }
 
-pub async fn enable(store: &dyn OutboxAdmin, person: &Person, endpoint: &Endpoint) -> Result<(), OperationError> {
-    change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
+pub async fn enable(
+    store: &dyn OutboxAdmin,
+    person: &Person,
+    endpoint: &Endpoint,
+) -> Result<(), OperationError> {
+    change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable)
+        .await?;
     Ok(close_circuit_breaker(store, endpoint).await?)
 }
 
@@ -308,11 +360,18 @@ pub async fn resend(
     if endpoint.state == EndpointState::Disabled {
         wait_for_attempts(store, endpoint).await?;
     }
-    change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
+    change_and_audit(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable)
+        .await?;
 
     // The resend is a replay of the endpoint's dead letters and waiting retries.
     let terms = [("state", "dead"), ("state", "pending")].into_iter().collect();
-    let request = Request { terms, endpoint: Some(endpoint.id.clone()), missed: true, spacing, ..Request::default() };
+    let request = Request {
+        terms,
+        endpoint: Some(endpoint.id.clone()),
+        missed: true,
+        spacing,
+        ..Request::default()
+    };
     // It selects only existing copies, so it needs no manifests.
     let no_plugins = Vec::new();
     let replay = Replay::new(store, request, no_plugins, now_ms()).await?.with_types(types);
@@ -332,7 +391,8 @@ pub async fn resend(
     Ok(Resent { count, in_doubt_skipped: selection.in_doubt_skipped() })
 }
 
-/// Finds the dead letters that block an ordered endpoint and are not resent, such as a test event. `resent` is sorted.
+/// Finds the dead letters that block an ordered endpoint and are not resent, such as a test event.
+/// `resent` is sorted.
 async fn blockers_not_resent(
     store: &dyn OutboxAdmin,
     endpoint: &Endpoint,
@@ -342,17 +402,33 @@ async fn blockers_not_resent(
     topics.retain(|topic| CopyTopic::is_for_endpoints(topic));
     let mut blockers = Vec::new();
     if !topics.is_empty() {
-        let search = Search { states: vec![State::Dead], topics, keys: vec![endpoint.id.clone()], ..Search::default() };
+        let search = Search {
+            states: vec![State::Dead],
+            topics,
+            keys: vec![endpoint.id.clone()],
+            ..Search::default()
+        };
         let mut dead = find::all(store, &search.into(), None, usize::MAX).await?;
         dead.retain(|id| resent.binary_search(id).is_err());
         for ids in dead.chunks(find::COUNT_MAX) {
-            blockers.extend(store.statuses(ids).await?.iter().filter(|status| status.is_head).map(|status| status.id));
+            blockers.extend(
+                store
+                    .statuses(ids)
+                    .await?
+                    .iter()
+                    .filter(|status| status.is_head)
+                    .map(|status| status.id),
+            );
         }
     }
     Ok(blockers)
 }
 
-pub async fn delete(store: &dyn OutboxAdmin, person: &Person, endpoint: &Endpoint) -> Result<(), OperationError> {
+pub async fn delete(
+    store: &dyn OutboxAdmin,
+    person: &Person,
+    endpoint: &Endpoint,
+) -> Result<(), OperationError> {
     change_and_audit(store, person, endpoint, "delete-endpoint", "", EndpointChange::Delete).await
 }
 
@@ -388,14 +464,21 @@ async fn change_and_audit(
     change: EndpointChange,
 ) -> Result<(), OperationError> {
     let what = audit_name(&endpoint.id, &endpoint.tenant) + detail;
-    let changing =
-        async { Ok(Done { changed: store.change_endpoint(&endpoint.id, &change).await?.into(), more: false }) };
+    let changing = async {
+        Ok(Done {
+            changed: store.change_endpoint(&endpoint.id, &change).await?.into(),
+            more: false,
+        })
+    };
     let done = person.changes(store, action, &what, changing).await.map_err(to_operation_error)?;
     if done.changed > 0 { Ok(()) } else { Err(not_found(&endpoint.id)) }
 }
 
 /// Ends the pause of the endpoint's circuit breaker, so that a repaired endpoint is tried at once.
-pub(crate) async fn close_circuit_breaker(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), StoreError> {
+pub(crate) async fn close_circuit_breaker(
+    store: &dyn OutboxAdmin,
+    endpoint: &Endpoint,
+) -> Result<(), StoreError> {
     for topic in store.ordered_topics().await? {
         if CopyTopic::is_for_endpoints(&topic) {
             store.resume_key(&topic, &endpoint.id).await?;
@@ -407,13 +490,21 @@ pub(crate) async fn close_circuit_breaker(store: &dyn OutboxAdmin, endpoint: &En
 /// Waits briefly for the endpoint's attempts in flight. An attempt that found the endpoint disabled
 /// may not have written its dead letter yet, and the resend would miss it.
 async fn wait_for_attempts(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), StoreError> {
-    let search = Search { states: vec![State::Processing], keys: vec![endpoint.id.clone()], ..Search::default() };
+    let search = Search {
+        states: vec![State::Processing],
+        keys: vec![endpoint.id.clone()],
+        ..Search::default()
+    };
     let mut ids = find::all(store, &search.into(), None, find::COUNT_MAX).await?;
     let deadline = Instant::now() + SETTLE_WAIT_MAX;
     while !ids.is_empty() && Instant::now() < deadline {
         sleep(Duration::from_millis(50)).await;
         let statuses = store.statuses(&ids).await?;
-        ids = statuses.iter().filter(|status| status.state == State::Processing).map(|status| status.id).collect();
+        ids = statuses
+            .iter()
+            .filter(|status| status.state == State::Processing)
+            .map(|status| status.id)
+            .collect();
     }
     Ok(())
 }
@@ -441,7 +532,9 @@ fn not_found(id: &str) -> OperationError {
 
 fn check_text(name: &str, text: &str) -> Result<(), String> {
     if !(1..=TEXT_BYTES_MAX).contains(&text.len()) || text.contains(char::is_control) {
-        return Err(format!("{name} must have 1 to {TEXT_BYTES_MAX} bytes and no control characters"));
+        return Err(format!(
+            "{name} must have 1 to {TEXT_BYTES_MAX} bytes and no control characters"
+        ));
     }
     Ok(())
 }

@@ -6,7 +6,9 @@
 //! from its own configured environment.
 
 use outboxd_core::State;
-use outboxd_store::{EndpointChange, EndpointFilter, EndpointState, OutboxAdmin, Search, Selection, StoreError};
+use outboxd_store::{
+    EndpointChange, EndpointFilter, EndpointState, OutboxAdmin, Search, Selection, StoreError,
+};
 
 use super::bulk::{self, Change, ChangeError};
 use super::find;
@@ -35,7 +37,10 @@ pub enum Owner {
 }
 
 impl Owner {
-    pub async fn read(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<Owner, StoreError> {
+    pub async fn read(
+        store: &dyn OutboxAdmin,
+        environment: Option<&str>,
+    ) -> Result<Owner, StoreError> {
         let stamps = store.environments().await?;
         Ok(match stamps.iter().find(|stamp| Some(stamp.as_str()) != environment) {
             Some(stamp) => Owner::Other(stamp.clone()),
@@ -64,7 +69,8 @@ impl Owner {
 /// Returns the error for an outbox that is stamped with another environment.
 #[doc(hidden)]
 pub fn refusal(stamp: &str, environment: Option<&str>) -> StoreError {
-    let own = environment.map_or("no environment".into(), |name| format!("the environment {name:?}"));
+    let own =
+        environment.map_or("no environment".into(), |name| format!("the environment {name:?}"));
     StoreError::Broken(format!(
         "the outbox belongs to the environment {stamp:?}, but this configuration has {own}; set environment = {stamp:?}, or if the database \
          is a copy, set another one and run \"outboxd environment adopt --discard-waiting --disable-endpoints\""
@@ -72,16 +78,35 @@ pub fn refusal(stamp: &str, environment: Option<&str>) -> StoreError {
 }
 
 /// Returns the outbox's stamp, if it has one that differs from `environment`.
-pub async fn foreign_stamp(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<Option<String>, StoreError> {
+pub async fn foreign_stamp(
+    store: &dyn OutboxAdmin,
+    environment: Option<&str>,
+) -> Result<Option<String>, StoreError> {
     Ok(Owner::read(store, environment).await?.other())
 }
 
 /// Discards every unfinished message, and returns how many.
-pub async fn discard_waiting(store: &dyn OutboxAdmin, progress: &(dyn Fn(u64) + Sync)) -> Result<u64, ChangeError> {
+pub async fn discard_waiting(
+    store: &dyn OutboxAdmin,
+    progress: &(dyn Fn(u64) + Sync),
+) -> Result<u64, ChangeError> {
     let states = vec![State::Pending, State::Processing, State::Held];
-    let ids =
-        find::all(store, &Search { states: states.clone(), ..Search::default() }.into(), None, usize::MAX).await?;
-    Ok(bulk::change(store, Change::Discard, &Selection::InStates { ids, states }, u64::MAX, progress).await?.changed)
+    let ids = find::all(
+        store,
+        &Search { states: states.clone(), ..Search::default() }.into(),
+        None,
+        usize::MAX,
+    )
+    .await?;
+    Ok(bulk::change(
+        store,
+        Change::Discard,
+        &Selection::InStates { ids, states },
+        u64::MAX,
+        progress,
+    )
+    .await?
+    .changed)
 }
 
 /// Disables every enabled endpoint, and returns how many.
@@ -90,7 +115,8 @@ pub async fn disable_endpoints(store: &dyn OutboxAdmin) -> Result<u64, StoreErro
         return Ok(0);
     }
     let enabled = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
-    let disable = EndpointChange::Disable { reason: "the outbox is a copy from another environment".into() };
+    let disable =
+        EndpointChange::Disable { reason: "the outbox is a copy from another environment".into() };
     let mut after = None;
     let mut count = 0;
     loop {

@@ -37,7 +37,11 @@ pub struct Matches {
 
 impl Erasure {
     /// Reads the whole outbox. `progress` gets the number of matches so far.
-    pub async fn find(&self, store: &dyn OutboxAdmin, progress: &(dyn Fn(u64) + Sync)) -> Result<Matches, StoreError> {
+    pub async fn find(
+        &self,
+        store: &dyn OutboxAdmin,
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<Matches, StoreError> {
         self.visit(store, &RecipientSearch::default(), progress, &mut |_| {}).await
     }
 
@@ -51,7 +55,8 @@ impl Erasure {
     ) -> Result<Matches, StoreError> {
         let mut matches = Matches::default();
         for search in self.candidate_searches() {
-            let filter = Filter { query: search.into(), recipients: recipients.clone(), in_doubt: false };
+            let filter =
+                Filter { query: search.into(), recipients: recipients.clone(), in_doubt: false };
             let mut scan = Scan::new(store, &filter, None).await?;
             while let Some(ids) = scan.next(usize::MAX).await? {
                 for ids in ids.chunks(BATCH as usize) {
@@ -79,19 +84,26 @@ impl Erasure {
         // The filter without its topics and keys, which may differ in a copy.
         let base = Search { topics: vec![], keys: vec![], ..self.search.clone() };
         let by_header = |(name, value): (String, String)| {
-            let headers = BTreeMap::from_iter([(name, value)].into_iter().chain(base.headers.clone()));
+            let headers =
+                BTreeMap::from_iter([(name, value)].into_iter().chain(base.headers.clone()));
             Search { headers, ..base.clone() }
         };
         // An endpoint's copy has the endpoint's ID as its key, and its original's key in a header.
-        let by_key =
-            |key: &String| [Search { keys: vec![key.clone()], ..base.clone() }, by_header(Lineage::header_of_key(key))];
+        let by_key = |key: &String| {
+            [
+                Search { keys: vec![key.clone()], ..base.clone() },
+                by_header(Lineage::header_of_key(key)),
+            ]
+        };
         let mut searches = Vec::new();
         if !self.search.keys.is_empty() {
             searches.extend(self.search.keys.iter().flat_map(by_key));
         } else if let Some((tenant, plugins)) = &self.tenant {
             for source in plugins.iter().filter_map(|plugin| plugin.tenant.as_ref()) {
                 match source {
-                    TenantSource::Header(name) => searches.push(by_header((name.clone(), tenant.clone()))),
+                    TenantSource::Header(name) => {
+                        searches.push(by_header((name.clone(), tenant.clone())))
+                    }
                     TenantSource::Key => searches.extend(by_key(tenant)),
                 }
             }
@@ -109,21 +121,29 @@ impl Erasure {
 
     /// Returns whether a message has the topic, the key and the tenant of the filter. The searches
     /// have already compared the headers, the state and the time.
-    pub(super) fn matches(&self, topic: &str, key: Option<&str>, headers: &[(String, String)]) -> bool {
-        let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+    pub(super) fn matches(
+        &self,
+        topic: &str,
+        key: Option<&str>,
+        headers: &[(String, String)],
+    ) -> bool {
+        let header = |name: &str| {
+            headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        };
         let (original_topic, original_key) = Lineage::decode(topic, key, header)
             .original()
             .map_or((topic, key), |original| (original.topic, original.key));
         let accepts_either = |wanted: &[String], values: [Option<&str>; 2]| {
             wanted.is_empty() || wanted.iter().any(|value| values.contains(&Some(value)))
         };
-        let belongs_to_tenant = |(tenant, plugins): &(String, Vec<Routing>)| match header(TENANT_HEADER) {
-            // An endpoint's copy always has its tenant in this header.
-            Some(tenant_of_copy) => tenant_of_copy == tenant,
-            None => tenant_sources(plugins, original_topic)
-                .iter()
-                .any(|source| source.of(original_key, headers) == Some(tenant.as_str())),
-        };
+        let belongs_to_tenant =
+            |(tenant, plugins): &(String, Vec<Routing>)| match header(TENANT_HEADER) {
+                // An endpoint's copy always has its tenant in this header.
+                Some(tenant_of_copy) => tenant_of_copy == tenant,
+                None => tenant_sources(plugins, original_topic)
+                    .iter()
+                    .any(|source| source.of(original_key, headers) == Some(tenant.as_str())),
+            };
         accepts_either(&self.search.topics, [Some(topic), Some(original_topic)])
             && accepts_either(&self.search.keys, [key, original_key])
             && self.tenant.as_ref().is_none_or(belongs_to_tenant)
@@ -132,14 +152,19 @@ impl Erasure {
 
 /// Returns the places where a message of `topic` may name its tenant.
 fn tenant_sources<'a>(plugins: &'a [Routing], topic: &str) -> Vec<&'a TenantSource> {
-    let plugins_of_topic = plugins.iter().filter(|plugin| plugin.owns(topic) || plugin.subscribes_to(topic));
+    let plugins_of_topic =
+        plugins.iter().filter(|plugin| plugin.owns(topic) || plugin.subscribes_to(topic));
     let sources = Vec::from_iter(plugins_of_topic.filter_map(|plugin| plugin.tenant.as_ref()));
     if !sources.is_empty() {
         return sources;
     }
     // No plugin with endpoints gets this topic. The tenant header of any plugin is still trusted.
     // The key is not, because it may mean something other than a tenant here.
-    plugins.iter().filter_map(|plugin| plugin.tenant.as_ref()).filter(|source| **source != TenantSource::Key).collect()
+    plugins
+        .iter()
+        .filter_map(|plugin| plugin.tenant.as_ref())
+        .filter(|source| **source != TenantSource::Key)
+        .collect()
 }
 
 /// Deletes the messages, and returns how many. Each is discarded first, so that the other messages
@@ -159,7 +184,9 @@ pub async fn erase(
     let mut changed = 0;
     for ids in ids.chunks(BATCH as usize) {
         let erased = async {
-            store.discard(&Selection::InStates { ids: ids.into(), states: states.clone() }, BATCH).await?;
+            store
+                .discard(&Selection::InStates { ids: ids.into(), states: states.clone() }, BATCH)
+                .await?;
             store.erase(ids).await
         };
         changed += erased.await.map_err(|error| ChangeError { changed, error })?;

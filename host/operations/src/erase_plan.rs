@@ -65,19 +65,30 @@ impl ToErase {
 impl ErasePlan {
     /// Builds the `recipients` of a plan from the names of plugins and the IDs of endpoints. The
     /// error names a plugin that is not among `known`.
-    pub fn recipients(plugins: &[String], endpoints: &[String], known: &[Routing]) -> Result<RecipientSearch, String> {
-        let plugins: Vec<_> = plugins.iter().map(|name| find_plugin(name, known)).collect::<Result<_, _>>()?;
+    pub fn recipients(
+        plugins: &[String],
+        endpoints: &[String],
+        known: &[Routing],
+    ) -> Result<RecipientSearch, String> {
+        let plugins: Vec<_> =
+            plugins.iter().map(|name| find_plugin(name, known)).collect::<Result<_, _>>()?;
         let topics = plugins.into_iter().flat_map(topics_of).collect();
         Ok(RecipientSearch { topics, endpoints: endpoints.into(), ..RecipientSearch::default() })
     }
 
     /// Finds the messages, and changes nothing.
-    pub async fn select(&self, store: &dyn OutboxAdmin, progress: Progress<'_>) -> Result<ToErase, OperationError> {
+    pub async fn select(
+        &self,
+        store: &dyn OutboxAdmin,
+        progress: Progress<'_>,
+    ) -> Result<ToErase, OperationError> {
         // Patterns are not supported. A `*` is accepted only if a topic really has that name.
         for topic in self.filter.search.topics.iter().filter(|topic| topic.contains('*')) {
             let exact = Search { topics: vec![topic.clone()], ..Search::default() };
             if find::all(store, &exact.into(), None, 1).await?.is_empty() {
-                let why = format!("topic {topic:?} is a pattern; name each topic, as \"outboxd stats\" shows it");
+                let why = format!(
+                    "topic {topic:?} is a pattern; name each topic, as \"outboxd stats\" shows it"
+                );
                 return Err(OperationError::Invalid(why));
             }
         }
@@ -123,35 +134,53 @@ impl ErasePlan {
                 remnants.add_replace_keys(&found.matches);
             }
             // Dead-letter events are deleted in any state.
-            for (ids, includes_waiting) in [(&found.events, true), (&found.matches, self.includes_waiting)] {
-                let erased = erase(store, ids, includes_waiting, &|count| progress(changed + count)).await;
-                changed += erased.map_err(|failure| ChangeError { changed: changed + failure.changed, ..failure })?;
+            for (ids, includes_waiting) in
+                [(&found.events, true), (&found.matches, self.includes_waiting)]
+            {
+                let erased =
+                    erase(store, ids, includes_waiting, &|count| progress(changed + count)).await;
+                changed += erased.map_err(|failure| ChangeError {
+                    changed: changed + failure.changed,
+                    ..failure
+                })?;
             }
             // A relay may have copied a message meanwhile if some were waiting, or if not all were
             // deleted. New copies are waiting, so another pass helps only if it may delete those.
-            let may_have_new_copies = found.waiting > 0 || changed - changed_before != found.count();
+            let may_have_new_copies =
+                found.waiting > 0 || changed - changed_before != found.count();
             if !(may_have_new_copies && self.includes_waiting) {
                 return Ok(Done { changed, more: false });
             }
-            found = self.find(store, &|_| {}).await.map_err(|error| ChangeError { changed, error })?;
+            found =
+                self.find(store, &|_| {}).await.map_err(|error| ChangeError { changed, error })?;
         }
         Ok(Done { changed, more: found.count() > 0 })
     }
 
-    async fn find(&self, store: &dyn OutboxAdmin, progress: Progress<'_>) -> Result<ToErase, StoreError> {
+    async fn find(
+        &self,
+        store: &dyn OutboxAdmin,
+        progress: Progress<'_>,
+    ) -> Result<ToErase, StoreError> {
         let mut keys_and_endpoints = KeysAndEndpoints::default();
         let mut on_match = |message: &LinkedMessage| {
             if self.includes_waiting || message.is_finished() {
                 keys_and_endpoints.add(message);
             }
         };
-        let Matches { finished, waiting } = self.filter.visit(store, &self.recipients, progress, &mut on_match).await?;
+        let Matches { finished, waiting } =
+            self.filter.visit(store, &self.recipients, progress, &mut on_match).await?;
         let mut matches = finished;
         if self.includes_waiting {
             matches.extend(waiting.iter());
         }
         let events = self.dead_letter_events(store, &matches).await?;
-        Ok(ToErase { matches: Vec::from_iter(matches), events, keys_and_endpoints, waiting: waiting.len() as u64 })
+        Ok(ToErase {
+            matches: Vec::from_iter(matches),
+            events,
+            keys_and_endpoints,
+            waiting: waiting.len() as u64,
+        })
     }
 
     /// Finds the dead-letter events that are about one of `matches`, or that match the filter by
@@ -161,14 +190,23 @@ impl ErasePlan {
         store: &dyn OutboxAdmin,
         matches: &BTreeSet<MessageId>,
     ) -> Result<Vec<MessageId>, StoreError> {
-        let search = Search { text: Some(Lineage::text_of_dead_letter_events().into()), ..Search::default() };
+        let search = Search {
+            text: Some(Lineage::text_of_dead_letter_events().into()),
+            ..Search::default()
+        };
         let mut events = Vec::new();
-        for ids in find::all(store, &search.into(), None, usize::MAX).await?.chunks(PAYLOADS_AT_ONCE) {
+        for ids in
+            find::all(store, &search.into(), None, usize::MAX).await?.chunks(PAYLOADS_AT_ONCE)
+        {
             let payloads = store.contents()?.payloads(ids).await?;
             for event in LinkedMessage::load_without_payloads(store, ids).await? {
-                let Some(dead_letter) = Lineage::dead_letter_of(|name| event.header(name)) else { continue };
+                let Some(dead_letter) = Lineage::dead_letter_of(|name| event.header(name)) else {
+                    continue;
+                };
                 let is_about_a_match = matches.contains(&dead_letter)
-                    || payloads.get(&event.id).is_some_and(|payload| self.describes_a_match(payload, matches));
+                    || payloads
+                        .get(&event.id)
+                        .is_some_and(|payload| self.describes_a_match(payload, matches));
                 if is_about_a_match && !matches.contains(&event.id) {
                     events.push(event.id);
                 }
@@ -184,7 +222,8 @@ impl ErasePlan {
     fn describes_a_match(&self, payload: &[u8], matches: &BTreeSet<MessageId>) -> bool {
         // The payload cannot be checked against any other filter, such as a state or a time.
         let search = &self.filter.search;
-        let other_filters = Search { topics: vec![], keys: vec![], headers: BTreeMap::new(), ..search.clone() };
+        let other_filters =
+            Search { topics: vec![], keys: vec![], headers: BTreeMap::new(), ..search.clone() };
         if other_filters != Search::default() {
             return false;
         }
@@ -199,7 +238,8 @@ impl ErasePlan {
         if !search.headers.is_empty() || self.recipients.narrows() {
             return false;
         }
-        let headers = Vec::from_iter(field("tenant").map(|tenant| (TENANT_HEADER.into(), tenant.into())));
+        let headers =
+            Vec::from_iter(field("tenant").map(|tenant| (TENANT_HEADER.into(), tenant.into())));
         field("topic").is_some_and(|topic| self.filter.matches(topic, field("key"), &headers))
     }
 
@@ -215,7 +255,9 @@ impl ErasePlan {
             ("plugin", self.recipients.topics.len()),
             ("endpoint", self.recipients.endpoints.len()),
         ];
-        let names = Vec::from_iter(counts.into_iter().filter_map(|(name, count)| (count > 0).then_some(name)));
+        let names = Vec::from_iter(
+            counts.into_iter().filter_map(|(name, count)| (count > 0).then_some(name)),
+        );
         format!("{DESCRIPTION_START}{}", names.join(", "))
     }
 }

@@ -31,12 +31,18 @@ impl PluginTypes {
     /// Returns the settings of the first plugin that owns or subscribes to the topic, and has
     /// `event_type`.
     pub(crate) fn of_topic(&self, topic: &str) -> Option<&EventTypes> {
-        let mut plugins = self.0.iter().filter(|(plugin, _)| plugin.owns(topic) || plugin.subscribes_to(topic));
+        let mut plugins =
+            self.0.iter().filter(|(plugin, _)| plugin.owns(topic) || plugin.subscribes_to(topic));
         plugins.find_map(|(_, types)| types.as_ref())
     }
 
     /// Returns the type that is shown for a message or a copy, if its plugin has `event_type`.
-    pub(crate) fn of_row(&self, topic: &str, lineage: Lineage<'_>, headers: &[(String, String)]) -> Option<String> {
+    pub(crate) fn of_row(
+        &self,
+        topic: &str,
+        lineage: Lineage<'_>,
+        headers: &[(String, String)],
+    ) -> Option<String> {
         let published_to = lineage.original().map_or(topic, |original| original.topic);
         self.of_topic(topic)?.of(published_to, headers).map(Into::into)
     }
@@ -45,16 +51,27 @@ impl PluginTypes {
     pub fn of_message(&self, message: &MessageDetail) -> Option<String> {
         let summary = &message.summary;
         // A producer that inserts with plain SQL can write a header's value as a JSON number.
-        let text = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), Into::into);
+        let text = |value: &serde_json::Value| {
+            value.as_str().map_or_else(|| value.to_string(), Into::into)
+        };
         let headers = message.headers.as_object()?.iter().filter(|(_, value)| !value.is_null());
         let headers = Vec::from_iter(headers.map(|(name, value)| (name.clone(), text(value))));
-        let lineage = Lineage::decode(&summary.topic, summary.key.as_deref(), |name| message.headers[name].as_str());
+        let lineage = Lineage::decode(&summary.topic, summary.key.as_deref(), |name| {
+            message.headers[name].as_str()
+        });
         self.of_row(&summary.topic, lineage, &headers)
     }
 
-    /// Returns whether the plugin's `subscribe_types` leave out a message that was published to `topic`.
-    pub(crate) fn filters_out(&self, plugin: &Routing, topic: &str, headers: &[(String, String)]) -> bool {
-        plugin.subscribes_to(topic) && self.of_plugin(&plugin.plugin).is_some_and(|types| !types.wants(topic, headers))
+    /// Returns whether the plugin's `subscribe_types` leave out a message that was published to
+    /// `topic`.
+    pub(crate) fn filters_out(
+        &self,
+        plugin: &Routing,
+        topic: &str,
+        headers: &[(String, String)],
+    ) -> bool {
+        plugin.subscribes_to(topic)
+            && self.of_plugin(&plugin.plugin).is_some_and(|types| !types.wants(topic, headers))
     }
 
     /// Returns the name that the plugin matches against its endpoints' patterns: the event type, or

@@ -30,8 +30,8 @@ use super::message_context::{EXAMINED_MESSAGES_MAX, NARROW_SPREAD_MS, WIDE_SPREA
 /// The most levels of copies between an event and a recipient.
 const DEPTH_MAX: usize = 4;
 
-/// The most searches with the wide range of IDs, [`WIDE_SPREAD_MS`], for one level of copies. They are
-/// limited because they find nothing if the copies were deleted.
+/// The most searches with the wide range of IDs, [`WIDE_SPREAD_MS`], for one level of copies. They
+/// are limited because they find nothing if the copies were deleted.
 const WIDE_SEARCHES_MAX: usize = 10;
 
 /// The states of the subscribers and endpoints that a message was routed to.
@@ -43,7 +43,8 @@ pub struct Recipients {
     /// Those that wait for their first result.
     pub waiting: usize,
     pub dead: usize,
-    /// Those whose copy was not found. It was deleted, cancelled or a duplicate, or the search reached its limit.
+    /// Those whose copy was not found. It was deleted, cancelled or a duplicate, or the search
+    /// reached its limit.
     pub unknown: usize,
     /// The copies, undelivered ones first.
     #[serde(skip)]
@@ -80,7 +81,10 @@ impl Recipients {
     }
 
     /// Loads a message's recipients. Returns `None` unless the message was routed.
-    pub async fn of(store: &dyn OutboxAdmin, id: MessageId) -> Result<Option<Recipients>, StoreError> {
+    pub async fn of(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+    ) -> Result<Option<Recipients>, StoreError> {
         Ok(load_recipients(store, &[id]).await?.remove(&id.to_string()))
     }
 }
@@ -91,9 +95,16 @@ impl fmt::Display for Recipients {
             return f.write_str("no recipients");
         }
         write!(f, "{} of {} delivered", self.delivered, self.total())?;
-        let others =
-            [(self.dead, "dead"), (self.failing, "failing"), (self.waiting, "waiting"), (self.unknown, "unknown")];
-        others.iter().filter(|(count, _)| *count > 0).try_for_each(|(count, state)| write!(f, ", {count} {state}"))
+        let others = [
+            (self.dead, "dead"),
+            (self.failing, "failing"),
+            (self.waiting, "waiting"),
+            (self.unknown, "unknown"),
+        ];
+        others
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .try_for_each(|(count, state)| write!(f, ", {count} {state}"))
     }
 }
 
@@ -105,7 +116,8 @@ pub struct Event {
     /// The event's type. Present if its plugin has `event_type`.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub event_type: Option<String>,
-    /// Present if the message was fanned out. Its own state `delivered` then only means that it was routed.
+    /// Present if the message was fanned out. Its own state `delivered` then only means that it was
+    /// routed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recipients: Option<Recipients>,
     /// Present if the message is a copy for a subscriber or an endpoint.
@@ -125,7 +137,9 @@ impl Event {
     ) -> Result<Vec<Event>, StoreError> {
         let maybe_routed = Vec::from_iter(messages.iter().filter_map(id_if_maybe_routed));
         let mut recipients = load_recipients(store, &maybe_routed).await?;
-        let needing_headers = Vec::from_iter(messages.iter().filter_map(|listed| id_if_headers_needed(listed, types)));
+        let needing_headers = Vec::from_iter(
+            messages.iter().filter_map(|listed| id_if_headers_needed(listed, types)),
+        );
         // Headers are read with the query for replays, which not every store has.
         let can_read_headers = store.replays().is_ok();
         let linked = if can_read_headers {
@@ -133,12 +147,14 @@ impl Event {
         } else {
             Vec::new()
         };
-        let linked: HashMap<_, _> = linked.iter().map(|message| (message.id.to_string(), message)).collect();
+        let linked: HashMap<_, _> =
+            linked.iter().map(|message| (message.id.to_string(), message)).collect();
         let event = |listed: Listed| {
             let linked = linked.get(&listed.summary.id);
             Event {
-                event_type: linked
-                    .and_then(|message| types.of_row(&listed.summary.topic, message.lineage(), &message.headers)),
+                event_type: linked.and_then(|message| {
+                    types.of_row(&listed.summary.topic, message.lineage(), &message.headers)
+                }),
                 recipients: recipients.remove(&listed.summary.id),
                 copy: linked.and_then(|message| message.copy_info()),
                 ..Event::without_details(listed)
@@ -158,9 +174,13 @@ impl Event {
         // the outbox together with those of its messages that have details to load.
         let mut targets_to_query = Vec::new();
         for target in &outboxes.targets {
-            let own_messages =
-                messages.iter().filter(|message| message.outbox == target.name).map(|message| &message.item);
-            let to_load = Vec::from_iter(own_messages.filter(|listed| may_have_details(listed, types)).cloned());
+            let own_messages = messages
+                .iter()
+                .filter(|message| message.outbox == target.name)
+                .map(|message| &message.item);
+            let to_load = Vec::from_iter(
+                own_messages.filter(|listed| may_have_details(listed, types)).cloned(),
+            );
             if !to_load.is_empty() {
                 targets_to_query.push(Target {
                     name: target.name.clone(),
@@ -173,11 +193,17 @@ impl Event {
         let mut loaded = HashMap::new();
         if !targets_to_query.is_empty() {
             let timeout = outboxes.patience;
-            let mut queried = Across { patience: timeout, ..Across::new(targets_to_query, Vec::new()) };
-            let load_events =
-                |(outbox, to_load): (S, Vec<Listed>)| async move { Event::all(outbox.store(), to_load, types).await };
+            let mut queried =
+                Across { patience: timeout, ..Across::new(targets_to_query, Vec::new()) };
+            let load_events = |(outbox, to_load): (S, Vec<Listed>)| async move {
+                Event::all(outbox.store(), to_load, types).await
+            };
             let add_events = |target: Target<_>, events: Vec<Event>| {
-                loaded.extend(events.into_iter().map(|event| ((target.name.clone(), event.summary.id.clone()), event)));
+                loaded.extend(
+                    events
+                        .into_iter()
+                        .map(|event| ((target.name.clone(), event.summary.id.clone()), event)),
+                );
             };
             queried.each(load_events, add_events).await?;
             outboxes.unavailable.extend(queried.unavailable);
@@ -221,7 +247,11 @@ fn may_have_details(listed: &Listed, types: &PluginTypes) -> bool {
 /// delivered message may have been routed.
 fn id_if_maybe_routed(Listed { summary, last, .. }: &Listed) -> Option<MessageId> {
     let was_handled_by_plugin = last.as_ref().is_some_and(|last| last.digest.is_some());
-    if summary.state == "delivered" && !was_handled_by_plugin { summary.id.parse().ok().map(MessageId) } else { None }
+    if summary.state == "delivered" && !was_handled_by_plugin {
+        summary.id.parse().ok().map(MessageId)
+    } else {
+        None
+    }
 }
 
 /// Returns the message's ID if it may be a copy or have an event type. Both are read from its
@@ -248,9 +278,9 @@ pub(super) async fn load_recipients(
             let mut recipients = Recipients::default();
             tree.collect(id, 0, &mut recipients);
             // Undelivered copies come first, and among equals, those with an error.
-            recipients
-                .copies
-                .sort_by_key(|copy| (copy.summary.state == "delivered", copy.summary.last_error.is_none()));
+            recipients.copies.sort_by_key(|copy| {
+                (copy.summary.state == "delivered", copy.summary.last_error.is_none())
+            });
             found.insert(id.to_string(), recipients);
         }
     }
@@ -315,14 +345,20 @@ impl CopyTree {
             // The range covers the interval, and `spread_ms` on either side of it.
             let middle_ms = (interval * spread_ms).saturating_add(spread_ms / 2);
             let id_range = ids_around(middle_ms, spread_ms * 3 / 2);
-            ids.extend(store.contents()?.copies(&originals, id_range, EXAMINED_MESSAGES_MAX).await?);
+            ids.extend(
+                store.contents()?.copies(&originals, id_range, EXAMINED_MESSAGES_MAX).await?,
+            );
         }
         self.add(store, ids).await
     }
 
     /// Loads the messages that the tree lacks, and returns those among them that may have been
     /// routed.
-    async fn add(&mut self, store: &dyn OutboxAdmin, mut ids: Vec<MessageId>) -> Result<Vec<MessageId>, StoreError> {
+    async fn add(
+        &mut self,
+        store: &dyn OutboxAdmin,
+        mut ids: Vec<MessageId>,
+    ) -> Result<Vec<MessageId>, StoreError> {
         ids.retain(|id| !self.messages.contains_key(id));
         ids.sort();
         ids.dedup();
@@ -357,7 +393,8 @@ impl CopyTree {
     /// Adds the leaves below `id` to `recipients`, and counts missing copies as unknown.
     fn collect(&self, id: &MessageId, depth: usize, recipients: &mut Recipients) {
         let children = self.children_of(id);
-        recipients.unknown += self.copy_counts.get(id).map_or(0, |count| count.saturating_sub(children.len()));
+        recipients.unknown +=
+            self.copy_counts.get(id).map_or(0, |count| count.saturating_sub(children.len()));
         for child in children {
             if depth < DEPTH_MAX && self.was_routed(child) {
                 self.collect(child, depth + 1, recipients);

@@ -43,18 +43,23 @@ impl<'a> FieldSearch<'a> {
         recipients: &RecipientSearch,
         mut size: u32,
     ) -> Result<(Scanned, u32), StoreError> {
-        let candidates =
-            recipients.scan(store, &Search { text: self.database_text(search), ..search.clone() }, size, size).await?;
+        let candidates = recipients
+            .scan(store, &Search { text: self.database_text(search), ..search.clone() }, size, size)
+            .await?;
         let mut found = Scanned { ids: Vec::new(), stopped_at: candidates.stopped_at };
         if candidates.ids.is_empty() {
             return Ok((found, size));
         }
-        let literal_matches = HashSet::<MessageId>::from_iter(recipients.scan(store, search, size, size).await?.ids);
+        let literal_matches =
+            HashSet::<MessageId>::from_iter(recipients.scan(store, search, size, size).await?.ids);
         let mut loaded_bytes = 0;
         for (chunk_count, ids) in (1..).zip(candidates.ids.chunks(PAYLOADS_AT_ONCE)) {
             let payloads = store.contents()?.payloads(ids).await?;
-            let has_field = |id| payloads.get(id).is_some_and(|payload: &Vec<u8>| self.matches(payload));
-            found.ids.extend(ids.iter().filter(|id| literal_matches.contains(id) || has_field(*id)));
+            let has_field =
+                |id| payloads.get(id).is_some_and(|payload: &Vec<u8>| self.matches(payload));
+            found
+                .ids
+                .extend(ids.iter().filter(|id| literal_matches.contains(id) || has_field(*id)));
             loaded_bytes += payloads.values().map(Vec::len).sum::<usize>();
             let is_last_chunk = ids.last() == candidates.ids.last();
             if loaded_bytes > LOADED_BYTES_MAX && !is_last_chunk {
@@ -70,10 +75,13 @@ impl<'a> FieldSearch<'a> {
     /// Returns the text that the database searches for: the longest part of the value that every
     /// match contains, however its JSON is escaped.
     fn database_text(&self, search: &Search) -> Option<String> {
-        // JSON escapes backslashes and control characters, so only the parts between them are certain.
-        let parts = without_trailing_zeros(&self.value).split(|char: char| char == '\\' || char.is_control());
+        // JSON escapes backslashes and control characters, so only the parts between them are
+        // certain.
+        let parts = without_trailing_zeros(&self.value)
+            .split(|char: char| char == '\\' || char.is_control());
         // The part must also find the messages that literally contain the search text.
-        let is_in_search_text = |part: &&str| search.text.as_ref().is_some_and(|text| text.contains(part));
+        let is_in_search_text =
+            |part: &&str| search.text.as_ref().is_some_and(|text| text.contains(part));
         parts
             .map(str::trim)
             .filter(is_in_search_text)
@@ -100,16 +108,19 @@ impl<'a> FieldSearch<'a> {
             return false;
         }
         let text = json.get();
-        let child_matches =
-            |name: &str, value| path_after(path, name).is_some_and(|rest| self.has_value_at(value, rest, depth + 1));
+        let child_matches = |name: &str, value| {
+            path_after(path, name).is_some_and(|rest| self.has_value_at(value, rest, depth + 1))
+        };
         match text.as_bytes().first() {
             Some(b'{') => {
-                let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text).unwrap_or_default();
+                let fields: BTreeMap<String, &RawValue> =
+                    serde_json::from_str(text).unwrap_or_default();
                 fields.into_iter().any(|(name, value)| child_matches(&name, value))
             }
             Some(b'[') => {
                 let items: Vec<&RawValue> = serde_json::from_str(text).unwrap_or_default();
-                let is_numbered = path.split('.').next().is_some_and(|name| name.parse::<usize>().is_ok());
+                let is_numbered =
+                    path.split('.').next().is_some_and(|name| name.parse::<usize>().is_ok());
                 items.into_iter().enumerate().any(|(index, item)| {
                     if is_numbered {
                         child_matches(&index.to_string(), item)
@@ -138,6 +149,8 @@ fn path_after<'a>(path: &'a str, name: &str) -> Option<&'a str> {
 /// Removes the trailing zeros of a decimal fraction, so that `1.50` equals `1.5`. Numbers are
 /// compared as text, because parsing them would round long IDs.
 fn without_trailing_zeros(text: &str) -> &str {
-    let has_fraction = text.split_once('.').is_some_and(|(_, digits)| digits.bytes().all(|byte| byte.is_ascii_digit()));
+    let has_fraction = text
+        .split_once('.')
+        .is_some_and(|(_, digits)| digits.bytes().all(|byte| byte.is_ascii_digit()));
     if has_fraction { text.trim_end_matches('0').trim_end_matches('.') } else { text }
 }

@@ -42,9 +42,17 @@ pub const FILTERS: [(&str, bool, &str); 11] = [
     ("topic", true, "The exact name of an event's topic, or of a topic of copies."),
     ("key", true, "The exact key of an event."),
     ("header", true, "A header as `NAME=VALUE`. A message must have all that you list."),
-    ("reason", true, "The reason of the last failure, such as `retry`, `cancelled`, `expired` or `discarded`."),
+    (
+        "reason",
+        true,
+        "The reason of the last failure, such as `retry`, `cancelled`, `expired` or `discarded`.",
+    ),
     ("cause", true, "The cause of the last failure, such as `503 from hooks.example.com`."),
-    ("failed", false, "`true` matches dead letters and messages that wait for a retry, but not discarded messages."),
+    (
+        "failed",
+        false,
+        "`true` matches dead letters and messages that wait for a retry, but not discarded messages.",
+    ),
     (
         "since",
         false,
@@ -72,7 +80,11 @@ const fn names<const N: usize>() -> [&'static str; N] {
     let mut names = [""; N];
     let mut index = 0;
     while index < N {
-        names[index] = if index < FILTERS.len() { FILTERS[index].0 } else { MORE_FILTERS[index - FILTERS.len()].0 };
+        names[index] = if index < FILTERS.len() {
+            FILTERS[index].0
+        } else {
+            MORE_FILTERS[index - FILTERS.len()].0
+        };
         index += 1;
     }
     names
@@ -115,7 +127,10 @@ impl Terms {
 
     /// Returns a copy of the terms in which `values` replace those of `name`.
     pub fn with(&self, name: &str, values: &[&str]) -> Terms {
-        self.pairs().filter(|(given, _)| *given != name).chain(values.iter().map(|value| (name, *value))).collect()
+        self.pairs()
+            .filter(|(given, _)| *given != name)
+            .chain(values.iter().map(|value| (name, *value)))
+            .collect()
     }
 
     /// Parses the terms. The error names the invalid one.
@@ -131,7 +146,11 @@ impl Terms {
         if in_doubt {
             return Err("the filter in_doubt is not supported here".into());
         }
-        if recipients.narrows() { Err("the filter endpoint is not supported here".into()) } else { Ok(query) }
+        if recipients.narrows() {
+            Err("the filter endpoint is not supported here".into())
+        } else {
+            Ok(query)
+        }
     }
 
     /// Returns whether the terms name a plugin, a tenant or an endpoint.
@@ -160,8 +179,11 @@ impl Terms {
         let mut query = Query::default();
         let mut in_doubt = false;
         let checked_time = |name: &str, text: &str, parsed: Option<i64>| {
-            let invalid =
-                || format!("{name} {text:?} is not a time; use 2h, or in UTC 02:14, 2026-11-30 or 2026-11-30T02:14");
+            let invalid = || {
+                format!(
+                    "{name} {text:?} is not a time; use 2h, or in UTC 02:14, 2026-11-30 or 2026-11-30T02:14"
+                )
+            };
             parsed.map(|ms| ms.clamp(Search::ALWAYS.start, Search::ALWAYS.end)).ok_or_else(invalid)
         };
         let since = self.values("since").pop();
@@ -189,13 +211,19 @@ impl Terms {
                 }
                 "cause" => query.causes.push(value.into()),
                 "header" => {
-                    let (name, value) = value.split_once('=').ok_or(format!("header {value:?} is not NAME=VALUE"))?;
+                    let (name, value) = value
+                        .split_once('=')
+                        .ok_or(format!("header {value:?} is not NAME=VALUE"))?;
                     if search.headers.insert(name.into(), value.into()).is_some() {
-                        return Err(format!("header {name:?} is given twice; a message has one value for it"));
+                        return Err(format!(
+                            "header {name:?} is given twice; a message has one value for it"
+                        ));
                     }
                 }
                 // The remaining filters cannot be repeated.
-                _ if self.values(name).len() > 1 => return Err(format!("{name} is given twice; give it once")),
+                _ if self.values(name).len() > 1 => {
+                    return Err(format!("{name} is given twice; give it once"));
+                }
                 "tenant" => {
                     search.headers.insert(TENANT_HEADER.into(), value.into());
                 }
@@ -203,19 +231,28 @@ impl Terms {
                 "failed" if value == "true" => search.failed = true,
                 "in_doubt" if value == "true" => in_doubt = true,
                 "failed" | "in_doubt" => {
-                    return Err(format!("{name} {value:?} is not supported; use {name}=true or omit it"));
+                    return Err(format!(
+                        "{name} {value:?} is not supported; use {name}=true or omit it"
+                    ));
                 }
-                "since" => search.time_ms.start = checked_time(name, value, times::parse_moment(value, now_ms))?,
+                "since" => {
+                    search.time_ms.start =
+                        checked_time(name, value, times::parse_moment(value, now_ms))?
+                }
                 "until" => {
-                    search.time_ms.end = checked_time(name, value, times::parse_range_end(value, since, now_ms))?
+                    search.time_ms.end =
+                        checked_time(name, value, times::parse_range_end(value, since, now_ms))?
                 }
                 // Only `text` is left.
-                _ if value.trim().is_empty() => return Err("the text to search for is empty".into()),
+                _ if value.trim().is_empty() => {
+                    return Err("the text to search for is empty".into());
+                }
                 _ => search.text = Some(value.trim().into()),
             }
         }
         if query.search.time_ms.is_empty() {
-            let [since, until] = [query.search.time_ms.start, query.search.time_ms.end].map(times::moment);
+            let [since, until] =
+                [query.search.time_ms.start, query.search.time_ms.end].map(times::moment);
             return Err(format!("since must be before until, but they are {since} and {until}"));
         }
         let mut filter = Filter { query, recipients, in_doubt };
@@ -262,15 +299,22 @@ pub(crate) fn delivered_topics_of(plugin: &Routing) -> Vec<TopicPattern> {
     // The plugin `hooks` really delivers only `hooks/@endpoints`. If it used to be called `old`, it
     // may also own `old/@endpoints`. So collect its names from the part of each topic before the
     // `/`.
-    let names = plugin.topics.iter().filter_map(|pattern| Some(pattern.to_string().split_once('/')?.0.to_owned()));
+    let names = plugin
+        .topics
+        .iter()
+        .filter_map(|pattern| Some(pattern.to_string().split_once('/')?.0.to_owned()));
     let topics = BTreeSet::from_iter(names.map(|name| endpoint_topic(&name)));
     topics.into_iter().filter(|topic| plugin.owns(topic)).map(TopicPattern::Exact).collect()
 }
 
-/// Checks a topic before it is paused. A pause applies to one exact name, so a pattern would pause nothing.
+/// Checks a topic before it is paused. A pause applies to one exact name, so a pattern would pause
+/// nothing.
 pub fn check_pausable(topic: &str) -> Result<(), String> {
     if topic.is_empty() || topic.len() > TOPIC_BYTES_MAX {
-        return Err(format!("the topic has {} bytes, but must have 1 to {TOPIC_BYTES_MAX}", topic.len()));
+        return Err(format!(
+            "the topic has {} bytes, but must have 1 to {TOPIC_BYTES_MAX}",
+            topic.len()
+        ));
     }
     if topic.contains('*') {
         return Err(format!(
@@ -287,7 +331,8 @@ fn parse_list<T: FromStr<Err = String>>(list: &str) -> Result<Vec<T>, String> {
 
 impl fmt::Display for Terms {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let terms: Vec<String> = self.pairs().map(|(name, value)| format!("{name} {value:?}")).collect();
+        let terms: Vec<String> =
+            self.pairs().map(|(name, value)| format!("{name} {value:?}")).collect();
         f.write_str(&if terms.is_empty() { "all topics".into() } else { terms.join(", ") })
     }
 }
@@ -307,7 +352,8 @@ pub struct Query {
 impl Query {
     /// Narrows the query to `states`. Returns `None` if it matches none of them.
     pub fn within(mut self, states: &[State]) -> Option<Query> {
-        self.search.states = states.iter().copied().filter(|state| self.search.takes(*state)).collect();
+        self.search.states =
+            states.iter().copied().filter(|state| self.search.takes(*state)).collect();
         if self.search.states.is_empty() { None } else { Some(self) }
     }
 }
@@ -380,7 +426,10 @@ impl FromStr for IdPart {
         let hex = full_id.unwrap_or_else(|_| text.trim().replace(['-', '…'], ""));
         match u128::from_str_radix(&hex, 16) {
             // `from_str_radix` accepts a leading `+`, which is not a digit.
-            Ok(value) if (SHORT_ID_DIGITS..=FULL_ID_DIGITS).contains(&hex.len()) && !hex.starts_with('+') => {
+            Ok(value)
+                if (SHORT_ID_DIGITS..=FULL_ID_DIGITS).contains(&hex.len())
+                    && !hex.starts_with('+') =>
+            {
                 Ok(IdPart { value, digits: hex.len() })
             }
             _ => Err(format!(
@@ -407,7 +456,8 @@ impl IdPart {
     /// Formats the digits as the end of an ID, with the hyphens that a UUID has there.
     pub fn as_end(&self) -> String {
         // A UUID has 36 characters, with a hyphen before its last 12, 16, 20 and 24 digits.
-        let hyphens = [12, 16, 20, 24].into_iter().filter(|position| self.digits > *position).count();
+        let hyphens =
+            [12, 16, 20, 24].into_iter().filter(|position| self.digits > *position).count();
         Uuid::from_u128(self.value).to_string().split_off(36 - self.digits - hyphens)
     }
 }

@@ -15,7 +15,9 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::times::clock;
 use outboxd_core::{Lineage, MessageId, State, in_doubt};
-use outboxd_store::{Copies, EndpointFilter, Extent, Listed, OutboxAdmin, Scanned, Search, StoreError};
+use outboxd_store::{
+    Copies, EndpointFilter, Extent, Listed, OutboxAdmin, Scanned, Search, StoreError,
+};
 use uuid::Uuid;
 
 use super::fields::FieldSearch;
@@ -117,7 +119,8 @@ pub async fn page_of(
     let query = &filter.query;
     // One match more than `COUNT_MAX` shows that the count is "more than" that. `stopped_at` is
     // `None` once no message is left to examine.
-    let (Scanned { mut ids, mut stopped_at }, mut searched) = scan_window(store, &filter, after, COUNT_MAX + 1).await?;
+    let (Scanned { mut ids, mut stopped_at }, mut searched) =
+        scan_window(store, &filter, after, COUNT_MAX + 1).await?;
     while ids.len() < limit && stopped_at.is_some() && started.elapsed() < time_limit {
         let (scanned, window_size) = scan_window(store, &filter, stopped_at, COUNT_MAX + 1).await?;
         ids.extend(scanned.ids);
@@ -197,7 +200,8 @@ impl<'a> Scan<'a> {
         if self.is_done {
             return Ok(None);
         }
-        let (Scanned { ids, stopped_at }, _) = scan_window(self.store, &self.filter, self.after, enough).await?;
+        let (Scanned { ids, stopped_at }, _) =
+            scan_window(self.store, &self.filter, self.after, enough).await?;
         self.after = stopped_at;
         self.is_done = stopped_at.is_none();
         Ok(Some(ids))
@@ -242,12 +246,16 @@ pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<C
         && let Some(ids) = scan.next(COUNT_MAX + 1).await?
     {
         let statuses = store.statuses(&ids).await?;
-        count += statuses.iter().filter(|status| !(status.state == State::Dead && status.is_head)).count();
+        count += statuses
+            .iter()
+            .filter(|status| !(status.state == State::Dead && status.is_head))
+            .count();
     }
     Ok(Count::of(count))
 }
 
-/// Searches the window that follows `after`, and also returns its size. The search may stop at `enough` matches.
+/// Searches the window that follows `after`, and also returns its size. The search may stop at
+/// `enough` matches.
 async fn scan_window(
     store: &dyn OutboxAdmin,
     Filter { query, recipients, in_doubt }: &Filter,
@@ -255,7 +263,9 @@ async fn scan_window(
     enough: usize,
 ) -> Result<(Scanned, u32), StoreError> {
     let size = if query.search.text.is_some() { TEXT_WINDOW } else { WINDOW };
-    let Some(remaining) = ids_after(after, query.search.oldest_first) else { return Ok((Scanned::default(), size)) };
+    let Some(remaining) = ids_after(after, query.search.oldest_first) else {
+        return Ok((Scanned::default(), size));
+    };
     let mut search = Search { ids: overlap(&query.search.ids, &remaining), ..query.search.clone() };
     if *in_doubt && search.reasons.is_empty() {
         search.reasons = vec![in_doubt::REASON];
@@ -271,13 +281,15 @@ async fn scan_window(
         };
     }
 
-    // The database cannot evaluate those filters, so load each match's last failure, and apply them here.
+    // The database cannot evaluate those filters, so load each match's last failure, and apply them
+    // here.
     let (mut scanned, mut listed, size) = if let Some(field) = field_search {
         let (scanned, size) = field.scan(store, &search, recipients, size).await?;
         let listed = store.listed(&scanned.ids, Extent::CAUSES).await?;
         (scanned, listed, size)
     } else {
-        let (scanned, listed) = recipients.scan_failures(store, &search, size, COUNT_MAX as u32).await?;
+        let (scanned, listed) =
+            recipients.scan_failures(store, &search, size, COUNT_MAX as u32).await?;
         // A scan that stops at its limit has not examined the whole window.
         let has_ended_early = scanned.ids.len() == COUNT_MAX;
         (scanned, listed, if has_ended_early { COUNT_MAX as u32 } else { size })
@@ -285,7 +297,8 @@ async fn scan_window(
     listed.retain(|message| !in_doubt || is_in_doubt(&message.summary));
     listed.retain(|message| !query.redriven || message.is_redriven());
     listed.retain(|message| query.causes.is_empty() || query.causes.contains(&message.cause()));
-    let matches: HashSet<Uuid> = listed.iter().filter_map(|message| message.summary.id.parse().ok()).collect();
+    let matches: HashSet<Uuid> =
+        listed.iter().filter_map(|message| message.summary.id.parse().ok()).collect();
     scanned.ids.retain(|id| matches.contains(&id.0));
     Ok((scanned, size))
 }
@@ -318,14 +331,21 @@ async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filte
         // Without endpoints, every copy has its event's key, so the index of keys can find it. If
         // the role may not read the endpoints, assume that there are some.
         filter.recipients.outbox_has_no_endpoints = !store.schema().await?.has_endpoints
-            || store.list_endpoints(&EndpointFilter::default(), None, 1).await.is_ok_and(|found| found.is_empty());
+            || store
+                .list_endpoints(&EndpointFilter::default(), None, 1)
+                .await
+                .is_ok_and(|found| found.is_empty());
     }
     // Once an event has been copied, its own row is delivered or deleted. So if a filter has its ID
     // and a state such as `dead`, the operator means its copies, which are searched for instead.
     if !includes_delivered
         && let Some(part) = &query.id
         && let Some(id) = identified_id(store, part).await?
-        && store.statuses(&[row_id(store, id).await?]).await?.iter().all(|status| status.state == State::Delivered)
+        && store
+            .statuses(&[row_id(store, id).await?])
+            .await?
+            .iter()
+            .all(|status| status.state == State::Delivered)
     {
         // Undo the conditions that `resolve_id` has added, since the copies have other IDs.
         search.ids = query.search.ids.clone();
@@ -337,7 +357,10 @@ async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filte
 
 /// Returns the ID that `part` identifies, if there is exactly one. A full ID is returned as it is,
 /// even if its message was deleted.
-async fn identified_id(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Option<MessageId>, StoreError> {
+async fn identified_id(
+    store: &dyn OutboxAdmin,
+    part: &IdPart,
+) -> Result<Option<MessageId>, StoreError> {
     match part.whole() {
         Some(id) => Ok(Some(id)),
         // The future is boxed because the calls are recursive. The recursion ends, because the
@@ -373,7 +396,10 @@ async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, Sto
 
 /// Returns the range of the IDs that start with `part`. For a full ID, the range has only its row.
 /// The ID that a target sees for a copy differs from that of its row, and `row_id` accepts both.
-async fn id_range(store: &dyn OutboxAdmin, part: &IdPart) -> Result<RangeInclusive<Uuid>, StoreError> {
+async fn id_range(
+    store: &dyn OutboxAdmin,
+    part: &IdPart,
+) -> Result<RangeInclusive<Uuid>, StoreError> {
     let Some(id) = part.whole() else { return Ok(part.as_start()) };
     row_id(store, id).await.map(|row| row.0..=row.0)
 }
@@ -387,7 +413,10 @@ impl fmt::Display for NotOne {
         let NotOne(part, matches) = self;
         match &matches[..] {
             [one, other, ..] => {
-                write!(f, "{part} fits several messages, among them {one} and {other}; give more of the id")
+                write!(
+                    f,
+                    "{part} fits several messages, among them {one} and {other}; give more of the id"
+                )
             }
             _ => write!(f, "there is no message whose id starts or ends with {part}"),
         }
@@ -398,7 +427,10 @@ impl std::error::Error for NotOne {}
 
 /// Finds the one message that a full or short ID identifies. It searches the whole outbox, because
 /// the caller may be about to change the message.
-pub async fn one(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Result<MessageId, NotOne>, StoreError> {
+pub async fn one(
+    store: &dyn OutboxAdmin,
+    part: &IdPart,
+) -> Result<Result<MessageId, NotOne>, StoreError> {
     if let Some(id) = part.whole() {
         return row_id(store, id).await.map(Ok);
     }
@@ -409,10 +441,23 @@ pub async fn one(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Result<Messag
 /// Returns a few of the messages whose ID starts or ends with `part`: enough to know whether there
 /// is exactly one.
 pub async fn fitting(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Vec<MessageId>, StoreError> {
-    let mut ids =
-        all(store, &Search { ids: id_range(store, part).await?, ..Search::default() }.into(), None, 2).await?;
+    let mut ids = all(
+        store,
+        &Search { ids: id_range(store, part).await?, ..Search::default() }.into(),
+        None,
+        2,
+    )
+    .await?;
     if part.whole().is_none() {
-        ids.extend(all(store, &Search { id_end: Some(part.as_end()), ..Search::default() }.into(), None, 2).await?);
+        ids.extend(
+            all(
+                store,
+                &Search { id_end: Some(part.as_end()), ..Search::default() }.into(),
+                None,
+                2,
+            )
+            .await?,
+        );
     }
     ids.dedup();
     Ok(ids)
@@ -420,14 +465,24 @@ pub async fn fitting(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Vec<Messa
 
 /// Returns the note that a search has not examined all messages.
 pub fn only_searched(searched: u32, after: Option<MessageId>) -> String {
-    format!("only the {} {} messages were searched", if after.is_some() { "next" } else { "newest" }, number(searched))
+    format!(
+        "only the {} {} messages were searched",
+        if after.is_some() { "next" } else { "newest" },
+        number(searched)
+    )
 }
 
 /// Like [`only_searched`], and adds how far back in time the search got, if the ID `next` contains
 /// a time.
 #[doc(hidden)]
-pub fn describe_search_extent(searched: u32, after: Option<MessageId>, next: Option<MessageId>) -> String {
-    let time = next.filter(|id| id.0.get_version_num() == 7).map(|id| format!(", back to {} UTC", clock(id.time_ms())));
+pub fn describe_search_extent(
+    searched: u32,
+    after: Option<MessageId>,
+    next: Option<MessageId>,
+) -> String {
+    let time = next
+        .filter(|id| id.0.get_version_num() == 7)
+        .map(|id| format!(", back to {} UTC", clock(id.time_ms())));
     only_searched(searched, after) + &time.unwrap_or_default()
 }
 
@@ -441,13 +496,17 @@ pub fn field_advice(query: &Query) -> Option<String> {
     let is_name = name.starts_with(char::is_alphabetic)
         && name.chars().all(|char| char.is_alphanumeric() || "._-[]".contains(char));
     let is_url = value.starts_with("//");
-    (is_name && !is_url).then(|| format!("to match a field of the payload, search for payload.{name}={}", value.trim()))
+    (is_name && !is_url).then(|| {
+        format!("to match a field of the payload, search for payload.{name}={}", value.trim())
+    })
 }
 
 /// Says how to speed up a search that may be for a key, if the outbox lacks the index.
 pub async fn index_advice(store: &dyn OutboxAdmin, query: &Query) -> Option<&'static str> {
-    let may_be_key =
-        query.search.takes(State::Delivered) && (!query.search.keys.is_empty() || query.search.text.is_some());
+    let may_be_key = query.search.takes(State::Delivered)
+        && (!query.search.keys.is_empty() || query.search.text.is_some());
     let lacks_index = may_be_key && store.finds_keys().await.is_ok_and(|finds| !finds);
-    lacks_index.then_some("to find a delivered message of any age by its key, run \"outboxd migrate --index-keys\"")
+    lacks_index.then_some(
+        "to find a delivered message of any age by its key, run \"outboxd migrate --index-keys\"",
+    )
 }

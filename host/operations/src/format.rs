@@ -49,9 +49,11 @@ pub fn short_id(id: &str) -> &str {
 pub fn fate(message: &MessageSummary) -> String {
     let attempts = message.attempts;
     let is_due = message.available_at_ms <= now_ms();
-    match (message.state.as_str(), message.reason.as_deref().and_then(|reason| reason.parse().ok())) {
+    match (message.state.as_str(), message.reason.as_deref().and_then(|reason| reason.parse().ok()))
+    {
         ("delivered", _) => {
-            let took_ms = message.delivered_at_ms.map_or(0, |at| at.saturating_sub(message.created_at_ms));
+            let took_ms =
+                message.delivered_at_ms.map_or(0, |at| at.saturating_sub(message.created_at_ms));
             format!("delivered {} after it was published", span(took_ms.max(1).unsigned_abs()))
         }
         _ if is_in_doubt(message) => IN_DOUBT.into(),
@@ -62,18 +64,27 @@ pub fn fate(message: &MessageSummary) -> String {
         ("dead", Some(Reason::Crashed)) => "its relay crashed or hung too often".into(),
         ("dead", _) if attempts == 0 => "dead, with no attempt since it was last pending".into(),
         // The count includes the last claim, which found that no attempt was left.
-        ("dead", Some(Reason::Exhausted)) => format!("gave up after {}", counted(attempts - 1, "attempt")),
+        ("dead", Some(Reason::Exhausted)) => {
+            format!("gave up after {}", counted(attempts - 1, "attempt"))
+        }
         ("dead", _) => format!("gave up after {}", counted(attempts, "attempt")),
         ("processing", _) => format!("attempt {attempts} is in flight"),
-        (_, None) if attempts == 0 && !is_due => format!("scheduled, due {}", relative(message.available_at_ms)),
+        (_, None) if attempts == 0 && !is_due => {
+            format!("scheduled, due {}", relative(message.available_at_ms))
+        }
         ("held", _) => "waiting for other messages of its key".into(),
         _ if is_due => format!("waiting for attempt {}", attempts.saturating_add(1)),
-        _ => format!("attempt {} is due {}", attempts.saturating_add(1), relative(message.available_at_ms)),
+        _ => format!(
+            "attempt {} is due {}",
+            attempts.saturating_add(1),
+            relative(message.available_at_ms)
+        ),
     }
 }
 
 pub(crate) fn is_in_doubt(message: &MessageSummary) -> bool {
-    message.state == "dead" && in_doubt::is_in_doubt(message.reason.as_deref(), message.last_error.as_deref())
+    message.state == "dead"
+        && in_doubt::is_in_doubt(message.reason.as_deref(), message.last_error.as_deref())
 }
 
 /// Returns the reason to display. A message in doubt gets "in doubt", because its stored reason
@@ -87,13 +98,16 @@ pub fn shown_reason<'a>(reason: Option<&'a str>, error: Option<&str>) -> Option<
 /// `cause` accepts both forms.
 #[doc(hidden)]
 pub fn shown_cause(cause: &str) -> &str {
-    let parts = cause.split_once(": ").filter(|(reason, error)| in_doubt::is_in_doubt(Some(reason), Some(error)));
+    let parts = cause
+        .split_once(": ")
+        .filter(|(reason, error)| in_doubt::is_in_doubt(Some(reason), Some(error)));
     parts.map_or(cause, |(_, error)| error)
 }
 
 #[doc(hidden)]
 pub fn describe_in_doubt_skipped(count: u64) -> Option<String> {
-    (count > 0).then(|| format!("skipping {} in doubt, which may have arrived", counted(count, "message")))
+    (count > 0)
+        .then(|| format!("skipping {} in doubt, which may have arrived", counted(count, "message")))
 }
 
 /// Describes a stored reason in words. Returns `None` for the usual reason, a plugin's request for
@@ -155,8 +169,8 @@ pub fn short_digest(digest: &str) -> String {
     digest.chars().take(12).collect()
 }
 
-/// Indents JSON and changes nothing else: numbers, escapes and the order of keys stay as written. Other text is returned
-/// unchanged, and so is JSON that would grow beyond `bytes_max`.
+/// Indents JSON and changes nothing else: numbers, escapes and the order of keys stay as written.
+/// Other text is returned unchanged, and so is JSON that would grow beyond `bytes_max`.
 pub fn pretty_json(text: &str, bytes_max: usize) -> String {
     if serde_json::from_str::<IgnoredAny>(text).is_err() {
         return text.into();
@@ -206,8 +220,11 @@ pub fn trace_id<'a>(message: &'a MessageDetail, attempt: &'a HistoryEntry) -> Op
     if let Some(recorded) = &attempt.trace_id {
         return Some(recorded.as_str());
     }
-    let (_, traceparent) =
-        message.headers.as_object()?.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"))?;
+    let (_, traceparent) = message
+        .headers
+        .as_object()?
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case("traceparent"))?;
     // Its format is `VERSION-TRACE_ID-SPAN_ID-FLAGS`.
     traceparent.as_str()?.split('-').nth(1)
 }

@@ -27,7 +27,8 @@ impl LinkedMessage {
         for ids in ids.chunks(BATCH as usize) {
             // The query for replays is the one that returns headers.
             let facts = store.replays()?.replay_facts(ids).await?;
-            let mut facts_by_id: HashMap<_, _> = facts.into_iter().map(|facts| (facts.id.to_string(), facts)).collect();
+            let mut facts_by_id: HashMap<_, _> =
+                facts.into_iter().map(|facts| (facts.id.to_string(), facts)).collect();
             for listed in store.listed(ids, extent).await? {
                 if let Some(facts) = facts_by_id.remove(&listed.summary.id) {
                     messages.push(LinkedMessage { id: facts.id, listed, headers: facts.headers });
@@ -85,12 +86,16 @@ pub(super) async fn without_copies(
 ) -> Result<Vec<MessageId>, StoreError> {
     let all = BTreeSet::from_iter(ids.iter().copied());
     let has_ancestor_in_list = |copy: &&LinkedMessage| {
-        [copy.original(), copy.parent()].into_iter().flatten().any(|id| id != copy.id && all.contains(&id))
+        [copy.original(), copy.parent()]
+            .into_iter()
+            .flatten()
+            .any(|id| id != copy.id && all.contains(&id))
     };
     let mut remaining = Vec::new();
     for ids in ids.chunks(BATCH as usize) {
         let messages = LinkedMessage::load_without_payloads(store, ids).await?;
-        let copies = BTreeSet::from_iter(messages.iter().filter(has_ancestor_in_list).map(|copy| copy.id));
+        let copies =
+            BTreeSet::from_iter(messages.iter().filter(has_ancestor_in_list).map(|copy| copy.id));
         remaining.extend(ids.iter().filter(|id| !copies.contains(id)));
         if remaining.len() >= enough {
             break;

@@ -68,9 +68,13 @@ impl Matches {
     /// Sorts the matches newest first and then by outbox, and keeps about `limit` of them.
     fn sort_and_truncate(&mut self, limit: usize) {
         for list in [&mut self.messages, &mut self.older] {
-            list.sort_by(|a, b| (&b.item.summary.id, &a.outbox).cmp(&(&a.item.summary.id, &b.outbox)));
+            list.sort_by(|a, b| {
+                (&b.item.summary.id, &a.outbox).cmp(&(&a.item.summary.id, &b.outbox))
+            });
         }
-        if let Some(last) = self.messages.get(limit.saturating_sub(1)).map(|last| last.item.summary.id.clone()) {
+        if let Some(last) =
+            self.messages.get(limit.saturating_sub(1)).map(|last| last.item.summary.id.clone())
+        {
             // Keep all messages that have the last ID. Databases that were copied from one another
             // share IDs, and the cursor cannot point between equal IDs.
             let page_len = self.messages.partition_point(|message| message.item.summary.id >= last);
@@ -86,7 +90,8 @@ impl Matches {
     /// the next page will list them.
     fn finish(&mut self, limit: usize) {
         if let Some(cursor) = self.next.map(|id| id.to_string()) {
-            let page_len = self.messages.partition_point(|message| message.item.summary.id >= cursor);
+            let page_len =
+                self.messages.partition_point(|message| message.item.summary.id >= cursor);
             self.older.extend(self.messages.drain(page_len..));
         }
         self.sort_and_truncate(limit);
@@ -98,7 +103,11 @@ impl Matches {
 impl<S: HasStore> Across<S> {
     /// Merges the pages that `page` finds, each with at most `limit` messages. The page of a single
     /// outbox is returned as it is.
-    pub async fn search<Work>(&mut self, limit: usize, page: impl Fn(S) -> Work) -> Result<Matches, StoreError>
+    pub async fn search<Work>(
+        &mut self,
+        limit: usize,
+        page: impl Fn(S) -> Work,
+    ) -> Result<Matches, StoreError>
     where
         Work: Future<Output = Result<Found, StoreError>>,
     {
@@ -121,13 +130,20 @@ impl<S: HasStore> Across<S> {
     pub async fn locate(&mut self, id: &IdPart) -> Result<Vec<(Target<S>, MessageId)>, StoreError> {
         let mut found: Vec<(Target<S>, MessageId)> = Vec::new();
         let find_matches = |outbox: S| async move { find::fitting(outbox.store(), id).await };
-        self.each(find_matches, |target, ids| found.extend(ids.into_iter().map(|id| (target.clone(), id)))).await?;
+        self.each(find_matches, |target, ids| {
+            found.extend(ids.into_iter().map(|id| (target.clone(), id)))
+        })
+        .await?;
         found.sort_by(|a, b| a.0.name.cmp(&b.0.name));
         Ok(found)
     }
 
     /// Lists the keys of all outboxes, the one with the longest wait first.
-    pub async fn keys(&mut self, filter: &KeyFilter, limit: u32) -> Result<Vec<Named<KeySummary>>, StoreError> {
+    pub async fn keys(
+        &mut self,
+        filter: &KeyFilter,
+        limit: u32,
+    ) -> Result<Vec<Named<KeySummary>>, StoreError> {
         let keys = |outbox: S| async move { outbox.store().keys(filter, limit).await };
         self.first(limit as usize, |key: &KeySummary| key.since_ms, keys).await
     }
@@ -192,9 +208,14 @@ mod tests {
     /// divisible by three.
     fn page(ids: &[u128], after: Option<MessageId>, window: usize, limit: usize) -> Found {
         let id = |id: &u128| MessageId(Uuid::from_u128(*id));
-        let remaining: Vec<u128> =
-            ids.iter().rev().copied().filter(|id| after.is_none_or(|after| *id < after.0.as_u128())).collect();
-        let matches: Vec<u128> = remaining.iter().take(window).copied().filter(|id| id % 3 != 0).collect();
+        let remaining: Vec<u128> = ids
+            .iter()
+            .rev()
+            .copied()
+            .filter(|id| after.is_none_or(|after| *id < after.0.as_u128()))
+            .collect();
+        let matches: Vec<u128> =
+            remaining.iter().take(window).copied().filter(|id| id % 3 != 0).collect();
         let listed = |number: &u128| Listed {
             summary: MessageSummary { id: id(number).to_string(), ..MessageSummary::default() },
             last: None,
@@ -202,10 +223,19 @@ mod tests {
         };
         let stopped_at = (remaining.len() > window).then(|| id(&remaining[window - 1]));
         let next = if matches.len() > limit { Some(id(&matches[limit - 1])) } else { stopped_at };
-        Found { messages: matches.iter().take(limit).map(listed).collect(), next, ..Found::default() }
+        Found {
+            messages: matches.iter().take(limit).map(listed).collect(),
+            next,
+            ..Found::default()
+        }
     }
 
-    fn merged(outboxes: &[Vec<u128>], after: Option<MessageId>, window: usize, limit: usize) -> Matches {
+    fn merged(
+        outboxes: &[Vec<u128>],
+        after: Option<MessageId>,
+        window: usize,
+        limit: usize,
+    ) -> Matches {
         let mut matches = Matches::default();
         for (name, ids) in outboxes.iter().enumerate() {
             matches.add(&name.to_string(), page(ids, after, window, limit));
@@ -218,7 +248,8 @@ mod tests {
     #[test]
     fn the_pages_show_every_match_once_and_in_order() {
         let outboxes = [(1..60).collect(), (20..90).step_by(7).collect(), vec![2, 41, 100], vec![]];
-        let mut expected: Vec<u128> = outboxes.concat().into_iter().filter(|id| id % 3 != 0).collect();
+        let mut expected: Vec<u128> =
+            outboxes.concat().into_iter().filter(|id| id % 3 != 0).collect();
         expected.sort_by_key(|id| Reverse(*id));
         for (window, limit) in [(1, 1), (2, 5), (5, 2), (7, 7), (100, 3), (100, 100)] {
             let mut shown = Vec::new();
@@ -226,7 +257,10 @@ mod tests {
             loop {
                 let matches = merged(&outboxes, after, window, limit);
                 shown.extend(
-                    matches.messages.iter().map(|message| message.item.summary.id.parse::<Uuid>().unwrap().as_u128()),
+                    matches
+                        .messages
+                        .iter()
+                        .map(|message| message.item.summary.id.parse::<Uuid>().unwrap().as_u128()),
                 );
                 after = matches.next;
                 if after.is_none() {

@@ -12,7 +12,9 @@ use std::ops::RangeInclusive;
 
 use outboxd_base::redact;
 use outboxd_core::{CopyTopic, Draft, Lineage, MessageId, Reason, State};
-use outboxd_store::{Extent, HistoryEntry, MessageDetail, MessageSummary, OutboxAdmin, Search, StoreError};
+use outboxd_store::{
+    Extent, HistoryEntry, MessageDetail, MessageSummary, OutboxAdmin, Search, StoreError,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -24,11 +26,11 @@ use super::stable_ids::row_id_before;
 const CHILDREN_MAX: u32 = 100;
 /// The most messages that one search for children examines.
 pub(super) const EXAMINED_MESSAGES_MAX: u32 = 20_000;
-/// How far the time in a child's ID may be from its parent's delivery. Both are written in one transaction, which may
-/// wait for a lock.
+/// How far the time in a child's ID may be from its parent's delivery. Both are written in one
+/// transaction, which may wait for a lock.
 pub(super) const WIDE_SPREAD_MS: i64 = 10_000;
-/// A narrower spread, for an outbox so busy that [`WIDE_SPREAD_MS`] covers more than [`EXAMINED_MESSAGES_MAX`]
-/// messages.
+/// A narrower spread, for an outbox so busy that [`WIDE_SPREAD_MS`] covers more than
+/// [`EXAMINED_MESSAGES_MAX`] messages.
 pub(super) const NARROW_SPREAD_MS: i64 = 200;
 const UNDELIVERED: [State; 4] = [State::Pending, State::Processing, State::Held, State::Dead];
 
@@ -72,7 +74,8 @@ pub struct Parent {
     pub message: Option<MessageSummary>,
 }
 
-/// The messages that were published when another one was delivered, and that are still in the outbox.
+/// The messages that were published when another one was delivered, and that are still in the
+/// outbox.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub struct Children {
     pub copies: Vec<MessageSummary>,
@@ -93,16 +96,20 @@ impl Story {
         let mut story = Story::of(message);
         story.checkpoint = store.checkpoint(id).await?.map(|checkpoint| SavedCheckpoint {
             step: checkpoint.step,
-            text: redact::stored_by_plugin(&String::from_utf8_lossy(&checkpoint.bytes)).into_owned(),
+            text: redact::stored_by_plugin(&String::from_utf8_lossy(&checkpoint.bytes))
+                .into_owned(),
         });
         let original_id = lineage(&story.message).original().map(|original| original.id);
         story.original = load_parent(store, original_id, id).await?;
         // A copy is not a follow-up, although it inherits its original's cause header.
         if story.original.is_none() {
-            story.cause = load_parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str(), id).await?;
+            story.cause =
+                load_parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str(), id).await?;
         }
         if let Some(at_ms) = story.message.summary.delivered_at_ms {
-            let stable = Lineage::stable_id(&story.message.summary.topic, |name| story.message.headers[name].as_str());
+            let stable = Lineage::stable_id(&story.message.summary.topic, |name| {
+                story.message.headers[name].as_str()
+            });
             story.children = Children::of_delivered(store, id, stable.unwrap_or(id), at_ms).await?;
         }
         story.plugin = plugin(&story.message.summary.topic);
@@ -113,9 +120,14 @@ impl Story {
     pub fn of(message: MessageDetail) -> Story {
         let summary = &message.summary;
         Story {
-            due_at_ms: matches!(summary.state.as_str(), "pending" | "held").then_some(summary.available_at_ms),
-            redrives: (0..=message.history.len()).filter(|index| is_redriven_before(&message, *index)).count(),
-            replays: (0..=message.history.len()).filter(|index| is_replayed_before(&message, *index)).count() as u64,
+            due_at_ms: matches!(summary.state.as_str(), "pending" | "held")
+                .then_some(summary.available_at_ms),
+            redrives: (0..=message.history.len())
+                .filter(|index| is_redriven_before(&message, *index))
+                .count(),
+            replays: (0..=message.history.len())
+                .filter(|index| is_replayed_before(&message, *index))
+                .count() as u64,
             plugin: None,
             checkpoint: None,
             original: None,
@@ -169,15 +181,16 @@ pub fn is_redriven_before(message: &MessageDetail, index: usize) -> bool {
     let previous = entry_before(message, index);
     let previous_is_dead = previous.is_some_and(|previous| previous.result == "dead");
     // A released attempt doesn't count.
-    let attempts_used =
-        previous.map(|previous| previous.attempt.saturating_sub(u32::from(previous.result == "released")));
+    let attempts_used = previous
+        .map(|previous| previous.attempt.saturating_sub(u32::from(previous.result == "released")));
     if let Some(next) = message.history.get(index) {
         let has_count_restarted = attempts_used.is_some_and(|used| next.attempt <= used);
         return previous_is_dead || has_count_restarted;
     }
     // No attempt follows, so compare with the message's current state.
     let summary = &message.summary;
-    let was_dead = previous_is_dead || summary.reason.as_deref() == Some(Reason::Discarded.as_str());
+    let was_dead =
+        previous_is_dead || summary.reason.as_deref() == Some(Reason::Discarded.as_str());
     let has_continued = was_dead && summary.state != "dead";
     let has_count_restarted = attempts_used.is_some_and(|used| summary.attempts < used);
     has_continued || has_count_restarted
@@ -186,7 +199,8 @@ pub fn is_redriven_before(message: &MessageDetail, index: usize) -> bool {
 /// Returns whether the message was replayed just before the attempt `history[index]`. Only a replay
 /// makes a message continue after a delivery.
 pub fn is_replayed_before(message: &MessageDetail, index: usize) -> bool {
-    let was_delivered = entry_before(message, index).is_some_and(|previous| previous.result == "delivered");
+    let was_delivered =
+        entry_before(message, index).is_some_and(|previous| previous.result == "delivered");
     let has_continued = index < message.history.len() || message.summary.state != "delivered";
     was_delivered && has_continued
 }
@@ -196,7 +210,9 @@ fn entry_before(message: &MessageDetail, index: usize) -> Option<&HistoryEntry> 
 }
 
 fn lineage(message: &MessageDetail) -> Lineage<'_> {
-    Lineage::decode(&message.summary.topic, message.summary.key.as_deref(), |name| message.headers[name].as_str())
+    Lineage::decode(&message.summary.topic, message.summary.key.as_deref(), |name| {
+        message.headers[name].as_str()
+    })
 }
 
 /// Loads the message that a header of `child` refers to. `id` is the header's value. If that is a
@@ -216,8 +232,12 @@ async fn load_parent(
 
 impl Children {
     /// Finds the undelivered children of a message that is no longer in the outbox.
-    pub async fn of_deleted(store: &dyn OutboxAdmin, id: MessageId) -> Result<Children, StoreError> {
-        Children::find(store, id, id, &[Search { states: UNDELIVERED.into(), ..Search::default() }]).await
+    pub async fn of_deleted(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+    ) -> Result<Children, StoreError> {
+        Children::find(store, id, id, &[Search { states: UNDELIVERED.into(), ..Search::default() }])
+            .await
     }
 
     /// Finds the children of a message that was delivered at `at_ms`. `shown_id` is the ID that its
@@ -234,9 +254,10 @@ impl Children {
         if !children.related_incomplete {
             return Ok(children);
         }
-        // The search reached its limit. Search again among fewer messages: the undelivered ones, and
-        // those in the narrow range. Keep the result that has more children.
-        let narrower = Children::find(store, id, shown_id, &[undelivered, near(NARROW_SPREAD_MS)]).await?;
+        // The search reached its limit. Search again among fewer messages: the undelivered ones,
+        // and those in the narrow range. Keep the result that has more children.
+        let narrower =
+            Children::find(store, id, shown_id, &[undelivered, near(NARROW_SPREAD_MS)]).await?;
         let best = if narrower.len() > children.len() { narrower } else { children };
         Ok(Children { related_incomplete: true, ..best })
     }
@@ -248,14 +269,16 @@ impl Children {
         shown_id: MessageId,
         scopes: &[Search],
     ) -> Result<Children, StoreError> {
-        let (copies, related_incomplete) = find_by_header(store, scopes, Lineage::header_of_copies(id)).await?;
+        let (copies, related_incomplete) =
+            find_by_header(store, scopes, Lineage::header_of_copies(id)).await?;
         // A message is either copied for subscribers or passed to a handler, so it can't have both
         // copies and follow-ups.
         if !copies.is_empty() {
             return Ok(Children { copies, follow_ups: vec![], related_incomplete });
         }
         let (caused, related_incomplete) =
-            find_by_header(store, scopes, (Draft::CAUSE_HEADER.into(), shown_id.to_string())).await?;
+            find_by_header(store, scopes, (Draft::CAUSE_HEADER.into(), shown_id.to_string()))
+                .await?;
         // The copies of a follow-up inherit its cause header, so leave those out.
         let mut follow_ups = Vec::new();
         for message in caused {
@@ -302,7 +325,10 @@ async fn is_copy(store: &dyn OutboxAdmin, message: &MessageSummary) -> Result<bo
         return Ok(false);
     }
     let Ok(id) = message.id.parse() else { return Ok(false) };
-    Ok(store.show(MessageId(id)).await?.is_some_and(|message| lineage(&message) != Lineage::Original))
+    Ok(store
+        .show(MessageId(id))
+        .await?
+        .is_some_and(|message| lineage(&message) != Lineage::Original))
 }
 
 /// Returns the range of the IDs whose time is within `spread_ms` of `at_ms`. A version 7 UUID
@@ -323,11 +349,22 @@ mod tests {
         let store = MemoryStore::default();
         let parent = MessageId(Uuid::nil());
         let at_ms = 1_800_000_000_000;
-        let id = |ms, n: u32| Some(MessageId(Uuid::from_u128(ids_around(ms, 0).start().as_u128() + u128::from(n))));
+        let id = |ms, n: u32| {
+            Some(MessageId(Uuid::from_u128(ids_around(ms, 0).start().as_u128() + u128::from(n))))
+        };
         let headers = [Lineage::header_of_copies(parent)].into();
-        store.put(MemoryMessage { id: id(at_ms, 0), topic: "crm/orders".into(), headers, ..MemoryMessage::default() });
+        store.put(MemoryMessage {
+            id: id(at_ms, 0),
+            topic: "crm/orders".into(),
+            headers,
+            ..MemoryMessage::default()
+        });
         for n in 0..=EXAMINED_MESSAGES_MAX {
-            store.put(MemoryMessage { id: id(at_ms + 5000, n), topic: "other".into(), ..MemoryMessage::default() });
+            store.put(MemoryMessage {
+                id: id(at_ms + 5000, n),
+                topic: "other".into(),
+                ..MemoryMessage::default()
+            });
         }
 
         let children = Children::of_delivered(&store, parent, parent, at_ms).await.unwrap();
@@ -335,9 +372,17 @@ mod tests {
         assert_eq!((children.copies.len(), children.related_incomplete), (1, true));
     }
 
-    fn with_history(history: &[(u32, &str)], state: &str, attempts: u32, reason: Option<&str>) -> Story {
-        let entry =
-            |&(attempt, result): &(u32, &str)| HistoryEntry { attempt, result: result.into(), ..Default::default() };
+    fn with_history(
+        history: &[(u32, &str)],
+        state: &str,
+        attempts: u32,
+        reason: Option<&str>,
+    ) -> Story {
+        let entry = |&(attempt, result): &(u32, &str)| HistoryEntry {
+            attempt,
+            result: result.into(),
+            ..Default::default()
+        };
         Story::of(MessageDetail {
             summary: MessageSummary {
                 state: state.into(),
@@ -357,7 +402,11 @@ mod tests {
 
     #[test]
     fn retries_released_attempts_and_discards_are_not_redrives() {
-        assert_eq!(with_history(&[(1, "released"), (1, "retry"), (3, "delivered")], "delivered", 3, None).redrives, 0);
+        assert_eq!(
+            with_history(&[(1, "released"), (1, "retry"), (3, "delivered")], "delivered", 3, None)
+                .redrives,
+            0
+        );
         assert_eq!(with_history(&[(1, "released")], "pending", 0, Some("trap")).redrives, 0);
         assert_eq!(with_history(&[(1, "retry")], "dead", 1, Some("discarded")).redrives, 0);
         assert_eq!(with_history(&[(1, "dead")], "dead", 1, Some("cancelled")).redrives, 0);
@@ -369,7 +418,8 @@ mod tests {
         assert_eq!(with_history(&[(1, "dead")], "processing", 1, Some("cancelled")).redrives, 1);
         assert_eq!(with_history(&[], "pending", 0, Some("discarded")).redrives, 1);
         // The second redrive follows a discard, which leaves no entry.
-        let twice = with_history(&[(1, "dead"), (1, "retry"), (1, "delivered")], "delivered", 1, None);
+        let twice =
+            with_history(&[(1, "dead"), (1, "retry"), (1, "delivered")], "delivered", 1, None);
         assert_eq!(twice.headline(), "delivered after 2 redrives");
     }
 }

@@ -21,14 +21,19 @@ pub struct Orphans {
 /// It reads no messages, so it guesses: `NAME/TOPIC` holds copies if `TOPIC` is handled or has
 /// messages, or if `NAME` is broken. Check the result with [`crate::copies::confirmed`] before you
 /// offer to discard anything.
-pub fn find(topics: &[TopicStats], is_routed: impl Fn(&str) -> bool, broken: &[String]) -> Vec<Orphans> {
+pub fn find(
+    topics: &[TopicStats],
+    is_routed: impl Fn(&str) -> bool,
+    broken: &[String],
+) -> Vec<Orphans> {
     let unrouted = topics.iter().filter(|stats| stats.live() > 0 && !is_routed(&stats.topic));
     let orphans = unrouted.filter_map(|stats| {
         let (subscriber, original) = match CopyTopic::parse(&stats.topic)? {
             CopyTopic::Subscriber { name, original } => (name, Some(original)),
             CopyTopic::Endpoints { plugin } => (plugin, None),
         };
-        let is_known = |original| is_routed(original) || topics.iter().any(|other| other.topic == original);
+        let is_known =
+            |original| is_routed(original) || topics.iter().any(|other| other.topic == original);
         let broken = broken.iter().find(|name| *name == subscriber).cloned();
         let are_copies = broken.is_some() || original.is_some_and(is_known);
         are_copies.then(|| Orphans { topic: stats.topic.clone(), count: stats.live(), broken })
@@ -42,13 +47,19 @@ impl Orphans {
     }
 
     pub fn problem(&self) -> String {
-        format!("no plugin handles the copies in {:?} ({} waiting)", self.topic, counted(self.count, "message"))
+        format!(
+            "no plugin handles the copies in {:?} ({} waiting)",
+            self.topic,
+            counted(self.count, "message")
+        )
     }
 
     /// How to get the copies delivered.
     pub fn to_deliver(&self) -> String {
         match &self.broken {
-            Some(name) => format!("fix the plugin {name:?}, which then delivers the topics that it subscribes to"),
+            Some(name) => format!(
+                "fix the plugin {name:?}, which then delivers the topics that it subscribes to"
+            ),
             // A JSON string is a TOML string too.
             None => format!(
                 "add {} to topics = [...] in the manifest of the plugin that should get them, for example the renamed one \
@@ -74,11 +85,15 @@ mod tests {
 
     #[test]
     fn a_producers_topic_with_a_slash_is_not_mistaken_for_copies() {
-        let topics = ["crm/orders", "lake/orders", "mail/users", "old/bills", "bills", "sensors/heat"].map(waiting);
+        let topics =
+            ["crm/orders", "lake/orders", "mail/users", "old/bills", "bills", "sensors/heat"]
+                .map(waiting);
 
-        let found = find(&topics, |topic| ["orders", "lake/orders"].contains(&topic), &["mail".into()]);
+        let found =
+            find(&topics, |topic| ["orders", "lake/orders"].contains(&topic), &["mail".into()]);
 
-        let found: Vec<_> = found.iter().map(|orphans| (&*orphans.topic, orphans.broken.is_some())).collect();
+        let found: Vec<_> =
+            found.iter().map(|orphans| (&*orphans.topic, orphans.broken.is_some())).collect();
         assert_eq!(found, [("crm/orders", false), ("mail/users", true), ("old/bills", false)]);
     }
 

@@ -31,7 +31,9 @@ pub async fn pause_topic(
     let mut changed = person.switches(store, topic, Switch::Pause).await?;
     // If the topic was paused with its plugin, remove that record, so that resuming the plugin
     // leaves the topic paused.
-    for pause in load_pauses(store).await?.iter().filter(|pause| pause.paused == Paused::Topic(topic.into())) {
+    for pause in
+        load_pauses(store).await?.iter().filter(|pause| pause.paused == Paused::Topic(topic.into()))
+    {
         store.deploys()?.remove_plugin_pause(pause).await?;
         changed = Changed::Yes;
     }
@@ -45,7 +47,9 @@ pub async fn resume_topic(
     topic: &str,
     plugins: &[Routing],
 ) -> Result<Changed, OperationError> {
-    if let Some(PluginPause { plugin, .. }) = load_pauses(store).await?.iter().find(|pause| pause.covers(topic)) {
+    if let Some(PluginPause { plugin, .. }) =
+        load_pauses(store).await?.iter().find(|pause| pause.covers(topic))
+    {
         return Err(OperationError::Invalid(format!(
             "topic {topic:?} is paused with its plugin; run \"outboxd resume --plugin {plugin}\" first"
         )));
@@ -83,7 +87,9 @@ pub async fn check_is_topic(
 /// Returns whether the topic has a message in any state.
 pub async fn has_messages(store: &dyn OutboxAdmin, topic: &str) -> Result<bool, StoreError> {
     let topics = store.bounded_stats().await?;
-    Ok(topics.iter().any(|stats| stats.topic == topic && stats.live() + stats.dead + stats.delivered > 0))
+    Ok(topics
+        .iter()
+        .any(|stats| stats.topic == topic && stats.live() + stats.dead + stats.delivered > 0))
 }
 
 /// Pauses a plugin. After an error, it is safe to call this again.
@@ -92,16 +98,23 @@ pub async fn pause_plugin(
     person: &Person,
     plugin: &Routing,
 ) -> Result<Changed, OperationError> {
-    let pause = async { Ok(Done { changed: u64::from(add_pauses(store, plugin).await?), more: false }) };
-    Ok(to_changed(person.changes(store, "pause", &format!("plugin {:?}", plugin.plugin), pause).await?))
+    let pause =
+        async { Ok(Done { changed: u64::from(add_pauses(store, plugin).await?), more: false }) };
+    Ok(to_changed(
+        person.changes(store, "pause", &format!("plugin {:?}", plugin.plugin), pause).await?,
+    ))
 }
 
 /// Extends the pause of each paused plugin to the topics that were added to its manifest since.
-pub async fn extend_to_new_topics(store: &dyn OutboxAdmin, plugins: &[Routing]) -> Result<(), StoreError> {
+pub async fn extend_to_new_topics(
+    store: &dyn OutboxAdmin,
+    plugins: &[Routing],
+) -> Result<(), StoreError> {
     let pauses = load_pauses(store).await?;
     for plugin in plugins {
-        let own_pauses =
-            Vec::from_iter(pauses.iter().filter(|pause| pause.plugin == plugin.plugin).map(|pause| &pause.paused));
+        let own_pauses = Vec::from_iter(
+            pauses.iter().filter(|pause| pause.plugin == plugin.plugin).map(|pause| &pause.paused),
+        );
         let is_new = |pattern: TopicPattern| !own_pauses.contains(&&Paused::Pattern(pattern));
         let is_paused = !own_pauses.is_empty();
         if is_paused && delivered_topics_of(plugin).into_iter().any(is_new) {
@@ -175,7 +188,10 @@ async fn load_pauses(store: &dyn OutboxAdmin) -> Result<Vec<PluginPause>, StoreE
 /// Returns the known topics that match the patterns and aren't paused. It also reads the counts for
 /// the charts (the *rollups*), because a topic whose messages are deleted on delivery may have no
 /// rows.
-async fn unpaused_topics(store: &dyn OutboxAdmin, patterns: &[TopicPattern]) -> Result<BTreeSet<String>, StoreError> {
+async fn unpaused_topics(
+    store: &dyn OutboxAdmin,
+    patterns: &[TopicPattern],
+) -> Result<BTreeSet<String>, StoreError> {
     let topic_stats = store.bounded_stats().await?;
     let rollups = match store.tallies(Period::Day).await {
         // The outbox has no rollups, or the role may not read them.
@@ -186,7 +202,9 @@ async fn unpaused_topics(store: &dyn OutboxAdmin, patterns: &[TopicPattern]) -> 
     let mut topics = BTreeSet::from_iter(patterns.iter().map(ToString::to_string));
     topics.extend(rollups.into_iter().map(|(_, tally)| tally.topic));
     topics.extend(topic_stats.iter().map(|stats| stats.topic.clone()));
-    topics.retain(|topic| check_pausable(topic).is_ok() && patterns.iter().any(|pattern| pattern.matches(topic)));
+    topics.retain(|topic| {
+        check_pausable(topic).is_ok() && patterns.iter().any(|pattern| pattern.matches(topic))
+    });
     topics.retain(|topic| !topic_stats.iter().any(|stats| stats.paused && stats.topic == *topic));
     Ok(topics)
 }

@@ -47,7 +47,11 @@ pub struct Playback {
 }
 
 impl Playback {
-    pub async fn load(store: &dyn OutboxAdmin, id: MessageId, recording: &Recording) -> Result<Playback, StoreError> {
+    pub async fn load(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+        recording: &Recording,
+    ) -> Result<Playback, StoreError> {
         let first_step = recording.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.step);
         Ok(Playback::of(&history_details(store, id, &recording.message).await?, first_step))
     }
@@ -62,7 +66,8 @@ impl Playback {
         for ((_, reply), (attempt, exchange)) in replies.iter_mut().zip(&self.requests) {
             // `masks` numbers the first masked values of the body. Within an attempt, equal values
             // have the same number. Any further values, and those in headers, get unique suffixes.
-            let recurring_suffixes = exchange.masks.iter().map(|number| format!("{attempt}x{number}{salt}"));
+            let recurring_suffixes =
+                exchange.masks.iter().map(|number| format!("{attempt}x{number}{salt}"));
             if let Some(body) = reply.get_mut("body") {
                 add_suffixes(body, &mut recurring_suffixes.chain(&mut unique_suffixes));
             }
@@ -81,7 +86,8 @@ impl Playback {
         let mut attempt_of_prelude = 0;
         // For each step, the index of its attempt and its exchanges.
         let mut steps = BTreeMap::<u32, (usize, &[Exchange])>::new();
-        let last_with_prelude = history.iter().rposition(|details| has_prelude(&details.transcript));
+        let last_with_prelude =
+            history.iter().rposition(|details| has_prelude(&details.transcript));
         for (index, EntryDetails { entry, transcript, .. }) in history.iter().enumerate() {
             // An older relay sends requests without storing a transcript. After such an attempt,
             // the earlier transcripts are out of date.
@@ -93,7 +99,8 @@ impl Playback {
             let (own_prelude, after_prelude) = split_prelude(transcript);
             // Exchanges are marked as the prelude only once the handler reads its checkpoint. So an
             // attempt that has no prelude, although a later one has, failed before that.
-            let has_failed_in_prelude = own_prelude.is_empty() && last_with_prelude.is_some_and(|last| index < last);
+            let has_failed_in_prelude =
+                own_prelude.is_empty() && last_with_prelude.is_some_and(|last| index < last);
             if transcript.is_empty() || has_failed_in_prelude {
                 continue;
             }
@@ -123,7 +130,10 @@ impl Playback {
     fn add(&mut self, attempt: usize, exchange: &Exchange) {
         if exchange.broker.is_some() {
             self.sends.push(exchange.clone());
-            let confirm = exchange.failure.as_ref().map_or(json!({}), |failure| json!({ "error": failure.kind }));
+            let confirm = exchange
+                .failure
+                .as_ref()
+                .map_or(json!({}), |failure| json!({ "error": failure.kind }));
             self.confirms.push(confirm);
             return;
         }
@@ -169,7 +179,10 @@ impl Playback {
         const REQUESTS_MAX: usize = 10_000;
         let mut replies = Vec::from_iter(self.replies.iter().map(|(_, reply)| reply.clone()));
         if let Some(last) = replies.pop() {
-            replies.extend(std::iter::repeat_n(json!({ "status": 200 }), self.omitted.min(REQUESTS_MAX)));
+            replies.extend(std::iter::repeat_n(
+                json!({ "status": 200 }),
+                self.omitted.min(REQUESTS_MAX),
+            ));
             replies.push(last);
         }
         replies
@@ -222,7 +235,9 @@ fn reply(status: u16, exchange: &Exchange) -> Value {
     if are_headers_unknown && status < 300 && body.as_deref().is_some_and(is_json) {
         reply["headers"]["content-type"] = json!("application/json");
     }
-    for (name, value) in headers.iter().filter(|(name, _)| !DROPPED_HEADERS.contains(&name.as_str())) {
+    for (name, value) in
+        headers.iter().filter(|(name, _)| !DROPPED_HEADERS.contains(&name.as_str()))
+    {
         reply["headers"][name.replace(MASK, STAND_IN)] = json!(value.replace(MASK, STAND_IN));
     }
     reply

@@ -23,7 +23,8 @@ const SEARCHES_MAX: usize = 20;
 /// The most recipients that a sentence names.
 const NAMES_MAX: usize = 10;
 
-/// The recipients of matching events that a discard or a replay leaves alone, unless it is asked to include them.
+/// The recipients of matching events that a discard or a replay leaves alone, unless it is asked to
+/// include them.
 #[derive(Clone, Debug, Default)]
 pub struct LeftOut {
     pub count: u64,
@@ -31,17 +32,27 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
-    pub(crate) async fn of(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<LeftOut, StoreError> {
+    pub(crate) async fn of(
+        store: &dyn OutboxAdmin,
+        ids: &[MessageId],
+    ) -> Result<LeftOut, StoreError> {
         let copies = Vec::from_iter(
-            LinkedMessage::load_without_payloads(store, ids).await?.iter().filter_map(LinkedMessage::copy_info),
+            LinkedMessage::load_without_payloads(store, ids)
+                .await?
+                .iter()
+                .filter_map(LinkedMessage::copy_info),
         );
-        Ok(LeftOut { count: copies.len() as u64, names: copies.iter().map(|copy| copy.recipient().into()).collect() })
+        Ok(LeftOut {
+            count: copies.len() as u64,
+            names: copies.iter().map(|copy| copy.recipient().into()).collect(),
+        })
     }
 
     /// Returns the names as a suffix such as ` for acme, crm`, or an empty string if no name is
     /// known.
     pub fn named(&self) -> String {
-        let names = Vec::from_iter(self.names.iter().take(NAMES_MAX).map(String::as_str)).join(", ");
+        let names =
+            Vec::from_iter(self.names.iter().take(NAMES_MAX).map(String::as_str)).join(", ");
         match self.names.len() {
             0 => String::new(),
             1..=NAMES_MAX => format!(" for {names}"),
@@ -97,11 +108,16 @@ pub async fn replace_events_with_copies(
                 ..Search::default()
             };
             let ids = find::all(store, &search.into(), None, find::COUNT_MAX).await?;
-            copies.extend(store.listed(&ids, Extent::CAUSES).await?.into_iter().map(|listed| listed.summary));
+            copies.extend(
+                store.listed(&ids, Extent::CAUSES).await?.into_iter().map(|listed| listed.summary),
+            );
         }
-        let is_discarded =
-            |copy: &MessageSummary| copy.state == "dead" && copy.reason.as_deref() == Some(Reason::Discarded.as_str());
-        copies.retain(|copy| states.iter().any(|state| state.as_str() == copy.state) && !is_discarded(copy));
+        let is_discarded = |copy: &MessageSummary| {
+            copy.state == "dead" && copy.reason.as_deref() == Some(Reason::Discarded.as_str())
+        };
+        copies.retain(|copy| {
+            states.iter().any(|state| state.as_str() == copy.state) && !is_discarded(copy)
+        });
         if !copies.is_empty() {
             result.remove(&event);
             result.extend(copies.iter().filter_map(|copy| copy.id.parse().ok().map(MessageId)));

@@ -25,7 +25,10 @@ pub struct Recording {
 }
 
 impl Recording {
-    pub async fn load(store: &dyn OutboxAdmin, id: MessageId) -> Result<Option<Recording>, StoreError> {
+    pub async fn load(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+    ) -> Result<Option<Recording>, StoreError> {
         let Some(message) = store.whole(id).await? else { return Ok(None) };
         Ok(Some(Recording { message, checkpoint: store.checkpoint(id).await? }))
     }
@@ -36,9 +39,14 @@ impl Recording {
             return Ok(bytes);
         }
         match &self.message.payload {
-            Some(payload) if payload.len() as u64 == self.message.payload_bytes => Ok(payload.clone().into_bytes()),
+            Some(payload) if payload.len() as u64 == self.message.payload_bytes => {
+                Ok(payload.clone().into_bytes())
+            }
             Some(_) => Err("its payload is not UTF-8".into()),
-            None => Err(format!("its payload has {} bytes, more than payload_max", self.message.payload_bytes)),
+            None => Err(format!(
+                "its payload has {} bytes, more than payload_max",
+                self.message.payload_bytes
+            )),
         }
     }
 
@@ -54,7 +62,8 @@ impl Recording {
             .collect()
     }
 
-    /// The message as a relay hands it to a plugin. An endpoint's copy has its original's ID, topic and key.
+    /// The message as a relay hands it to a plugin. An endpoint's copy has its original's ID, topic
+    /// and key.
     pub(crate) fn message_for_plugin(&self, id: MessageId) -> Result<Message, String> {
         let summary = &self.message.summary;
         let message = Message {
@@ -68,42 +77,64 @@ impl Recording {
         Ok(if CopyTopic::is_for_endpoints(&message.topic) {
             EndpointCopy::restore(&message)
         } else {
-            Message { id: message.shown_id(), headers: message.shown_headers().cloned().collect(), ..message }
+            Message {
+                id: message.shown_id(),
+                headers: message.shown_headers().cloned().collect(),
+                ..message
+            }
         })
     }
 
     /// Returns the latest attempt that sent a request, and its response in the format of a test
     /// case's reply.
     pub fn answer(&self) -> Option<(&HistoryEntry, Value)> {
-        let attempt = self.message.history.iter().rfind(|entry| entry.unanswered || entry.http_status.is_some())?;
+        let attempt = self
+            .message
+            .history
+            .iter()
+            .rfind(|entry| entry.unanswered || entry.http_status.is_some())?;
         if attempt.unanswered {
             return Some((attempt, json!({ "error": "connect" })));
         }
         // A handler parses the body of a success, so that must be valid even if it was truncated.
-        let reply = match (attempt.http_status, attempt.response.as_deref().and_then(parseable_body)) {
-            (Some(status @ 200..300), Some(body)) => json!({ "status": status, "body": body }),
-            (status, _) => json!({ "status": status, "body": attempt.response }),
-        };
+        let reply =
+            match (attempt.http_status, attempt.response.as_deref().and_then(parseable_body)) {
+                (Some(status @ 200..300), Some(body)) => json!({ "status": status, "body": body }),
+                (status, _) => json!({ "status": status, "body": attempt.response }),
+            };
         Some((attempt, reply))
     }
 
     /// Returns whether the history has the complete response of the attempt that [`Self::answer`]
     /// returns.
     pub fn has_whole_response(&self) -> bool {
-        self.answer().and_then(|(attempt, _)| attempt.response.as_deref()).is_some_and(|body| !is_truncated(body))
+        self.answer()
+            .and_then(|(attempt, _)| attempt.response.as_deref())
+            .is_some_and(|body| !is_truncated(body))
     }
 
     /// Returns the recorded response as a reply. Returns `None` if `outcome` is a success but the
     /// target rejected the message.
     pub fn reply_for(&self, outcome: &str) -> Option<Value> {
         let is_accepted = |reply: &Value| matches!(reply["status"].as_u64(), Some(200..300));
-        self.answer().map(|(_, reply)| reply).filter(|reply| outcome != "success" || is_accepted(reply))
+        self.answer()
+            .map(|(_, reply)| reply)
+            .filter(|reply| outcome != "success" || is_accepted(reply))
     }
 
-    /// Builds a test case that expects `outcome`, and returns it with the names of the redacted fields. The target
-    /// responds as it did, or with 200 if a success is expected and it rejected the message.
-    pub fn golden(&self, outcome: &str, redaction: &Redaction) -> Result<(ExactJson, BTreeSet<String>), String> {
-        self.test_case(outcome, &[self.reply_for(outcome).unwrap_or_else(|| json!({ "status": 200 }))], redaction)
+    /// Builds a test case that expects `outcome`, and returns it with the names of the redacted
+    /// fields. The target responds as it did, or with 200 if a success is expected and it rejected
+    /// the message.
+    pub fn golden(
+        &self,
+        outcome: &str,
+        redaction: &Redaction,
+    ) -> Result<(ExactJson, BTreeSet<String>), String> {
+        self.test_case(
+            outcome,
+            &[self.reply_for(outcome).unwrap_or_else(|| json!({ "status": 200 }))],
+            redaction,
+        )
     }
 
     /// Like [`Self::golden`], but the target responds with `replies`.
@@ -121,21 +152,25 @@ impl Recording {
         // `usual` asks to redact what is commonly private, such as credentials and email addresses.
         let wants_redaction = redaction.usual || !redaction.fields.is_empty();
         if is_binary && wants_redaction {
-            return Err("its payload is binary and cannot be redacted; record it without redaction".into());
+            return Err(
+                "its payload is binary and cannot be redacted; record it without redaction".into(),
+            );
         }
         let mut payload: ExactJson = if is_binary {
             // It is written from `bytes` instead.
             ExactJson::Null
         } else {
-            String::from_utf8_lossy(&bytes).parse().map_err(|error| format!("its payload is not JSON: {error}"))?
+            String::from_utf8_lossy(&bytes)
+                .parse()
+                .map_err(|error| format!("its payload is not JSON: {error}"))?
         };
         let mut headers = BTreeMap::from_iter(plugin_message.headers);
         let content_type = headers.remove(binary::CONTENT_TYPE_HEADER);
         let mut checkpoint = match &self.checkpoint {
             // `structured` parses text that holds JSON, so that its fields can be redacted.
-            Some(saved) => {
-                ExactJson::structured(str::from_utf8(&saved.bytes).map_err(|_| "its checkpoint is not text")?)
-            }
+            Some(saved) => ExactJson::structured(
+                str::from_utf8(&saved.bytes).map_err(|_| "its checkpoint is not text")?,
+            ),
             None => ExactJson::default(),
         };
         let mut key = ExactJson::of(json!({ "key": plugin_message.key }));
@@ -146,20 +181,24 @@ impl Recording {
         // have saved a response that echoes one.
         replace_strings(&mut checkpoint, &mut |text| redact::text(text).into_owned());
         let mut parts = vec![&mut payload, &mut key, &mut headers, &mut checkpoint];
-        parts.extend(replies.iter_mut().flat_map(|reply| reply.headers.iter_mut().chain(&mut reply.body)));
+        parts.extend(
+            replies.iter_mut().flat_map(|reply| reply.headers.iter_mut().chain(&mut reply.body)),
+        );
         let redacted_fields = redaction.apply(&mut parts)?;
         // A response that is truncated or not JSON has no fields to redact one by one, so its whole
         // body is redacted.
         if redaction.usual || !redacted_fields.is_empty() {
             let bodies = replies.iter_mut().filter_map(|reply| reply.body.as_mut());
-            bodies.filter(|body| matches!(body, ExactJson::String(_))).for_each(|body| *body = ExactJson::of(REDACTED));
+            bodies
+                .filter(|body| matches!(body, ExactJson::String(_)))
+                .for_each(|body| *body = ExactJson::of(REDACTED));
         }
 
         // Assemble the test case. `merged` adds the fields of another object.
         let payload_fields = match content_type {
-            Some(content_type) => {
-                ExactJson::of(json!({ "payload_base64": binary::to_base64(&bytes), "content_type": content_type }))
-            }
+            Some(content_type) => ExactJson::of(
+                json!({ "payload_base64": binary::to_base64(&bytes), "content_type": content_type }),
+            ),
             None => ExactJson::object([("payload", payload)]),
         };
         let message = ExactJson::object([
@@ -173,7 +212,8 @@ impl Recording {
             ("replies", ExactJson::Array(replies.into_iter().map(Reply::into_json).collect())),
             ("expect", ExactJson::of(json!({ "outcome": outcome }))),
         ]);
-        let saved_field = self.checkpoint.is_some().then(|| ExactJson::object([("saved", checkpoint)]));
+        let saved_field =
+            self.checkpoint.is_some().then(|| ExactJson::object([("saved", checkpoint)]));
         Ok((test_case.merged(saved_field), redacted_fields))
     }
 }
@@ -189,12 +229,17 @@ struct Reply {
 impl Reply {
     fn of(reply: &Value) -> Reply {
         let body = reply["body"].as_str().map(ExactJson::structured);
-        Reply { original: ExactJson::of(reply), headers: reply.get("headers").map(ExactJson::of), body }
+        Reply {
+            original: ExactJson::of(reply),
+            headers: reply.get("headers").map(ExactJson::of),
+            body,
+        }
     }
 
     /// Puts the headers and the body back into the reply.
     fn into_json(self) -> ExactJson {
-        let field = |name, value: Option<ExactJson>| value.map(|value| ExactJson::object([(name, value)]));
+        let field =
+            |name, value: Option<ExactJson>| value.map(|value| ExactJson::object([(name, value)]));
         self.original.merged(field("headers", self.headers)).merged(field("body", self.body))
     }
 }

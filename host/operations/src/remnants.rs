@@ -58,7 +58,10 @@ pub(super) struct Remnants {
 }
 
 impl Remnants {
-    pub async fn new(store: &dyn OutboxAdmin, Erasure { search, tenant }: &Erasure) -> Result<Remnants, StoreError> {
+    pub async fn new(
+        store: &dyn OutboxAdmin,
+        Erasure { search, tenant }: &Erasure,
+    ) -> Result<Remnants, StoreError> {
         let mut keys = BTreeSet::from_iter(search.keys.iter().cloned());
         // A tenant's name may be the key of its messages.
         if let Some((tenant, _)) = tenant {
@@ -98,12 +101,18 @@ impl Remnants {
                 break;
             }
             let mut texts = store.contents()?.dedup_keys(ids).await?;
-            for LinkedMessage { listed, headers, .. } in LinkedMessage::load(store, ids, Extent::ROWS).await? {
+            for LinkedMessage { listed, headers, .. } in
+                LinkedMessage::load(store, ids, Extent::ROWS).await?
+            {
                 texts.push(json!(BTreeMap::from_iter(headers)).to_string());
                 texts.extend(listed.summary.key.into_iter().chain(listed.summary.last_error));
             }
             let payloads = store.contents()?.payloads(ids).await?;
-            texts.extend(payloads.into_values().map(|payload| String::from_utf8_lossy(&payload).into_owned()));
+            texts.extend(
+                payloads
+                    .into_values()
+                    .map(|payload| String::from_utf8_lossy(&payload).into_owned()),
+            );
             texts.iter().for_each(|text| self.audit_filters.match_content(text));
         }
         Ok(())
@@ -131,10 +140,16 @@ impl Remnants {
         let kinds: [(&str, Vec<Remnant>); 5] = [
             ("the keys", keys.chunks(COUNT_MAX).map(Remnant::Keys).collect()),
             ("the replace keys", replaced.chunks(COUNT_MAX).map(Remnant::ReplaceKeys).collect()),
-            ("the endpoints' errors", endpoints.chunks(COUNT_MAX).map(Remnant::EndpointErrors).collect()),
+            (
+                "the endpoints' errors",
+                endpoints.chunks(COUNT_MAX).map(Remnant::EndpointErrors).collect(),
+            ),
             (
                 "the audit log",
-                rewritten_entries.iter().map(|(id, replacement)| Remnant::AuditEntry { id, replacement }).collect(),
+                rewritten_entries
+                    .iter()
+                    .map(|(id, replacement)| Remnant::AuditEntry { id, replacement })
+                    .collect(),
             ),
             ("the WAL", vec![Remnant::Wal]),
         ];
@@ -188,7 +203,8 @@ impl LiveCauses {
     pub async fn erase_others(&self, store: &dyn OutboxAdmin) -> Result<(), StoreError> {
         for name in &store.contents()?.rollup_causes().await? {
             if let Some(reason) = self.reason_if_erased(name) {
-                let replacement = &format!("{reason} (erased {})", short_id(&Uuid::new_v4().to_string()));
+                let replacement =
+                    &format!("{reason} (erased {})", short_id(&Uuid::new_v4().to_string()));
                 store.contents()?.erase_remnant(Remnant::Cause { name, replacement }).await?;
             }
         }

@@ -1,4 +1,5 @@
-//! Corrects a dead letter's payload and redrives it. Only its own row changes, not its original or the other copies.
+//! Corrects a dead letter's payload and redrives it. Only its own row changes, not its original or
+//! the other copies.
 
 use outboxd_base::input::without_bom;
 use outboxd_core::{MessageId, binary};
@@ -17,7 +18,10 @@ pub struct Repaired {
 }
 
 /// Loads a message that can be repaired.
-pub async fn dead_letter(store: &dyn OutboxAdmin, id: MessageId) -> Result<MessageDetail, OperationError> {
+pub async fn dead_letter(
+    store: &dyn OutboxAdmin,
+    id: MessageId,
+) -> Result<MessageDetail, OperationError> {
     match store.show(id).await? {
         None => Err(OperationError::NotFound(format!("there is no message {id}"))),
         Some(message) if message.summary.state != "dead" => Err(not_dead(id)),
@@ -26,10 +30,16 @@ pub async fn dead_letter(store: &dyn OutboxAdmin, id: MessageId) -> Result<Messa
 }
 
 /// Returns the reasons why a repair of this message may have no effect.
-pub async fn warnings(store: &dyn OutboxAdmin, id: MessageId) -> Result<Vec<&'static str>, StoreError> {
-    let mut warnings = vec!["the message keeps its ID, so a receiver that deduplicates may ignore the correction"];
+pub async fn warnings(
+    store: &dyn OutboxAdmin,
+    id: MessageId,
+) -> Result<Vec<&'static str>, StoreError> {
+    let mut warnings =
+        vec!["the message keeps its ID, so a receiver that deduplicates may ignore the correction"];
     if store.checkpoint(id).await?.is_some() {
-        warnings.push("its handler continues from its checkpoint, and does not repeat the earlier steps");
+        warnings.push(
+            "its handler continues from its checkpoint, and does not repeat the earlier steps",
+        );
     }
     Ok(warnings)
 }
@@ -46,7 +56,8 @@ pub async fn repair(
     let id = super::stable_ids::row_id(store, id).await?;
     let message = dead_letter(store, id).await?;
     let contents = store.contents()?;
-    let stored = stored_form(&message, payload, contents.payload_bytes_max()).map_err(OperationError::Invalid)?;
+    let stored = stored_form(&message, payload, contents.payload_bytes_max())
+        .map_err(OperationError::Invalid)?;
     let warnings = warnings(store, id).await?;
     let change = async { Ok(contents.repair(id, &stored).await?.into()) };
     // `changes` runs the change, and writes its entry in the audit log.
@@ -57,17 +68,23 @@ pub async fn repair(
 /// Validates a new payload, and encodes it as the outbox stores it.
 fn stored_form(message: &MessageDetail, payload: &[u8], bytes_max: u64) -> Result<String, String> {
     if payload.len() as u64 > bytes_max {
-        return Err(format!("the payload has {} bytes, but payload_max is {bytes_max}", payload.len()));
+        return Err(format!(
+            "the payload has {} bytes, but payload_max is {bytes_max}",
+            payload.len()
+        ));
     }
     let is_binary = message.content_type.is_some();
     if is_binary {
         return Ok(binary::encode(payload));
     }
     let text = without_bom(str::from_utf8(payload).map_err(|_| "the payload is not UTF-8")?);
-    serde_json::from_str::<IgnoredAny>(text).map_err(|error| format!("the payload is not JSON: {error}"))?;
+    serde_json::from_str::<IgnoredAny>(text)
+        .map_err(|error| format!("the payload is not JSON: {error}"))?;
     Ok(text.into())
 }
 
 fn not_dead(id: MessageId) -> OperationError {
-    OperationError::Invalid(format!("message {id} is not a dead letter, and only those can be repaired"))
+    OperationError::Invalid(format!(
+        "message {id} is not a dead letter, and only those can be repaired"
+    ))
 }

@@ -19,12 +19,17 @@ const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 
 /// Returns the name of the first part of an exchange that the replay doesn't reproduce, or `None`
 /// if it matches.
-pub(super) fn mismatch(recorded: &Exchange, replayed: &Exchange, control: &Exchange) -> Option<&'static str> {
+pub(super) fn mismatch(
+    recorded: &Exchange,
+    replayed: &Exchange,
+    control: &Exchange,
+) -> Option<&'static str> {
     let all = [recorded, replayed, control];
     // Split each URL into words, so that its segments are compared one by one.
     let destinations = all.map(|exchange| exchange.to.replace(['/', '?'], " "));
     // A replay doesn't know the URL of a customer's endpoint, so that is not compared.
-    let has_same_url = recorded.endpoint || texts_match(destinations.each_ref().map(String::as_str));
+    let has_same_url =
+        recorded.endpoint || texts_match(destinations.each_ref().map(String::as_str));
     if recorded.broker != replayed.broker || !has_same_url {
         return Some("destination");
     }
@@ -33,15 +38,20 @@ pub(super) fn mismatch(recorded: &Exchange, replayed: &Exchange, control: &Excha
         return Some("body");
     }
     // Only a full record has the body and the headers.
-    let [Some(recorded), Some(replayed), Some(control)] = all.map(|exchange| exchange.content.as_deref()) else {
+    let [Some(recorded), Some(replayed), Some(control)] =
+        all.map(|exchange| exchange.content.as_deref())
+    else {
         return None;
     };
     let all = [recorded, replayed, control];
-    let texts =
-        |field: fn(&Content) -> &Option<String>| all.map(|content| field(content).as_deref().unwrap_or_default());
+    let texts = |field: fn(&Content) -> &Option<String>| {
+        all.map(|content| field(content).as_deref().unwrap_or_default())
+    };
     // A body that equals the message's payload is not stored. `payload` has its checksum instead.
     let is_body_unknown = recorded.body_cut && recorded.body.is_none();
-    if !is_body_unknown && (recorded.payload != replayed.payload || !texts_match(texts(|content| &content.body))) {
+    if !is_body_unknown
+        && (recorded.payload != replayed.payload || !texts_match(texts(|content| &content.body)))
+    {
         return Some("body");
     }
     if !texts_match(texts(|content| &content.key)) || !texts_match(texts(|content| &content.id)) {
@@ -58,7 +68,8 @@ pub(super) fn may_hide_known_id(recorded: &Exchange, replayed_url: &str) -> bool
     let has_id_in_url = recorded.to.contains("/***");
     // An ID that the handler took from an earlier response would be a stand-in in the replay.
     let is_id_from_elsewhere = !replayed_url.contains(STAND_IN);
-    let has_masked_response = recorded.response.as_ref().is_some_and(|response| response.contains(MASK));
+    let has_masked_response =
+        recorded.response.as_ref().is_some_and(|response| response.contains(MASK));
     has_id_in_url && is_id_from_elsewhere && has_masked_response
 }
 
@@ -89,14 +100,16 @@ fn texts_match(texts: [&str; 3]) -> bool {
     }
     // A word may differ from the record if it also differs between the replays, or if it is
     // truncated or masked.
-    let words_match = recorded_words.iter().zip(&replayed_words).enumerate().all(|(index, (recorded, replayed))| {
-        recorded == replayed
-            || control_words.get(index) != Some(replayed)
-            || is_truncated(recorded)
-            || is_truncated(replayed)
-            || is_masked(replayed)
-            || (is_masked(recorded) && !is_missing_credential(replayed))
-    });
+    let words_match = recorded_words.iter().zip(&replayed_words).enumerate().all(
+        |(index, (recorded, replayed))| {
+            recorded == replayed
+                || control_words.get(index) != Some(replayed)
+                || is_truncated(recorded)
+                || is_truncated(replayed)
+                || is_masked(replayed)
+                || (is_masked(recorded) && !is_missing_credential(replayed))
+        },
+    );
     let may_differ_in_length = is_truncated(recorded_text) || is_truncated(replayed_text);
     words_match && (recorded_words.len() == replayed_words.len() || may_differ_in_length)
 }
@@ -108,8 +121,22 @@ mod tests {
     #[test]
     fn a_word_may_differ_from_the_record_only_if_it_varies_or_is_masked_or_truncated() {
         for (texts, expected) in [
-            (["<at>1</at><sum>180</sum>", "<at>2</at><sum>180</sum>", "<at>3</at><sum>180</sum>"], true),
-            (["<at>1</at><sum>180</sum>", "<at>2</at><sum>200</sum>", "<at>3</at><sum>200</sum>"], false),
+            (
+                [
+                    "<at>1</at><sum>180</sum>",
+                    "<at>2</at><sum>180</sum>",
+                    "<at>3</at><sum>180</sum>",
+                ],
+                true,
+            ),
+            (
+                [
+                    "<at>1</at><sum>180</sum>",
+                    "<at>2</at><sum>200</sum>",
+                    "<at>3</at><sum>200</sum>",
+                ],
+                false,
+            ),
             (["at=1&sum=180", "at=2", "at=3"], false),
             (["at=1&note=lo…", "at=2&note=long", "at=3&note=long"], true),
             ([r#"{"id":"[secret]"}"#, r#"{"id":"a"}"#, r#"{"id":"a"}"#], true),

@@ -55,12 +55,18 @@ pub struct Sample {
 
 impl Simulated {
     /// The error names the status or header that no target could send.
-    pub fn new(status: Option<u16>, headers: &[(String, String)], body: Body) -> Result<Simulated, String> {
+    pub fn new(
+        status: Option<u16>,
+        headers: &[(String, String)],
+        body: Body,
+    ) -> Result<Simulated, String> {
         if let Some(status) = status.filter(|status| !(200..600).contains(status)) {
             return Err(format!("the response status {status} is not between 200 and 599"));
         }
-        let header = |(name, value): &(String, String)| match (name.parse::<HeaderName>(), value.parse::<HeaderValue>())
-        {
+        let header = |(name, value): &(String, String)| match (
+            name.parse::<HeaderName>(),
+            value.parse::<HeaderValue>(),
+        ) {
             (Ok(name), Ok(_)) => Ok((name.to_string(), value.clone())),
             _ => Err(format!("the response header {name:?} is not valid in HTTP")),
         };
@@ -73,8 +79,8 @@ impl Simulated {
         self.body == Body::Empty || self.samples.values().flatten().any(|sample| sample.is_partial)
     }
 
-    /// Returns at least one response for a message of `topic`, as the `replies` of a test case. The inner error says why
-    /// no body could be taken from another message.
+    /// Returns at least one response for a message of `topic`, as the `replies` of a test case. The
+    /// inner error says why no body could be taken from another message.
     pub async fn replies(
         &mut self,
         store: &dyn OutboxAdmin,
@@ -98,7 +104,8 @@ impl Simulated {
         let mut headers = self.headers.clone();
         if let Some(body) = body {
             reply["body"] = json!(body);
-            // The history keeps no headers, and many clients parse JSON only if the response declares it.
+            // The history keeps no headers, and many clients parse JSON only if the response
+            // declares it.
             if is_json(body) {
                 headers.entry("content-type".into()).or_insert_with(|| "application/json".into());
             }
@@ -111,10 +118,17 @@ impl Simulated {
 }
 
 impl Sample {
-    /// Finds the newest usable response among the recently delivered messages of `topic`. The inner error says why there
-    /// is none.
-    pub async fn of_topic(store: &dyn OutboxAdmin, topic: &str) -> Result<Result<Sample, String>, StoreError> {
-        let search = Search { states: vec![State::Delivered], topics: vec![topic.into()], ..Search::default() };
+    /// Finds the newest usable response among the recently delivered messages of `topic`. The inner
+    /// error says why there is none.
+    pub async fn of_topic(
+        store: &dyn OutboxAdmin,
+        topic: &str,
+    ) -> Result<Result<Sample, String>, StoreError> {
+        let search = Search {
+            states: vec![State::Delivered],
+            topics: vec![topic.into()],
+            ..Search::default()
+        };
         let mut first_error = None;
         for id in store.scan(&search, WINDOW, CANDIDATES_MAX).await?.ids {
             match Sample::load(store, id).await? {
@@ -130,15 +144,25 @@ impl Sample {
         Ok(Err(first_error.unwrap_or_else(no_message_error)))
     }
 
-    async fn load(store: &dyn OutboxAdmin, id: MessageId) -> Result<Result<Sample, String>, StoreError> {
-        let Some(mut message) = store.show(id).await? else { return Ok(Err(format!("there is no message {id}"))) };
+    async fn load(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+    ) -> Result<Result<Sample, String>, StoreError> {
+        let Some(mut message) = store.show(id).await? else {
+            return Ok(Err(format!("there is no message {id}")));
+        };
         // The history entry has a truncated response. With `record = "full"`, the transcript has
         // more of it, so prefer that.
-        for (details, entry) in history_details(store, id, &message).await?.into_iter().zip(&mut message.history) {
-            let Some(start) = entry.response.as_deref().and_then(|response| response.strip_suffix('…')) else {
+        for (details, entry) in
+            history_details(store, id, &message).await?.into_iter().zip(&mut message.history)
+        {
+            let Some(start) =
+                entry.response.as_deref().and_then(|response| response.strip_suffix('…'))
+            else {
                 continue;
             };
-            let mut responses = details.transcript.exchanges.into_iter().filter_map(|exchange| exchange.response);
+            let mut responses =
+                details.transcript.exchanges.into_iter().filter_map(|exchange| exchange.response);
             if let Some(longer) = responses.rfind(|response| response.starts_with(start)) {
                 entry.response = Some(longer);
             }
@@ -155,9 +179,11 @@ impl Sample {
             _ => None,
         });
         let advice = "give a response body instead";
-        let (status, stored) = found.ok_or(format!("message {id} has no successful response with a body; {advice}"))?;
-        let truncation_error =
-            format!("only the first 256 bytes of the response to message {id} were stored; {advice}");
+        let (status, stored) = found
+            .ok_or(format!("message {id} has no successful response with a body; {advice}"))?;
+        let truncation_error = format!(
+            "only the first 256 bytes of the response to message {id} were stored; {advice}"
+        );
         Ok(Sample {
             body: parseable_body(&stored).ok_or(truncation_error)?,
             is_partial: is_truncated(&stored),
@@ -180,8 +206,8 @@ pub(super) fn parseable_body(stored: &str) -> Option<String> {
     if !is_truncated(stored) {
         return Some(body);
     }
-    // `closing_brackets` holds the brackets that would close the JSON at the current position, and `closed_json`
-    // is the JSON up to the last comma, with those brackets added.
+    // `closing_brackets` holds the brackets that would close the JSON at the current position, and
+    // `closed_json` is the JSON up to the last comma, with those brackets added.
     let mut closing_brackets = String::new();
     let mut closed_json = None;
     let mut in_string = false;

@@ -36,10 +36,12 @@ pub struct Caveats {
     /// Dead letters that the redrive sends although they have expired.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub expired: u64,
-    /// Dead letters that match, but are not redriven because they have expired. `include_expired` sends them.
+    /// Dead letters that match, but are not redriven because they have expired. `include_expired`
+    /// sends them.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub expired_skipped: u64,
-    /// Messages that were published with a delay, which `retry-now` sends early. The filter `failed` excludes them.
+    /// Messages that were published with a delay, which `retry-now` sends early. The filter
+    /// `failed` excludes them.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub scheduled: u64,
 }
@@ -51,20 +53,24 @@ pub fn is_zero(count: &u64) -> bool {
 
 impl Caveats {
     pub fn describe_expired(&self) -> Option<String> {
-        (self.expired > 0).then(|| format!("{} will be sent anyway", counted(self.expired, "expired message")))
+        (self.expired > 0)
+            .then(|| format!("{} will be sent anyway", counted(self.expired, "expired message")))
     }
 
     pub fn describe_expired_skipped(&self) -> Option<String> {
-        (self.expired_skipped > 0).then(|| format!("skipping {}", counted(self.expired_skipped, "expired dead letter")))
+        (self.expired_skipped > 0)
+            .then(|| format!("skipping {}", counted(self.expired_skipped, "expired dead letter")))
     }
 
     pub fn describe_scheduled(&self) -> Option<String> {
-        (self.scheduled > 0).then(|| format!("{} will be sent early", counted(self.scheduled, "scheduled message")))
+        (self.scheduled > 0)
+            .then(|| format!("{} will be sent early", counted(self.scheduled, "scheduled message")))
     }
 }
 
 impl Selected {
-    /// Encodes everything except the caveats. 10,000 IDs take 214 kB, which fits in the body of a request.
+    /// Encodes everything except the caveats. 10,000 IDs take 214 kB, which fits in the body of a
+    /// request.
     pub fn token(&self) -> String {
         let mut bytes = Vec::from(self.at_ms.to_be_bytes());
         bytes.push(self.more.into());
@@ -77,10 +83,13 @@ impl FromStr for Selected {
     type Err = String;
 
     fn from_str(token: &str) -> Result<Self, String> {
-        let invalid = || "the selection is invalid; pass it unchanged, as the dry run returned it".to_owned();
+        let invalid =
+            || "the selection is invalid; pass it unchanged, as the dry run returned it".to_owned();
         let bytes = BASE64_URL_SAFE_NO_PAD.decode(token).map_err(|_| invalid())?;
         // The layout is 8 bytes of `at_ms`, 1 byte of `more`, and 16 bytes for each ID.
-        let Some((at_ms, [more @ (0 | 1), ids @ ..])) = bytes.split_first_chunk() else { return Err(invalid()) };
+        let Some((at_ms, [more @ (0 | 1), ids @ ..])) = bytes.split_first_chunk() else {
+            return Err(invalid());
+        };
         let (ids, []) = ids.as_chunks::<16>() else { return Err(invalid()) };
         let ids: Vec<MessageId> = ids.iter().map(|id| MessageId(Uuid::from_bytes(*id))).collect();
         let at_ms = i64::from_be_bytes(*at_ms);

@@ -43,7 +43,10 @@ pub fn without_quoted_response(error: &str, response: Option<&str>) -> String {
     let Some(quote_position) = error.find(start) else { return error.into() };
     let (before, rest) = error.split_at(quote_position);
     // The quote ends where the error and the response first differ.
-    let quote = rest.chars().zip(response.chars()).take_while(|(in_error, in_response)| in_error == in_response);
+    let quote = rest
+        .chars()
+        .zip(response.chars())
+        .take_while(|(in_error, in_response)| in_error == in_response);
     let quote_bytes: usize = quote.map(|(char, _)| char.len_utf8()).sum();
     let after_quote = &rest[quote_bytes..];
     format!("{}{}", before.trim_end_matches([':', ' ']), after_quote.trim_start_matches('…'))
@@ -59,11 +62,15 @@ mod tests {
         let mut shown = ShownOnce::default();
 
         assert_eq!(
-            [trace, &format!("{}…", &trace[..45]), "short", "short"].map(|text| shown.text(text).to_owned())[1..],
+            [trace, &format!("{}…", &trace[..45]), "short", "short"]
+                .map(|text| shown.text(text).to_owned())[1..],
             ["(shown above)", "short", "short"]
         );
         assert_eq!(
-            without_quoted_response("422: the currency is wr… (hint)", Some("the currency is wrong")),
+            without_quoted_response(
+                "422: the currency is wr… (hint)",
+                Some("the currency is wrong")
+            ),
             "422 (hint)"
         );
         assert_eq!(without_quoted_response("410 gone", Some("gone")), "410 gone");

@@ -20,7 +20,10 @@ pub async fn row_id(store: &dyn OutboxAdmin, id: MessageId) -> Result<MessageId,
 }
 
 /// Replaces each stable ID with that of its row.
-pub async fn row_ids(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+pub async fn row_ids(
+    store: &dyn OutboxAdmin,
+    ids: &[MessageId],
+) -> Result<Vec<MessageId>, StoreError> {
     let mut rows = Vec::with_capacity(ids.len());
     for id in ids {
         rows.push(row_id(store, *id).await?);
@@ -29,20 +32,30 @@ pub async fn row_ids(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<M
 }
 
 /// Like [`row_id`], but the forward search ends at the row ID `last`.
-pub(crate) async fn row_id_before(store: &dyn OutboxAdmin, id: MessageId, last: Uuid) -> Result<MessageId, StoreError> {
+pub(crate) async fn row_id_before(
+    store: &dyn OutboxAdmin,
+    id: MessageId,
+    last: Uuid,
+) -> Result<MessageId, StoreError> {
     // A producer's own IDs may look like stable IDs, so first check whether a row has this ID.
     if !id.may_be_stable() || !store.statuses(&[id]).await?.is_empty() {
         return Ok(id);
     }
     // The oldest match is the copy. Endpoint copies that were made from it inherit its header.
-    let search = Search { headers: [Lineage::header_of_stable_id(id)].into(), oldest_first: true, ..Search::default() };
+    let search = Search {
+        headers: [Lineage::header_of_stable_id(id)].into(),
+        oldest_first: true,
+        ..Search::default()
+    };
     // An ID has 48 bits of time, followed by 80 other bits.
     let lowest_id_at_time = Uuid::from_u128((id.time_ms() as u128) << 80);
     let mut next = Some(lowest_id_at_time);
     let mut window = WINDOW_MIN;
     while let Some(first) = next {
         let matches_max = 1;
-        let scanned = store.scan(&Search { ids: first..=last, ..search.clone() }, window, matches_max).await?;
+        let scanned = store
+            .scan(&Search { ids: first..=last, ..search.clone() }, window, matches_max)
+            .await?;
         if let Some(row) = scanned.ids.first() {
             return Ok(*row);
         }
@@ -76,7 +89,8 @@ mod tests {
             });
         }
 
-        let found = row_ids(&store, &[stable(1), stable(2999), stable(5000), row(7)]).await.unwrap();
+        let found =
+            row_ids(&store, &[stable(1), stable(2999), stable(5000), row(7)]).await.unwrap();
 
         assert_eq!(found, [row(2999), row(1), stable(5000), row(7)]);
     }

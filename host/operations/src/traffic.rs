@@ -22,8 +22,19 @@ pub struct Traffic {
 impl Traffic {
     /// Takes the arguments of [`Activity::new`].
     pub fn new(tallies: &Tallies, period: Period, topics: &[String], is_of_fleet: bool) -> Traffic {
-        let rows = tallies.rows.iter().filter(|(_, tally)| tally.cause == Tally::ROUTED).cloned().collect();
-        let routed = Activity::new(&Tallies { slot_now: tallies.slot_now, rows }, period, topics, is_of_fleet).topics;
+        let rows = tallies
+            .rows
+            .iter()
+            .filter(|(_, tally)| tally.cause == Tally::ROUTED)
+            .cloned()
+            .collect();
+        let routed = Activity::new(
+            &Tallies { slot_now: tallies.slot_now, rows },
+            period,
+            topics,
+            is_of_fleet,
+        )
+        .topics;
         let routed = routed.into_iter().map(|(topic, curves)| (topic, curves.delivered)).collect();
         Traffic { activity: Activity::new(tallies, period, topics, is_of_fleet), routed }
     }
@@ -45,7 +56,11 @@ impl Traffic {
         let mut activity = self.activity.clone();
         for (topic, routed) in &self.routed {
             for curves in activity.topics.get_mut(topic).into_iter().chain([&mut activity.total]) {
-                curves.delivered.iter_mut().zip(routed).for_each(|(delivered, routed)| *delivered -= routed);
+                curves
+                    .delivered
+                    .iter_mut()
+                    .zip(routed)
+                    .for_each(|(delivered, routed)| *delivered -= routed);
             }
         }
         activity

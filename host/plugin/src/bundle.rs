@@ -18,7 +18,8 @@ pub struct Bundle {
 }
 
 impl Bundle {
-    /// Compiles the bundle and runs its top level in `engine`. Returns the bytecode, and the engine's state afterwards.
+    /// Compiles the bundle and runs its top level in `engine`. Returns the bytecode, and the
+    /// engine's state afterwards.
     pub async fn load(
         self,
         engine: Executable,
@@ -28,7 +29,15 @@ impl Bundle {
         let cache = Arc::new(Cache::open(cache_dir, options.compiler.clone()));
         let sandbox = Arc::new(Sandbox::new(options)?);
         let engine = cache.component(&sandbox.engine, &engine).await?;
-        let bytecode = script::compile(&sandbox, engine.clone(), &self.file, self.source, self.source_map, &[]).await?;
+        let bytecode = script::compile(
+            &sandbox,
+            engine.clone(),
+            &self.file,
+            self.source,
+            self.source_map,
+            &[],
+        )
+        .await?;
         let state = script::preload(&sandbox, engine, &self.file, &bytecode).await?;
         Ok((bytecode, state))
     }

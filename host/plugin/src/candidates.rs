@@ -1,5 +1,6 @@
-//! The plugins that the admin UI can dry-run on dead letters. They must be in the plugin folder and pass its trust
-//! policy, so that access to the admin UI does not let anyone run their own code with the relay's secrets.
+//! The plugins that the admin UI can dry-run on dead letters. They must be in the plugin folder and
+//! pass its trust policy, so that access to the admin UI does not let anyone run their own code
+//! with the relay's secrets.
 
 use std::path::Path;
 
@@ -28,7 +29,9 @@ impl Candidates {
 
     /// Lists the files by their paths within the plugins folder, candidates first.
     pub async fn files(&self) -> Vec<String> {
-        let Some(dir) = self.options.as_ref().map(|options| options.dir.clone()) else { return vec![] };
+        let Some(dir) = self.options.as_ref().map(|options| options.dir.clone()) else {
+            return vec![];
+        };
         let list = move || [plugins_in(&dir, FOLDER), plugins_in(&dir, "")].concat();
         tokio::task::spawn_blocking(list).await.unwrap_or_default()
     }
@@ -53,19 +56,28 @@ impl Candidates {
         });
         let (name, content) = read.await.map_err(|error| error.to_string())??;
         let text = content.manifest.as_deref().unwrap_or_default();
-        let rules = ManifestRules { ceiling: options.ceiling.clone(), default_retry: options.default_policy.clone() };
+        let rules = ManifestRules {
+            ceiling: options.ceiling.clone(),
+            default_retry: options.default_policy.clone(),
+        };
         let manifest = rules.parse_for(&name, text, &options.sandbox.secrets)?;
         let sandbox = SandboxOptions { slots: 1, pooling: Pooling::Off, ..options.sandbox.clone() };
-        Ok((running, OnePlugin::load(sandbox, options.cache_dir.as_deref(), &name, content, manifest).await?))
+        Ok((
+            running,
+            OnePlugin::load(sandbox, options.cache_dir.as_deref(), &name, content, manifest)
+                .await?,
+        ))
     }
 }
 
 /// Lists the plugin files in the subfolder `folder` of `dir`, as sorted paths relative to `dir`.
 fn plugins_in(dir: &Path, folder: &str) -> Vec<String> {
     let entries = std::fs::read_dir(dir.join(folder)).into_iter().flatten().flatten();
-    let plugins =
-        entries.filter(|entry| is_plugin(&entry.path())).map(|entry| Path::new(folder).join(entry.file_name()));
-    let mut files: Vec<String> = plugins.filter_map(|path| path.to_str().map(str::to_owned)).collect();
+    let plugins = entries
+        .filter(|entry| is_plugin(&entry.path()))
+        .map(|entry| Path::new(folder).join(entry.file_name()));
+    let mut files: Vec<String> =
+        plugins.filter_map(|path| path.to_str().map(str::to_owned)).collect();
     files.sort();
     files
 }

@@ -10,8 +10,8 @@ use super::limits::Limits;
 use super::runtime::messages::{Failure, Retry};
 use super::runtime::{CallEnd, Observations, judge};
 pub use outboxd_egress::fuzzing::{
-    account_key, admitted, aws_authorization, aws_scope, filled_url, raw_status, retry_after, token_response,
-    tunnel_status, without_chunks,
+    account_key, admitted, aws_authorization, aws_scope, filled_url, raw_status, retry_after,
+    token_response, tunnel_status, without_chunks,
 };
 
 /// Checks a plugin's file before wasmtime sees it.
@@ -47,7 +47,9 @@ pub fn outcome_of(
             CallEnd::Returned(Err(Failure::Retry(Retry { reason: reason.into(), after_ms })))
         }
         GuestEnding::Cancel(reason) => CallEnd::Returned(Err(Failure::Cancel(reason.into()))),
-        GuestEnding::Trap(code) => CallEnd::Failed(Trap::from_u8(code).unwrap_or(Trap::UnreachableCodeReached).into()),
+        GuestEnding::Trap(code) => {
+            CallEnd::Failed(Trap::from_u8(code).unwrap_or(Trap::UnreachableCodeReached).into())
+        }
     };
     judge(ended, &observed, &Limits::default()).outcome
 }

@@ -10,8 +10,9 @@
 //! imports/     the host functions that a guest can call, one file per WIT interface
 //! ```
 //!
-//! Other crates use [`PluginHost`] for a folder of plugins, or [`OnePlugin`] for a single component. `outboxd-files` reads
-//! their files and manifests. This crate runs no SQL, and does not decide a message's next state.
+//! Other crates use [`PluginHost`] for a folder of plugins, or [`OnePlugin`] for a single
+//! component. `outboxd-files` reads their files and manifests. This crate runs no SQL, and does not
+//! decide a message's next state.
 //!
 //! As in WebAssembly generally, the *guest* is a plugin's code, and the *host* is outboxd. A
 //! *version* is one combination of a plugin's code and manifest, identified by its digest.
@@ -47,7 +48,10 @@ pub use candidates::Candidates;
 pub use compile::{ChildCompiler, Compiler, Content, child_main};
 pub use compile::{Kind, error_chain, kind};
 pub use limits::{Limits, MEMORY_BYTES_MAX};
-pub use manifest::{Ceiling, Grants, Manifest, Profile, Rollout, credential_allowlist, destinations, networks, peers};
+pub use manifest::{
+    Ceiling, Grants, Manifest, Profile, Rollout, credential_allowlist, destinations, networks,
+    peers,
+};
 pub use one_plugin::{Invoked, Measured, OnePlugin};
 #[doc(hidden)]
 pub use one_plugin::{Responses, Run};
@@ -61,7 +65,8 @@ pub use plugin_host::{FolderCheck, PluginHost, PluginOptions};
 pub use plugin_info::{CanaryInfo, LimitsInfo, PluginInfo};
 pub use reload::read_one;
 pub use reload::{
-    Flaw, ManifestFile, ManifestRules, MinisignKey, MissingInsert, Trust, Watch, is_plugin, try_watching,
+    Flaw, ManifestFile, ManifestRules, MinisignKey, MissingInsert, Trust, Watch, is_plugin,
+    try_watching,
 };
 pub use runtime::script::EngineState;
 pub use runtime::{POOLED_CALLS_MAX, Pooling, SandboxOptions};

@@ -9,7 +9,9 @@ use outboxd_base::plugins::CallControl;
 use outboxd_brokers::Brokers;
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{Checkpoint, Claim, Draft, EventTypes, Message, Outcome, one_line};
-use outboxd_egress::{BrokerScript, BrokerSend, Exchange, Exchanges, Replay, Script, ScriptedConfirm, ScriptedReply};
+use outboxd_egress::{
+    BrokerScript, BrokerSend, Exchange, Exchanges, Replay, Script, ScriptedConfirm, ScriptedReply,
+};
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -111,7 +113,8 @@ pub struct Measured {
 const TIMED_STARTS: usize = 10;
 
 impl OnePlugin {
-    /// Validates, compiles, links and instantiates `content` as the plugin `name`. The error is one line.
+    /// Validates, compiles, links and instantiates `content` as the plugin `name`. The error is one
+    /// line.
     pub async fn load(
         options: SandboxOptions,
         cache_dir: Option<&Path>,
@@ -148,11 +151,18 @@ impl OnePlugin {
         let Some(types) = self.event_types() else { return Ok(()) };
         let topic = self.version_handler.version.code.setup.shown_topic(message);
         let Some(event_type) = types.of(topic, &message.headers).map(String::from) else {
-            return Err(format!("a relay would dead-letter it: it has no event type in the header {:?}", types.header));
+            return Err(format!(
+                "a relay would dead-letter it: it has no event type in the header {:?}",
+                types.header
+            ));
         };
-        let is_subscribed = self.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic));
+        let is_subscribed =
+            self.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic));
         if is_subscribed && !types.wants(topic, &message.headers) {
-            return Err(format!("a relay would skip it: {:?} is not in subscribe_types", one_line(&event_type, 80)));
+            return Err(format!(
+                "a relay would skip it: {:?} is not in subscribe_types",
+                one_line(&event_type, 80)
+            ));
         }
         if message.header(&types.header) != Some(&event_type) {
             message.headers.retain(|(name, _)| *name != types.header);
@@ -161,7 +171,8 @@ impl OnePlugin {
         Ok(())
     }
 
-    /// Calls the plugin with one message, subject to its grants. An error means that the host failed.
+    /// Calls the plugin with one message, subject to its grants. An error means that the host
+    /// failed.
     pub async fn invoke(&self, claim: &Claim) -> Result<Invoked, String> {
         self.resume(claim, None).await
     }
@@ -172,15 +183,19 @@ impl OnePlugin {
         self.replay(claim, first_checkpoint, None).await
     }
 
-    /// Like [`Self::invoke`], with a real message's checkpoint. If `replies` is given, in the format of a test case,
-    /// nothing is sent: HTTP requests get those responses, brokers confirm, and TCP is refused.
+    /// Like [`Self::invoke`], with a real message's checkpoint. If `replies` is given, in the
+    /// format of a test case, nothing is sent: HTTP requests get those responses, brokers confirm,
+    /// and TCP is refused.
     pub async fn replay(
         &self,
         claim: &Claim,
         checkpoint: Option<Checkpoint>,
         replies: Option<&[Value]>,
     ) -> Result<Invoked, String> {
-        Ok(self.run(claim, checkpoint, replies.map_or(Responses::Live, Responses::InOrder)).await?.invoked)
+        Ok(self
+            .run(claim, checkpoint, replies.map_or(Responses::Live, Responses::InOrder))
+            .await?
+            .invoked)
     }
 
     /// Like [`Self::replay`], but also accepts recorded responses and returns the transcript.
@@ -192,10 +207,12 @@ impl OnePlugin {
         responses: Responses<'_>,
     ) -> Result<Run, String> {
         let VersionHandler { sandbox, version, .. } = &*self.version_handler;
-        let mocks =
-            self.mock_targets(responses).map_err(|error| format!("a reply is not valid: {error}"))?.map(Arc::new);
-        // A gateway is a call's network access. A *rehearsal* gateway sends to mock targets instead,
-        // and a *watched* one lists what it sends in `exchanges`.
+        let mocks = self
+            .mock_targets(responses)
+            .map_err(|error| format!("a reply is not valid: {error}"))?
+            .map(Arc::new);
+        // A gateway is a call's network access. A *rehearsal* gateway sends to mock targets
+        // instead, and a *watched* one lists what it sends in `exchanges`.
         let live_gateway = &version.code.setup.gateway;
         let gateway = match &mocks {
             Some(mocks) => live_gateway.rehearsal(mocks.clone()),
@@ -204,25 +221,30 @@ impl OnePlugin {
         let exchanges = Arc::new(Exchanges::default());
         let gateway = gateway.watched(exchanges.clone());
         let control = control_with_checkpoint(checkpoint);
-        let report = version.code.call(sandbox, Arc::new(claim.clone()), control, Some(gateway)).await?;
+        let report =
+            version.code.call(sandbox, Arc::new(claim.clone()), control, Some(gateway)).await?;
         Ok(Run::new(report, &exchanges, mocks))
     }
 
     /// Builds the mock targets for `responses`. Returns `None` if the requests are really sent.
     fn mock_targets(&self, responses: Responses<'_>) -> serde_json::Result<Option<Script>> {
         // A mock broker has the protocol of the real one that the manifest's grant names.
-        let protocol = |name: &String| Some((name.clone(), self.brokers.get(name)?.options().protocol));
+        let protocol =
+            |name: &String| Some((name.clone(), self.brokers.get(name)?.options().protocol));
         let protocols = self.manifest.grants.brokers.keys().filter_map(protocol).collect();
         Ok(match responses {
             Responses::Live => None,
             Responses::InOrder(replies) => {
-                let replies: Vec<_> = replies.iter().map(ScriptedReply::deserialize).collect::<Result<_, _>>()?;
+                let replies: Vec<_> =
+                    replies.iter().map(ScriptedReply::deserialize).collect::<Result<_, _>>()?;
                 Some(Script::new(&replies, BrokerScript::new(&protocols, &[])))
             }
             Responses::Recorded { replies, confirms, replay } => {
-                let replies =
-                    replies.iter().map(|(line, reply)| Ok((line.clone(), ScriptedReply::deserialize(reply)?)));
-                let confirms: Vec<_> = confirms.iter().map(ScriptedConfirm::deserialize).collect::<Result<_, _>>()?;
+                let replies = replies
+                    .iter()
+                    .map(|(line, reply)| Ok((line.clone(), ScriptedReply::deserialize(reply)?)));
+                let confirms: Vec<_> =
+                    confirms.iter().map(ScriptedConfirm::deserialize).collect::<Result<_, _>>()?;
                 Some(Script::replaying(
                     replies.collect::<serde_json::Result<_>>()?,
                     BrokerScript::new(&protocols, &confirms),
@@ -232,8 +254,12 @@ impl OnePlugin {
         })
     }
 
-    /// Calls the batch handler once, without splitting a batch that fails. Returns each message's outcome too.
-    pub async fn invoke_batch(&self, claims: Vec<Claim>) -> Result<(Vec<Outcome>, Invoked), String> {
+    /// Calls the batch handler once, without splitting a batch that fails. Returns each message's
+    /// outcome too.
+    pub async fn invoke_batch(
+        &self,
+        claims: Vec<Claim>,
+    ) -> Result<(Vec<Outcome>, Invoked), String> {
         self.run_batch(claims).await.map(|(outcomes, run)| (outcomes, run.invoked))
     }
 
@@ -244,8 +270,13 @@ impl OnePlugin {
         let exchanges = Arc::new(Exchanges::default());
         let gateway = version.code.setup.gateway.watched(exchanges.clone());
         let claims = claims.into_iter().map(Arc::new).collect();
-        let report = version.code.call_batch(sandbox, claims, CallControl::default(), Some(gateway)).await?;
-        let outcomes = report.per_message.into_iter().map(|message_report| message_report.verdict.outcome).collect();
+        let report =
+            version.code.call_batch(sandbox, claims, CallControl::default(), Some(gateway)).await?;
+        let outcomes = report
+            .per_message
+            .into_iter()
+            .map(|message_report| message_report.verdict.outcome)
+            .collect();
         Ok((outcomes, Run::new(report.call, &exchanges, None)))
     }
 
@@ -261,17 +292,31 @@ impl OnePlugin {
         let memory_bytes_at_start = compile::memory_at_start(component);
         // The load included a start. The rest of it counts as compilation.
         let compile_time = self.load_time.saturating_sub(fastest_start);
-        Ok(Measured { exports, imports, memory_bytes_at_start, compile: compile_time, start: fastest_start })
+        Ok(Measured {
+            exports,
+            imports,
+            memory_bytes_at_start,
+            compile: compile_time,
+            start: fastest_start,
+        })
     }
 
     /// Runs a test case. The error describes how the result differs from the expected one.
     pub async fn rehearse(&self, test_case: &TestCase) -> Result<(), String> {
-        test_case.verify(&self.version_handler.sandbox, &self.version_handler.version).await.map(drop)
+        test_case
+            .verify(&self.version_handler.sandbox, &self.version_handler.version)
+            .await
+            .map(drop)
     }
 
     /// Runs a test case, and then runs it again as a retry. Returns a warning if an idempotency
     /// key, or the body that was sent with it, differs between the two.
-    pub async fn rehearse_with_retry(&self, test_case: &TestCase) -> Result<Option<String>, String> {
-        test_case.verify_with_retry(&self.version_handler.sandbox, &self.version_handler.version).await
+    pub async fn rehearse_with_retry(
+        &self,
+        test_case: &TestCase,
+    ) -> Result<Option<String>, String> {
+        test_case
+            .verify_with_retry(&self.version_handler.sandbox, &self.version_handler.version)
+            .await
     }
 }

@@ -16,7 +16,8 @@ use outboxd_core::{Lineage, Message, Order, safe_text};
 use parking_lot::Mutex;
 use tracing::warn;
 
-/// Messages can choose their destinations, so only this many are remembered, and only names of a plausible length.
+/// Messages can choose their destinations, so only this many are remembered, and only names of a
+/// plausible length.
 const DESTINATIONS_MAX: usize = 1000;
 const DESTINATION_BYTES_MAX: usize = 400;
 /// A plugin's keys are forgotten once there are this many.
@@ -48,10 +49,19 @@ pub(crate) struct OrderCheck {
 }
 
 impl OrderCheck {
-    pub(crate) fn new(plugin: &str, order: Order, warnings: &Arc<OrderWarnings>) -> Arc<OrderCheck> {
+    pub(crate) fn new(
+        plugin: &str,
+        order: Order,
+        warnings: &Arc<OrderWarnings>,
+    ) -> Arc<OrderCheck> {
         let is_ordered = matches!(order, Order::ByKey { .. });
         let topics_of_keys = Mutex::new(is_ordered.then(HashMap::new));
-        Arc::new(OrderCheck { plugin: plugin.into(), is_ordered, topics_of_keys, warnings: warnings.clone() })
+        Arc::new(OrderCheck {
+            plugin: plugin.into(),
+            is_ordered,
+            topics_of_keys,
+            warnings: warnings.clone(),
+        })
     }
 
     /// Records the topic of a keyed message, and warns if its key was recently seen in another
@@ -116,7 +126,8 @@ impl OrderWarnings {
         if destinations.len() >= DESTINATIONS_MAX && !destinations.contains_key(&destination) {
             return None;
         }
-        let sources = destinations.entry(destination).or_insert_with(|| SourceTopics::One(topic.into()));
+        let sources =
+            destinations.entry(destination).or_insert_with(|| SourceTopics::One(topic.into()));
         let other = match sources {
             SourceTopics::One(other) if other != topic => other.clone(),
             _ => return None,

@@ -45,7 +45,12 @@ pub trait PluginStore: Send + Sync {
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), String>;
 
     /// Returns whether `topic` has unfinished messages of `key` that precede the message `before`.
-    async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, String>;
+    async fn key_backlog(
+        &self,
+        topic: &str,
+        key: &str,
+        before: MessageId,
+    ) -> Result<KeyBacklog, String>;
 
     /// Discards the messages that have had no attempt and were added after `since`, in the topics
     /// for which `topics` returns true.
@@ -87,7 +92,11 @@ pub struct AttachedOutbox {
 }
 
 impl Outboxes {
-    pub(crate) fn attach(&self, name: Option<Arc<str>>, store: Arc<dyn PluginStore>) -> Arc<AttachedOutbox> {
+    pub(crate) fn attach(
+        &self,
+        name: Option<Arc<str>>,
+        store: Arc<dyn PluginStore>,
+    ) -> Arc<AttachedOutbox> {
         let outbox = Arc::new(AttachedOutbox {
             store,
             span: Span::current(),
@@ -137,7 +146,8 @@ impl Outboxes {
             let attached = self.attached.lock();
             let outboxes = attached.values().filter_map(Weak::upgrade);
             let last_syncs = outboxes.filter_map(|outbox| outbox.last_sync.lock().clone());
-            self.remembered.store(Arc::new(last_syncs.flat_map(|sync| sync.remembered.clone()).collect()));
+            self.remembered
+                .store(Arc::new(last_syncs.flat_map(|sync| sync.remembered.clone()).collect()));
         }
         Ok(synced)
     }
@@ -165,8 +175,9 @@ impl Outboxes {
         outbox.runtime.spawn(async move {
             match store.proofs().await {
                 Ok(read) => proofs.lock().extend(read),
-                // The delivery loop already reports an outage. A missing proof is harmless: a version
-                // without one is more readily blamed for a fault, which saves the message's attempt.
+                // The delivery loop already reports an outage. A missing proof is harmless: a
+                // version without one is more readily blamed for a fault, which saves the message's
+                // attempt.
                 Err(error) => debug!("cannot read which plugin versions have delivered: {error}"),
             }
             *read_at = Some(Instant::now());
@@ -177,13 +188,17 @@ impl Outboxes {
 impl AttachedOutbox {
     /// Runs statements for a delivery attempt, and waits for at most [`WAIT_MAX`]. After a timeout
     /// they still run to completion in their own task.
-    pub(crate) async fn run<T, F>(&self, statements: impl FnOnce(Arc<dyn PluginStore>) -> F) -> Result<T, String>
+    pub(crate) async fn run<T, F>(
+        &self,
+        statements: impl FnOnce(Arc<dyn PluginStore>) -> F,
+    ) -> Result<T, String>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, String>> + Send + 'static,
     {
         let task = self.runtime.spawn(statements(self.store.clone()).instrument(self.span.clone()));
-        let joined = timeout(WAIT_MAX, task).await.map_err(|_| "the database is slow to respond")?;
+        let joined =
+            timeout(WAIT_MAX, task).await.map_err(|_| "the database is slow to respond")?;
         joined.map_err(|error| error.to_string())?
     }
 }

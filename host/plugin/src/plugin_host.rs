@@ -18,7 +18,9 @@ use super::cache::Cache;
 use super::manifest::Ceiling;
 use super::outboxes::{AttachedOutbox, PluginStore, READ_INTERVAL_MIN};
 use super::plugin_info::PluginInfo;
-use super::reload::{Loader, ManifestRules, MissingInsert, Problem, ScanScope, Trust, Validator, Watch};
+use super::reload::{
+    Loader, ManifestRules, MissingInsert, Problem, ScanScope, Trust, Validator, Watch,
+};
 use super::runtime::{Sandbox, SandboxOptions};
 use super::serving::{OverrideGuard, Registry};
 
@@ -27,7 +29,8 @@ use super::serving::{OverrideGuard, Registry};
 pub struct PluginOptions {
     /// The plugin folder. It is created if it is missing.
     pub dir: PathBuf,
-    /// The cache folder, which must not be inside `dir`. Without one, plugins are compiled at every start.
+    /// The cache folder, which must not be inside `dir`. Without one, plugins are compiled at every
+    /// start.
     pub cache_dir: Option<PathBuf>,
     pub watch: Watch,
     /// By default, any file in the folder may be loaded.
@@ -109,21 +112,24 @@ impl PluginHost {
             options.default_policy.clone(),
         );
         let registry = Arc::new(registry);
-        let rules = ManifestRules { ceiling: options.ceiling, default_retry: options.default_policy };
-        let validator = Validator::new(sandbox, cache, options.trust, rules, options.missing_insert);
+        let rules =
+            ManifestRules { ceiling: options.ceiling, default_retry: options.default_policy };
+        let validator =
+            Validator::new(sandbox, cache, options.trust, rules, options.missing_insert);
         let loader = Loader::new(options.dir, registry.clone(), validator);
         Ok(Arc::new(PluginHost { loader, registry, watch: options.watch }))
     }
 
-    /// Scans the folder and loads new plugins. Each is activated as soon as it has loaded, and all are live or rejected
-    /// when this returns.
+    /// Scans the folder and loads new plugins. Each is activated as soon as it has loaded, and all
+    /// are live or rejected when this returns.
     pub async fn scan_once(&self) {
         self.registry.is_loading.store(true, Relaxed);
         self.loader.scan_and_wait(ScanScope::Changed, self.watch).await;
         self.registry.is_loading.store(false, Relaxed);
     }
 
-    /// Scans the folder and also retries rejected files, whose errors may have had an external cause.
+    /// Scans the folder and also retries rejected files, whose errors may have had an external
+    /// cause.
     pub async fn scan_anew(&self) {
         self.loader.scan_and_wait(ScanScope::All, self.watch).await;
     }
@@ -133,7 +139,12 @@ impl PluginHost {
     #[doc(hidden)]
     pub async fn more_live_than(&self, count: usize) -> usize {
         let live = || self.registry.set.load().plugins.len();
-        self.loader.progress.subscribe().wait_for(|progress| progress.is_busy && live() > count).await.ok();
+        self.loader
+            .progress
+            .subscribe()
+            .wait_for(|progress| progress.is_busy && live() > count)
+            .await
+            .ok();
         live()
     }
 
@@ -156,7 +167,11 @@ impl PluginHost {
     /// Lets the plugin host use an outbox's database until the result is dropped. `name` is the
     /// outbox's name in `CallControl::outbox`.
     #[doc(hidden)]
-    pub fn attach(&self, name: Option<Arc<str>>, store: Arc<dyn PluginStore>) -> Arc<AttachedOutbox> {
+    pub fn attach(
+        &self,
+        name: Option<Arc<str>>,
+        store: Arc<dyn PluginStore>,
+    ) -> Arc<AttachedOutbox> {
         self.registry.outboxes.attach(name, store)
     }
 
@@ -193,7 +208,8 @@ impl PluginHost {
                 Ok(()) => Duration::MAX,
                 Err(_) => READ_INTERVAL_MIN,
             };
-            let has_ended = end.run_until_cancelled(timeout(wait, roster.changed())).await.is_none();
+            let has_ended =
+                end.run_until_cancelled(timeout(wait, roster.changed())).await.is_none();
             if has_ended {
                 return;
             }
@@ -244,16 +260,20 @@ impl PluginHost {
         // is added as `NAME.wasm`.
         for (name, (digest, why)) in self.registry.rolled_back.lock().iter() {
             let file = format!("{name}.wasm");
-            let problem = Problem { file: file.clone(), digest: Some(digest.clone()), error: why.clone() };
+            let problem =
+                Problem { file: file.clone(), digest: Some(digest.clone()), error: why.clone() };
             problems.entry(file).or_insert(problem);
         }
 
-        let mut list: Vec<PluginInfo> = set.plugins.iter().map(|plugin| PluginInfo::running(plugin)).collect();
+        let mut list: Vec<PluginInfo> =
+            set.plugins.iter().map(|plugin| PluginInfo::running(plugin)).collect();
         // A plugin that the guard blocks gets no messages, so it is shown as rejected.
         for (name, error) in self.override_guard().borrow().errors() {
             if let Some(info) = list.iter_mut().find(|info| info.name == name) {
-                *info =
-                    PluginInfo::rejected(name, Problem { file: info.file.clone(), digest: info.digest.clone(), error });
+                *info = PluginInfo::rejected(
+                    name,
+                    Problem { file: info.file.clone(), digest: info.digest.clone(), error },
+                );
             }
         }
         // If an earlier version still runs, the plugin stays live and only gets the error.

@@ -29,12 +29,13 @@ pub struct PluginInfo {
     pub credentials: Vec<String>,
     /// The limits of one call. None if no version is live.
     pub limits: Option<LimitsInfo>,
-    /// `live`, `canary` (a newer version gets a share of the calls), `parked`, `loading` or `bad` (rejected). The last
-    /// two have no live version.
+    /// `live`, `canary` (a newer version gets a share of the calls), `parked`, `loading` or `bad`
+    /// (rejected). The last two have no live version.
     pub state: &'static str,
     /// The canary version.
     pub canary: Option<CanaryInfo>,
-    /// Why the file in the folder was rejected. If the state is `live`, the previous version is still in use.
+    /// Why the file in the folder was rejected. If the state is `live`, the previous version is
+    /// still in use.
     pub error: Option<String>,
     /// Milliseconds since the epoch.
     pub loaded_at_ms: Option<u64>,
@@ -75,11 +76,21 @@ impl PluginInfo {
             previous: version.previous.get().map(|digest| digest.to_string()),
             topics: manifest.topics.iter().map(ToString::to_string).collect(),
             hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
-            private_networks: manifest.grants.private_networks.iter().map(ToString::to_string).collect(),
+            private_networks: manifest
+                .grants
+                .private_networks
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
             tcp: manifest.grants.tcp.iter().map(ToString::to_string).collect(),
             brokers: manifest.grants.broker_destinations(),
             secrets: manifest.grants.secrets.keys().cloned().collect(),
-            credentials: manifest.grants.credentials.iter().map(|grant| grant.name.clone()).collect(),
+            credentials: manifest
+                .grants
+                .credentials
+                .iter()
+                .map(|grant| grant.name.clone())
+                .collect(),
             limits: Some(LimitsInfo {
                 memory_bytes: manifest.limits.memory,
                 cpu_ms: ms(manifest.limits.cpu),

@@ -23,7 +23,8 @@ pub(crate) const GAP_MAX: Duration = Duration::from_secs(600);
 /// A sighting is renewed at this age.
 const RENEW_AFTER: Duration = Duration::from_secs(20);
 
-/// Every running relay has renewed its sightings within this time, unless the database was unavailable.
+/// Every running relay has renewed its sightings within this time, unless the database was
+/// unavailable.
 const RENEWED_WITHIN: Duration = Duration::from_secs(240);
 
 /// One subscription of a plugin.
@@ -81,7 +82,12 @@ pub(crate) struct SightingsSync {
 }
 
 impl Subscriber {
-    pub(crate) fn new(name: String, subscription: &Subscription, order: Order, former_name: Option<String>) -> Self {
+    pub(crate) fn new(
+        name: String,
+        subscription: &Subscription,
+        order: Order,
+        former_name: Option<String>,
+    ) -> Self {
         let order = match order {
             Order::ByKey { on_dead: OnDead::Block } => StoredOrder::Block,
             Order::ByKey { on_dead: OnDead::Skip } => StoredOrder::Skip,
@@ -119,11 +125,13 @@ impl SightingsSync {
         let (now_ms, records) = store.sightings().await?;
         let now = Instant::now();
         // After a failed write the roster still counts as new, so that its removals are repeated.
-        let is_roster_new = last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
+        let is_roster_new =
+            last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
         let outage_ended_at = last.and_then(|last| last.recent_outage_end(now));
         // No sighting expires shortly after an outage.
         let expire_after = if outage_ended_at.is_some() { Duration::MAX } else { GAP_MAX };
-        let Plan { add, remove, remembered, ages } = plan(records, &roster, is_roster_new, expire_after, now_ms);
+        let Plan { add, remove, remembered, ages } =
+            plan(records, &roster, is_roster_new, expire_after, now_ms);
         let mut seen_at = last.map(|last| last.seen_at.clone()).unwrap_or_default();
         for (name, age) in ages {
             if let Some(at) = now.checked_sub(age) {
@@ -131,7 +139,14 @@ impl SightingsSync {
             }
         }
         let error = store.change_sightings(&add, &remove).await.err();
-        Ok(SightingsSync { roster, at: Instant::now(), remembered, seen_at, outage_ended_at, error })
+        Ok(SightingsSync {
+            roster,
+            at: Instant::now(),
+            remembered,
+            seen_at,
+            outage_ended_at,
+            error,
+        })
     }
 
     /// Returns when an outage of the database ended, if that was less than [`RENEWED_WITHIN`]
@@ -139,7 +154,11 @@ impl SightingsSync {
     /// that sync is old, the database was unavailable until now.
     fn recent_outage_end(&self, now: Instant) -> Option<Instant> {
         let had_outage = !self.roster.present.is_empty() && now > self.at + RENEWED_WITHIN;
-        if had_outage { Some(now) } else { self.outage_ended_at.filter(|at| now < *at + RENEWED_WITHIN) }
+        if had_outage {
+            Some(now)
+        } else {
+            self.outage_ended_at.filter(|at| now < *at + RENEWED_WITHIN)
+        }
     }
 }
 
@@ -157,13 +176,22 @@ struct Plan {
 ///
 /// A subscription that has ended in this folder is removed only once, in the first sync after the
 /// roster has changed. If its sighting comes back, another relay still has that subscription.
-fn plan(records: Vec<String>, roster: &Roster, is_roster_new: bool, expire_after: Duration, now_ms: i64) -> Plan {
+fn plan(
+    records: Vec<String>,
+    roster: &Roster,
+    is_roster_new: bool,
+    expire_after: Duration,
+    now_ms: i64,
+) -> Plan {
     let mut plan = Plan::default();
     for record in records {
         // Ignore a record that doesn't parse, since a newer relay may have written it.
         let Ok(Sighting { subscriber, seen_ms }) = serde_json::from_str(&record) else { continue };
         let age = Duration::from_millis(now_ms.abs_diff(seen_ms));
-        plan.ages.entry(subscriber.name.clone()).and_modify(|least| *least = age.min(*least)).or_insert(age);
+        plan.ages
+            .entry(subscriber.name.clone())
+            .and_modify(|least| *least = age.min(*least))
+            .or_insert(age);
         let is_removed = if roster.present.contains(&subscriber) {
             // The loop below adds a new record in its place.
             age >= RENEW_AFTER
@@ -180,7 +208,8 @@ fn plan(records: Vec<String>, roster: &Roster, is_roster_new: bool, expire_after
     // Add a record for each subscription of the roster that has none left.
     for subscriber in roster.present.difference(&plan.remembered) {
         let sighting = Sighting { subscriber: subscriber.clone(), seen_ms: now_ms };
-        plan.add.push(serde_json::to_string(&sighting).expect("strings and numbers are valid JSON"));
+        plan.add
+            .push(serde_json::to_string(&sighting).expect("strings and numbers are valid JSON"));
     }
     plan.remembered.extend(roster.present.iter().cloned());
     plan
@@ -193,8 +222,12 @@ mod tests {
     const MINUTE_MS: i64 = 60_000;
 
     fn roster_with_crm() -> Roster {
-        let crm =
-            Subscriber { name: "crm".into(), topics: "orders".into(), order: StoredOrder::Block, former_name: None };
+        let crm = Subscriber {
+            name: "crm".into(),
+            topics: "orders".into(),
+            order: StoredOrder::Block,
+            former_name: None,
+        };
         Roster { present: [crm].into(), fully_known: ["crm".into()].into() }
     }
 
@@ -204,8 +237,10 @@ mod tests {
 
     #[test]
     fn a_subscriber_is_remembered_for_ten_minutes_after_its_last_sighting() {
-        let before = plan(sightings_at_time_zero(), &Roster::default(), true, GAP_MAX, 10 * MINUTE_MS - 1);
-        let after = plan(sightings_at_time_zero(), &Roster::default(), false, GAP_MAX, 10 * MINUTE_MS);
+        let before =
+            plan(sightings_at_time_zero(), &Roster::default(), true, GAP_MAX, 10 * MINUTE_MS - 1);
+        let after =
+            plan(sightings_at_time_zero(), &Roster::default(), false, GAP_MAX, 10 * MINUTE_MS);
 
         assert!(before.remembered == roster_with_crm().present && before.remove.is_empty());
         assert!(after.remembered.is_empty() && after.remove == sightings_at_time_zero());
@@ -227,7 +262,10 @@ mod tests {
         assert_eq!(synced(at, None).recent_outage_end(at + RENEW_AFTER), None);
         assert_eq!(synced(at, None).recent_outage_end(back), Some(back));
         assert_eq!(synced(back, Some(back)).recent_outage_end(back + RENEW_AFTER), Some(back));
-        assert_eq!(synced(back + RENEW_AFTER, Some(back)).recent_outage_end(back + RENEWED_WITHIN), None);
+        assert_eq!(
+            synced(back + RENEW_AFTER, Some(back)).recent_outage_end(back + RENEWED_WITHIN),
+            None
+        );
     }
 
     #[test]
@@ -243,7 +281,13 @@ mod tests {
     fn a_disabled_subscriber_is_removed_once_and_respected_if_another_relay_adds_it_again() {
         let disabled = Roster { present: BTreeSet::new(), ..roster_with_crm() };
 
-        assert_eq!(plan(sightings_at_time_zero(), &disabled, true, GAP_MAX, 0).remove, sightings_at_time_zero());
-        assert_eq!(plan(sightings_at_time_zero(), &disabled, false, GAP_MAX, 0).remembered, roster_with_crm().present);
+        assert_eq!(
+            plan(sightings_at_time_zero(), &disabled, true, GAP_MAX, 0).remove,
+            sightings_at_time_zero()
+        );
+        assert_eq!(
+            plan(sightings_at_time_zero(), &disabled, false, GAP_MAX, 0).remembered,
+            roster_with_crm().present
+        );
     }
 }

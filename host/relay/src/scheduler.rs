@@ -23,11 +23,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
-/// The longest time between two readings of the database's clock, which can jump or drift against ours.
+/// The longest time between two readings of the database's clock, which can jump or drift against
+/// ours.
 const READ_CLOCK_EVERY: Duration = Duration::from_secs(30);
 /// How often the plugins' schedules are compared with the known ones.
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
-/// A schedule counts as stopped if the database's clock is this far behind its last tick. Milliseconds.
+/// A schedule counts as stopped if the database's clock is this far behind its last tick.
+/// Milliseconds.
 const CLOCK_BEHIND_MS: i64 = 60_000;
 /// A tick that is published this late is logged as missed. Milliseconds.
 const MISSED_AFTER_MS: i64 = 60_000;
@@ -74,8 +76,10 @@ impl StoppedSchedules {
             self.report = None;
         } else {
             let report = self.report.get_or_insert_with(|| Reports::of_process().add("schedules"));
-            report
-                .set(Some(format!("these schedules publish no ticks: {}; see the relay's log", self.names.join(", "))));
+            report.set(Some(format!(
+                "these schedules publish no ticks: {}; see the relay's log",
+                self.names.join(", ")
+            )));
         }
         // Subtract the old ones last, so that a scrape in between doesn't see a stopped schedule as
         // running.
@@ -95,7 +99,11 @@ fn add_to_stopped_gauge(schedule: &str, count: f64) {
 
 /// Sends the plugins' schedules to `known` whenever they change, until `end` is cancelled. The
 /// schedulers of thousands of outboxes then need not each compare them.
-pub async fn follow_until(handlers: Arc<dyn Handlers>, known: watch::Sender<Vec<Schedule>>, end: CancellationToken) {
+pub async fn follow_until(
+    handlers: Arc<dyn Handlers>,
+    known: watch::Sender<Vec<Schedule>>,
+    end: CancellationToken,
+) {
     while end.run_until_cancelled(sleep(RELOAD_EVERY)).await.is_some() {
         let schedules = handlers.schedules();
         if *known.borrow() != schedules {
@@ -134,7 +142,9 @@ impl Scheduler {
                 Err(error) => outage.note(&error),
             };
             // Stop if `end` is cancelled, or the sender of `known` is gone.
-            if let None | Some(Ok(Err(_))) = end.run_until_cancelled(timeout(wait, known.changed())).await {
+            if let None | Some(Ok(Err(_))) =
+                end.run_until_cancelled(timeout(wait, known.changed())).await
+            {
                 return;
             }
         }
@@ -142,7 +152,12 @@ impl Scheduler {
 
     /// Like [`Scheduler::run_for`], for a relay's only outbox. It publishes the ticks of all
     /// schedules, and checks `handlers` for changes itself.
-    pub async fn run(mut self, store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: CancellationToken) {
+    pub async fn run(
+        mut self,
+        store: Arc<dyn OutboxAdmin>,
+        handlers: Arc<dyn Handlers>,
+        end: CancellationToken,
+    ) {
         let mut outage = Outage::new("publishing scheduled messages");
         loop {
             let schedules = handlers.schedules();
@@ -165,8 +180,8 @@ impl Scheduler {
         }
     }
 
-    /// Publishes each schedule's latest tick, unless some relay has. Returns how long to wait before the next call. A
-    /// schedule that the database rejects does not affect the others.
+    /// Publishes each schedule's latest tick, unless some relay has. Returns how long to wait
+    /// before the next call. A schedule that the database rejects does not affect the others.
     pub async fn publish_due(
         &mut self,
         store: &dyn OutboxAdmin,
@@ -196,11 +211,16 @@ impl Scheduler {
         for schedule in schedules {
             match self.publish_latest(store, schedule, &stored).await {
                 Err(error @ StoreError::Unavailable(_)) => return Err(error),
-                Err(error) => rejected = Some(StoreError::Refused(format!("schedule {:?}: {error}", schedule.name))),
+                Err(error) => {
+                    rejected =
+                        Some(StoreError::Refused(format!("schedule {:?}: {error}", schedule.name)))
+                }
                 Ok(()) => {
                     let last_tick_ms = stored.get(&schedule.name).and_then(|row| row.last_tick_ms);
-                    // If the database's clock went back, no tick is due until it reaches the last one.
-                    let is_clock_behind = last_tick_ms.is_some_and(|tick_ms| tick_ms > stored.now_ms + CLOCK_BEHIND_MS);
+                    // If the database's clock went back, no tick is due until it reaches the last
+                    // one.
+                    let is_clock_behind = last_tick_ms
+                        .is_some_and(|tick_ms| tick_ms > stored.now_ms + CLOCK_BEHIND_MS);
                     if !is_clock_behind {
                         running.insert(schedule.name.clone());
                     }
@@ -210,9 +230,13 @@ impl Scheduler {
         if let Some(error) = rejected {
             return Err(error);
         }
-        let next_tick_ms = schedules.iter().filter_map(|schedule| schedule.timetable.next_after(stored.now_ms)).min();
-        let wait =
-            next_tick_ms.map_or(READ_CLOCK_EVERY, |tick_ms| Duration::from_millis(tick_ms.abs_diff(stored.now_ms)));
+        let next_tick_ms = schedules
+            .iter()
+            .filter_map(|schedule| schedule.timetable.next_after(stored.now_ms))
+            .min();
+        let wait = next_tick_ms.map_or(READ_CLOCK_EVERY, |tick_ms| {
+            Duration::from_millis(tick_ms.abs_diff(stored.now_ms))
+        });
         // The wait counts from when the clock was read, and publishing has used some of it.
         Ok(wait.saturating_sub(read_at.elapsed()).min(READ_CLOCK_EVERY))
     }
@@ -230,23 +254,36 @@ impl Scheduler {
         let now_ms = stored.now_ms;
         let our_timetable = timetable.to_string();
         let registered_ms = match self.registered.get(name) {
-            // Register only once, or relays with different manifests would keep overwriting each other.
-            Some(registration) if registration.timetable == our_timetable && row.is_some() => registration.at_ms,
+            // Register only once, or relays with different manifests would keep overwriting each
+            // other.
+            Some(registration) if registration.timetable == our_timetable && row.is_some() => {
+                registration.at_ms
+            }
             _ => {
                 store.register_schedule(name, &our_timetable).await?;
-                self.registered.insert(name.clone(), Registration { timetable: our_timetable.clone(), at_ms: now_ms });
+                self.registered.insert(
+                    name.clone(),
+                    Registration { timetable: our_timetable.clone(), at_ms: now_ms },
+                );
                 now_ms
             }
         };
         // A schedule that had no row is new, so it has missed no tick.
         let Some(row) = row else { return Ok(()) };
-        let missing_tick = timetable.latest(up_to_date_until(row, &our_timetable, registered_ms), now_ms);
+        let missing_tick =
+            timetable.latest(up_to_date_until(row, &our_timetable, registered_ms), now_ms);
         let Some(at_ms) = missing_tick else { return Ok(()) };
-        let expires_at_ms = expires.map(|expires| at_ms.saturating_add_unsigned(expires.as_millis() as u64));
-        let tick = Tick { schedule: name.clone(), at_ms, message: schedule.message(at_ms), expires_at_ms };
+        let expires_at_ms =
+            expires.map(|expires| at_ms.saturating_add_unsigned(expires.as_millis() as u64));
+        let tick =
+            Tick { schedule: name.clone(), at_ms, message: schedule.message(at_ms), expires_at_ms };
         // With stable IDs, a tick that a failover repeats gets the same message ID.
         let is_published = match store.stable_ids() {
-            Some(stable_ids) => stable_ids.publish_tick_of(self.outbox.as_deref().unwrap_or_default(), &tick).await?,
+            Some(stable_ids) => {
+                stable_ids
+                    .publish_tick_of(self.outbox.as_deref().unwrap_or_default(), &tick)
+                    .await?
+            }
             None => store.publish_tick(&tick).await?,
         };
         if !is_published {
@@ -256,7 +293,10 @@ impl Scheduler {
         if now_ms - at_ms < MISSED_AFTER_MS {
             debug!("schedule {name:?} published its tick of {}", timetable.local(at_ms));
         } else {
-            info!("schedule {name:?} published its latest missed tick, of {}", timetable.local(at_ms));
+            info!(
+                "schedule {name:?} published its latest missed tick, of {}",
+                timetable.local(at_ms)
+            );
         }
         // A relay with an older manifest may have registered last. After a restart, our timetable
         // would then look changed, and a tick missed meanwhile would be skipped. So write it again.
@@ -321,12 +361,18 @@ mod tests {
         (plugins, end.drop_guard())
     }
 
-    /// Lists the day and time of each published tick. The store's clock starts on 1 January at midnight.
+    /// Lists the day and time of each published tick. The store's clock starts on 1 January at
+    /// midnight.
     async fn ticks(store: &MemoryStore) -> Vec<String> {
         let mut ticks = Vec::new();
-        for message in store.list(&MessageFilter::default(), None, 100).await.unwrap().iter().rev() {
-            let headers =
-                store.show(outboxd_core::MessageId(message.id.parse().unwrap())).await.unwrap().unwrap().headers;
+        for message in store.list(&MessageFilter::default(), None, 100).await.unwrap().iter().rev()
+        {
+            let headers = store
+                .show(outboxd_core::MessageId(message.id.parse().unwrap()))
+                .await
+                .unwrap()
+                .unwrap()
+                .headers;
             ticks.push(headers[SCHEDULED_AT_HEADER].as_str().unwrap()[8..19].to_owned());
         }
         ticks
@@ -348,7 +394,8 @@ mod tests {
     async fn after_downtime_only_the_latest_missed_tick_is_published() {
         let store = Arc::new(MemoryStore::default());
         store.advance(5 * HOUR);
-        let restart = async |cron| Scheduler::default().publish_due(&*store, &report(cron)).await.unwrap();
+        let restart =
+            async |cron| Scheduler::default().publish_due(&*store, &report(cron)).await.unwrap();
         restart("0 3 * * *").await;
         assert_eq!(ticks(&store).await, [""; 0], "a new schedule has missed nothing");
 
@@ -383,7 +430,10 @@ mod tests {
 
         tokio::time::sleep(MINUTE + MINUTE / 2).await;
 
-        assert_eq!(ticks(&store).await, ["01T00:00:20", "01T00:00:40", "01T00:01:00", "01T00:01:20"]);
+        assert_eq!(
+            ticks(&store).await,
+            ["01T00:00:20", "01T00:00:40", "01T00:01:00", "01T00:01:20"]
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -37,7 +37,8 @@ pub struct SelectionArgs {
     /// Count the messages without changing them
     #[arg(long)]
     dry_run: bool,
-    /// Skip the prompt, which an interactive shell shows before changing more than 20 messages or sending scheduled ones
+    /// Skip the prompt, which an interactive shell shows before changing more than 20 messages or
+    /// sending scheduled ones
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
@@ -54,7 +55,8 @@ pub struct RedriveArgs {
     /// Also send dead letters whose expiry has passed. IDs and "--reason expired" imply this
     #[arg(long)]
     include_expired: bool,
-    /// Stop a redrive: its messages that are still waiting become dead letters again. Without a filter, stops all
+    /// Stop a redrive: its messages that are still waiting become dead letters again. Without a
+    /// filter, stops all
     #[arg(long, conflicts_with_all = ["rate", "include_expired"])]
     stop: bool,
 }
@@ -63,7 +65,8 @@ pub struct RedriveArgs {
 pub struct DiscardArgs {
     #[command(flatten)]
     selection: SelectionArgs,
-    /// Also discard what an event's subscribers and endpoints still wait for. --plugin, --tenant and --endpoint imply this
+    /// Also discard what an event's subscribers and endpoints still wait for. --plugin, --tenant
+    /// and --endpoint imply this
     #[arg(long)]
     include_recipients: bool,
 }
@@ -89,7 +92,8 @@ pub async fn redrive(global: &Global, args: RedriveArgs) -> anyhow::Result<()> {
         )
         .await;
     }
-    let options = Options { spacing: args.rate, include_expired: args.include_expired, ..Options::default() };
+    let options =
+        Options { spacing: args.rate, include_expired: args.include_expired, ..Options::default() };
     run(global, Action::Redrive, args.selection, options).await
 }
 
@@ -102,7 +106,12 @@ pub async fn discard(global: &Global, args: DiscardArgs) -> anyhow::Result<()> {
     run(global, Action::Discard, args.selection, options).await
 }
 
-async fn run(global: &Global, action: Action, selection: SelectionArgs, options: Options) -> anyhow::Result<()> {
+async fn run(
+    global: &Global,
+    action: Action,
+    selection: SelectionArgs,
+    options: Options,
+) -> anyhow::Result<()> {
     let terms = selection.filters.terms();
     if selection.ids.is_empty() && terms.is_empty() && !selection.all {
         return Err(WrongSettings::one(
@@ -114,7 +123,8 @@ async fn run(global: &Global, action: Action, selection: SelectionArgs, options:
         plan.include_expired |= options.include_expired;
         plan
     };
-    let filter_plan = Plan::matching(action, &terms, now_ms(), &filters::routing_for(global, &terms)?);
+    let filter_plan =
+        Plan::matching(action, &terms, now_ms(), &filters::routing_for(global, &terms)?);
     let filter_plan = with_options(filter_plan.map_err(WrongSettings::one)?);
     let effect = Effect::destructive_unless(selection.dry_run);
     if selection.ids.is_empty() {
@@ -136,7 +146,11 @@ async fn apply_plan(
     selection: &SelectionArgs,
     options: &Options,
 ) -> anyhow::Result<()> {
-    let plan = &if options.excludes_recipients { plan.clone() } else { plan.with_recipients(store).await? };
+    let plan = &if options.excludes_recipients {
+        plan.clone()
+    } else {
+        plan.with_recipients(store).await?
+    };
     let action = plan.action;
     let terms = selection.filters.terms();
     let mut selected = plan.select(store, usize::MAX).await?;
@@ -147,14 +161,19 @@ async fn apply_plan(
     note_caveats(&selected.caveats, selection);
     let skipped_in_doubt = plan.in_doubt_skipped(store).await?;
     note_in_doubt(skipped_in_doubt);
-    let has_state_filter = !selection.filters.common.state.is_empty() || selection.filters.common.in_doubt;
+    let has_state_filter =
+        !selection.filters.common.state.is_empty() || selection.filters.common.in_doubt;
     if count == 0 && action == Action::Discard && is_by_filter && !has_state_filter {
-        output::note("only pending and held messages were searched; add --state dead to discard dead letters");
+        output::note(
+            "only pending and held messages were searched; add --state dead to discard dead letters",
+        );
     }
     if options.excludes_recipients {
         let left_out = plan.left_out(store, &selected).await?;
         if left_out.count > 0 {
-            output::note(&format!("leaving out {left_out}; add --include-recipients to discard those too"));
+            output::note(&format!(
+                "leaving out {left_out}; add --include-recipients to discard those too"
+            ));
         }
     }
 
@@ -172,12 +191,17 @@ async fn apply_plan(
     }
 
     let progress = Progress::new(if action == Action::Redrive { "redriving" } else { "changing" });
-    let changed =
-        plan.carry_out(store, &selected, &user::operator(), &|count| progress.set_count(count)).await?.changed;
+    let changed = plan
+        .carry_out(store, &selected, &user::operator(), &|count| progress.set_count(count))
+        .await?
+        .changed;
     drop(progress);
     print_result(plan, changed, skipped_in_doubt)?;
     if changed < count {
-        output::note(&format!("skipped {} that changed after the count", counted(count - changed, "message")));
+        output::note(&format!(
+            "skipped {} that changed after the count",
+            counted(count - changed, "message")
+        ));
     }
     if changed == 0 {
         // The reason may be a misspelt topic.
@@ -189,7 +213,9 @@ async fn apply_plan(
 /// Says how many dead letters were skipped because they may already have arrived.
 pub fn note_in_doubt(skipped: u64) {
     if let Some(note) = describe_in_doubt_skipped(skipped) {
-        output::note(&format!("{note}; to send those, select them with --in-doubt, or pass their own IDs"));
+        output::note(&format!(
+            "{note}; to send those, select them with --in-doubt, or pass their own IDs"
+        ));
     }
 }
 
@@ -214,14 +240,18 @@ fn print_result(plan: &Plan, changed: u64, skipped_in_doubt: u64) -> anyhow::Res
     let id_count = plan.named();
     let of_total = id_count.map(|count| format!(" of {count}")).unwrap_or_default();
     let (summary, why_unchanged) = match plan.action {
-        Action::Redrive => (describe_redrive(changed, plan.spacing), "are not dead letters and were left as they are"),
+        Action::Redrive => (
+            describe_redrive(changed, plan.spacing),
+            "are not dead letters and were left as they are",
+        ),
         Action::StopRedrive => (
             format!("stopped: {} dead again", counted(changed, "message")),
             "were left as they are: they were not redriven, or are at the head of their key",
         ),
-        Action::RetryNow => {
-            (format!("due now: {changed}{of_total}"), "were left as they are: only pending messages can be retried now")
-        }
+        Action::RetryNow => (
+            format!("due now: {changed}{of_total}"),
+            "were left as they are: only pending messages can be retried now",
+        ),
         Action::Discard => (
             format!("discarded: {changed}{of_total}"),
             "were left as they are: delivered and discarded messages cannot be discarded",
@@ -244,8 +274,12 @@ fn describe_redrive(total: u64, spacing: Duration) -> String {
         0 => "no dead letter matches".into(),
         1 => "1 dead letter will be retried".into(),
         _ => {
-            let duration_ms = u64::try_from(bulk::times(spacing, total).as_millis()).unwrap_or(u64::MAX);
-            format!("{total} dead letters will be retried, spread over {}", output::span(duration_ms))
+            let duration_ms =
+                u64::try_from(bulk::times(spacing, total).as_millis()).unwrap_or(u64::MAX);
+            format!(
+                "{total} dead letters will be retried, spread over {}",
+                output::span(duration_ms)
+            )
         }
     }
 }

@@ -10,10 +10,13 @@ use super::options::{Global, content_type, name_and_value};
 use super::plugin::PluginCommand;
 use super::{help, suggest};
 
-/// Delivers the messages in your database's outbox table to webhooks, brokers or your own sandboxed plugins.
+/// Delivers the messages in your database's outbox table to webhooks, brokers or your own sandboxed
+/// plugins.
 #[derive(Debug, Parser)]
 #[command(name = "outboxd", version, propagate_version = true, max_term_width = 100)]
-#[command(after_help = "Run \"outboxd help COMMAND\" for a command's options. To get started, run \"outboxd init\".")]
+#[command(
+    after_help = "Run \"outboxd help COMMAND\" for a command's options. To get started, run \"outboxd init\"."
+)]
 pub struct Cli {
     #[command(flatten)]
     pub global: Global,
@@ -21,10 +24,14 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// Parses the command line, and exits with 2 if it is invalid. An empty environment variable counts as unset.
+/// Parses the command line, and exits with 2 if it is invalid. An empty environment variable counts
+/// as unset.
 pub fn parse() -> Cli {
     let command = help::grouped(without_empty_variables(Cli::command()));
-    command.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| exit(&error))
+    command
+        .try_get_matches()
+        .and_then(|matches| Cli::from_arg_matches(&matches))
+        .unwrap_or_else(|error| exit(&error))
 }
 
 /// Prints the help or a usage error, and exits. An error is redacted first, because it quotes an
@@ -47,7 +54,9 @@ fn exit(error: &clap::Error) -> ! {
 /// Detaches each argument from its environment variable if that is empty, so that it counts as
 /// unset.
 fn without_empty_variables(command: clap::Command) -> clap::Command {
-    let is_empty = |arg: &clap::Arg| arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
+    let is_empty = |arg: &clap::Arg| {
+        arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty())
+    };
     let command = command.mut_args(|arg| if is_empty(&arg) { arg.env(None::<&str>) } else { arg });
     command.mut_subcommands(without_empty_variables)
 }
@@ -62,8 +71,8 @@ pub enum Command {
     Migrate(MigrateArgs),
     /// Print the grant statements for the roles of relays and applications
     ///
-    /// A relay's privileges depend on the manifests in the plugin directory. Without a role, it prints the statements for
-    /// "relay" and "producer". It changes nothing.
+    /// A relay's privileges depend on the manifests in the plugin directory. Without a role, it
+    /// prints the statements for "relay" and "producer". It changes nothing.
     Privileges(super::privileges::PrivilegesArgs),
     /// Publish messages manually, for testing and repairs
     Publish(PublishArgs),
@@ -86,22 +95,22 @@ pub enum Command {
     Stats(StatsArgs),
     /// Send dead letters again, with a fresh set of attempts
     ///
-    /// To redrive a discarded message, pass its ID or --reason discarded. For pending messages, use "outboxd messages
-    /// retry-now"
+    /// To redrive a discarded message, pass its ID or --reason discarded. For pending messages, use
+    /// "outboxd messages retry-now"
     #[command(visible_alias = "retry")]
     Redrive(super::actions::RedriveArgs),
     /// Send messages that were already delivered again, under the same IDs
     ///
-    /// A replay reaches back as far as retention does. A fanned-out message needs --subscriber or --endpoint. For dead
-    /// letters, use "outboxd redrive"
+    /// A replay reaches back as far as retention does. A fanned-out message needs --subscriber or
+    /// --endpoint. For dead letters, use "outboxd redrive"
     Replay(super::replay::ReplayArgs),
     /// List, add, update, disable or test your customers' webhook endpoints
     #[command(subcommand, alias = "endpoint")]
     Endpoints(super::endpoints::EndpointsCommand),
     /// Delete old messages, or erase those of a topic, key or tenant
     ///
-    /// Without a filter, a dead letter that blocks its key is kept. With one, delivered messages and dead letters of any age are
-    /// deleted together with their copies, and their keys continue
+    /// Without a filter, a dead letter that blocks its key is kept. With one, delivered messages
+    /// and dead letters of any age are deleted together with their copies, and their keys continue
     Purge(PurgeArgs),
     /// Keep relays of other environments from delivering from a copy of the outbox
     #[command(subcommand)]
@@ -136,8 +145,9 @@ pub enum Command {
     Doctor(DoctorArgs),
     /// Run a sample shop, kill its relay and receiver, and check that nothing is lost
     ///
-    /// The demo uses a temporary SQLite file, and ignores outboxd.toml and DATABASE_URL. With --database, it creates its
-    /// own tables on that PostgreSQL or MySQL server and drops them afterwards
+    /// The demo uses a temporary SQLite file, and ignores outboxd.toml and DATABASE_URL. With
+    /// --database, it creates its own tables on that PostgreSQL or MySQL server and drops them
+    /// afterwards
     Demo(super::demo::DemoArgs),
 }
 
@@ -166,7 +176,8 @@ pub struct RunArgs {
 
 #[derive(Debug, Args)]
 pub struct PublishArgs {
-    /// Topic of the message, for example orders.created. It selects the plugin that delivers the message
+    /// Topic of the message, for example orders.created. It selects the plugin that delivers the
+    /// message
     pub topic: String,
     /// Payload as JSON, for example '{"order": 1}'
     #[arg(long, value_name = "JSON", conflicts_with_all = ["file", "lines"])]
@@ -174,7 +185,8 @@ pub struct PublishArgs {
     /// File with the payload; "-" reads standard input
     #[arg(long, value_name = "FILE", conflicts_with = "lines")]
     pub file: Option<PathBuf>,
-    /// Publish the payload as bytes of this type instead of JSON, for example application/x-protobuf
+    /// Publish the payload as bytes of this type instead of JSON, for example
+    /// application/x-protobuf
     #[arg(long, value_name = "TYPE", conflicts_with = "lines", value_parser = content_type)]
     pub content_type: Option<String>,
     /// Publish each line of standard input as a message, in one transaction
@@ -211,8 +223,8 @@ pub struct KeysArgs {
     /// Show only keys of this topic
     #[arg(long)]
     pub topic: Option<String>,
-    /// Show only keys in this state: ready, processing, waiting (for a retry or a delay), paused (by the target, the
-    /// plugin, repeated failures or a rate) or blocked (by a dead letter)
+    /// Show only keys in this state: ready, processing, waiting (for a retry or a delay), paused
+    /// (by the target, the plugin, repeated failures or a rate) or blocked (by a dead letter)
     #[arg(long)]
     pub state: Option<String>,
     /// Show at most this many keys
@@ -248,7 +260,8 @@ pub struct StatsArgs {
     /// Plugin directory, used to find topics without a plugin [default: plugins]
     #[arg(long, value_name = "DIR", env = "OUTBOXD_PLUGINS", hide_env_values = true)]
     pub plugins: Option<PathBuf>,
-    /// Admin address of a running relay, used to find parked topics, or "off" [default: 127.0.0.1:8787]
+    /// Admin address of a running relay, used to find parked topics, or "off" [default:
+    /// 127.0.0.1:8787]
     #[arg(long, value_name = "ADDR|off", env = "OUTBOXD_ADMIN", hide_env_values = true)]
     pub admin: Option<String>,
     /// Count every undelivered message, instead of estimating them if there are over 100,000
@@ -264,7 +277,8 @@ pub struct DoctorArgs {
     /// Plugin directory [default: plugins]
     #[arg(long, value_name = "DIR", env = "OUTBOXD_PLUGINS", hide_env_values = true)]
     pub plugins: Option<PathBuf>,
-    /// Admin address of a running relay, whose problems are shown too, or "off" [default: 127.0.0.1:8787]
+    /// Admin address of a running relay, whose problems are shown too, or "off" [default:
+    /// 127.0.0.1:8787]
     #[arg(long, value_name = "ADDR|off", env = "OUTBOXD_ADMIN", hide_env_values = true)]
     pub admin: Option<String>,
     /// Warn about transactions that have been open for longer than this, because they block vacuum
@@ -280,8 +294,8 @@ pub struct PurgeArgs {
     /// Delete messages in this state: delivered or dead [default: delivered, or both with a filter]
     #[arg(long, conflicts_with = "include_waiting")]
     pub state: Option<String>,
-    /// Delete only messages that were delivered or dead-lettered longer ago than this, for example 12h [default: 7d, or any
-    /// age with a filter]
+    /// Delete only messages that were delivered or dead-lettered longer ago than this, for example
+    /// 12h [default: 7d, or any age with a filter]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub older_than: Option<Duration>,
     /// With a filter, also delete messages that wait or are in flight
@@ -302,13 +316,15 @@ pub struct TopicArgs {
     /// Exact topic names, as shown by "outboxd stats"
     #[arg(required_unless_present = "plugin", value_name = "TOPIC")]
     pub topics: Vec<String>,
-    /// All topics of this plugin, including those that first appear while it is paused. Repeat for several
+    /// All topics of this plugin, including those that first appear while it is paused. Repeat for
+    /// several
     #[arg(long, value_name = "NAME")]
     pub plugin: Vec<String>,
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|error| format!("{error}; write a time such as 5s, 10m or 7d"))
+    humantime::parse_duration(text)
+        .map_err(|error| format!("{error}; write a time such as 5s, 10m or 7d"))
 }
 
 #[cfg(test)]
@@ -316,7 +332,10 @@ mod tests {
     use super::*;
 
     fn without_help(command: &clap::Command) -> Vec<String> {
-        let here = command.get_arguments().filter(|arg| arg.get_help().is_none()).map(|arg| arg.get_id().to_string());
+        let here = command
+            .get_arguments()
+            .filter(|arg| arg.get_help().is_none())
+            .map(|arg| arg.get_id().to_string());
         let name = command.get_name();
         let mut found: Vec<String> = here.map(|arg| format!("{name}: {arg}")).collect();
         found.extend(command.get_subcommands().flat_map(without_help));

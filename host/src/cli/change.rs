@@ -47,14 +47,18 @@ impl Effect {
 pub struct ChangeGuard<'a> {
     global: &'a Global,
     pub config: Config,
-    /// The owner that discovered outboxes inherit, for each entry of `[outboxes]`. It is read only once, so
-    /// that a command's own changes don't affect it.
+    /// The owner that discovered outboxes inherit, for each entry of `[outboxes]`. It is read only
+    /// once, so that a command's own changes don't affect it.
     inherited_owners: Mutex<BTreeMap<String, Owner>>,
 }
 
 impl ChangeGuard<'_> {
     pub fn new(global: &Global) -> anyhow::Result<ChangeGuard<'_>> {
-        Ok(ChangeGuard { global, config: load_for_command(global)?, inherited_owners: Mutex::default() })
+        Ok(ChangeGuard {
+            global,
+            config: load_for_command(global)?,
+            inherited_owners: Mutex::default(),
+        })
     }
 
     /// Like [`Self::open_selected`], but refuses to open several outboxes unless `--outbox` asks
@@ -71,13 +75,19 @@ impl ChangeGuard<'_> {
     /// configuration and its store. If the settings select exactly one, its name is left empty.
     async fn open_selected(&self) -> anyhow::Result<Across<(OutboxConfig, Store)>> {
         if outbox::single_selected(&self.config)?.is_some() {
-            let only = Target { name: String::new(), server: String::new(), handle: self.open_one().await? };
+            let only = Target {
+                name: String::new(),
+                server: String::new(),
+                handle: self.open_one().await?,
+            };
             return Ok(Across::new(vec![only], vec![]));
         }
-        // Opening replaces each outbox's configuration with its store, so keep a copy of the former.
+        // Opening replaces each outbox's configuration with its store, so keep a copy of the
+        // former.
         let listed = outbox::list(&self.config).await?;
-        let configs =
-            BTreeMap::from_iter(listed.targets.iter().map(|target| (target.name.clone(), target.handle.clone())));
+        let configs = BTreeMap::from_iter(
+            listed.targets.iter().map(|target| (target.name.clone(), target.handle.clone())),
+        );
         let Across { targets, unavailable, .. } = outbox::open(&self.config, listed).await;
         let targets = targets.into_iter().map(|Target { name, server, handle: store }| Target {
             handle: (configs[&name].clone(), store),
@@ -94,7 +104,11 @@ impl ChangeGuard<'_> {
     }
 
     /// Returns the outbox's owner, from its own stamp or else from its siblings' stamps.
-    pub async fn owner(&self, outbox_config: &OutboxConfig, store: &dyn OutboxAdmin) -> anyhow::Result<Owner> {
+    pub async fn owner(
+        &self,
+        outbox_config: &OutboxConfig,
+        store: &dyn OutboxAdmin,
+    ) -> anyhow::Result<Owner> {
         match Owner::read(store, self.config.environment.as_deref()).await? {
             Owner::Nobody => self.inherited_owner(outbox_config).await,
             owner => Ok(owner),
@@ -111,7 +125,8 @@ impl ChangeGuard<'_> {
         let mut cache = self.inherited_owners.lock().await;
         if !cache.contains_key(entry) {
             // Select the whole entry, as `--outbox ENTRY` does.
-            let config = load_for_command(&Global { outbox: Some(entry.into()), ..self.global.clone() })?;
+            let config =
+                load_for_command(&Global { outbox: Some(entry.into()), ..self.global.clone() })?;
             let (listed, _warnings) = outbox::list_with_warnings(&config).await?;
             let mut siblings = outbox::open(&config, listed).await;
             let environment = config.environment.as_deref();
@@ -156,19 +171,26 @@ impl ChangeGuard<'_> {
     /// Checks the owner for `publish` and `migrate`, which open their own connections.
     ///
     /// If the stamp can't be read, that is an error only when the server is unavailable or locked.
-    /// Other errors are ignored: the command itself explains a missing outbox, and a producer's role
-    /// may lack the privilege to read the stamp.
-    pub async fn check_owner_if_readable(&self, outbox_config: &OutboxConfig) -> anyhow::Result<()> {
+    /// Other errors are ignored: the command itself explains a missing outbox, and a producer's
+    /// role may lack the privilege to read the stamp.
+    pub async fn check_owner_if_readable(
+        &self,
+        outbox_config: &OutboxConfig,
+    ) -> anyhow::Result<()> {
         let Some(environment) = self.config.environment.as_deref() else { return Ok(()) };
         let store = Store::connect(&outbox::command_options(&self.config, outbox_config)?).await?;
         match self.owner(outbox_config, &*store.admin).await {
-            Ok(Owner::Other(stamp)) => Err(refusal(&stamp, Some(environment))).context("nothing was changed"),
+            Ok(Owner::Other(stamp)) => {
+                Err(refusal(&stamp, Some(environment))).context("nothing was changed")
+            }
             Ok(_) => Ok(()),
             Err(error) => {
                 // SQLite reports a missing file as unavailable, but that is only a missing outbox.
                 let is_sqlite = outbox_config.server().is_empty();
-                let is_temporary =
-                    matches!(error.downcast_ref(), Some(StoreError::Unavailable(_) | StoreError::Locked(_)));
+                let is_temporary = matches!(
+                    error.downcast_ref(),
+                    Some(StoreError::Unavailable(_) | StoreError::Locked(_))
+                );
                 if is_temporary && !is_sqlite { Err(error) } else { Ok(()) }
             }
         }
@@ -177,7 +199,11 @@ impl ChangeGuard<'_> {
 
 /// Prints which table and database the command is about to change.
 pub fn note_database(outbox_config: &OutboxConfig) {
-    output::note(&format!("this changes table {} in {}", outbox_config.table, outbox_config.described()));
+    output::note(&format!(
+        "this changes table {} in {}",
+        outbox_config.table,
+        outbox_config.described()
+    ));
 }
 
 /// Opens the one outbox that a command changes.

@@ -75,7 +75,8 @@ pub enum EndpointsCommand {
     Enable {
         #[command(flatten)]
         endpoint: Id,
-        /// Also send its dead letters and waiting retries now, except those that are expired, discarded or in doubt
+        /// Also send its dead letters and waiting retries now, except those that are expired,
+        /// discarded or in doubt
         #[arg(long)]
         resend: bool,
         /// Resend at this rate, such as 20/s or 30/m
@@ -108,8 +109,9 @@ impl Id {
 
 #[derive(Debug, Args)]
 pub struct Fields {
-    /// Topic or pattern that the endpoint receives, such as 'orders.*'. Repeat it or use commas to list all. A new
-    /// endpoint without any receives every topic. If the plugin has event_type, patterns match the type
+    /// Topic or pattern that the endpoint receives, such as 'orders.*'. Repeat it or use commas to
+    /// list all. A new endpoint without any receives every topic. If the plugin has event_type,
+    /// patterns match the type
     #[arg(long = "topic", value_name = "PATTERN")]
     topics: Vec<String>,
     /// Extra header for each request. Repeat to list all
@@ -121,9 +123,13 @@ impl Fields {
     /// Combines the options with `url`. Headers are parsed here instead of by clap, whose error
     /// would quote a value that may be a credential.
     fn into_update(self, url: Option<String>) -> anyhow::Result<Update> {
-        let header = |text: &String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let header = |text: &String| {
+            text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
+        };
         let Some(headers) = self.headers.iter().map(header).collect() else {
-            return Err(WrongSettings::one("write each --header as NAME=VALUE, for example x-api-key=abc"));
+            return Err(WrongSettings::one(
+                "write each --header as NAME=VALUE, for example x-api-key=abc",
+            ));
         };
         let topics = endpoints::split_topics(self.topics.iter().map(String::as_str));
         // An option that was not given becomes `None`, which leaves that field unchanged.
@@ -155,7 +161,8 @@ impl Secret {
         } else {
             input::text_file(path, SECRET_BYTES_MAX)
         };
-        let text = text.map_err(|error| WrongSettings::one(format!("cannot read --secret-file: {error}")))?;
+        let text = text
+            .map_err(|error| WrongSettings::one(format!("cannot read --secret-file: {error}")))?;
         Ok(Some(text.trim().to_owned()))
     }
 
@@ -172,15 +179,17 @@ impl Secret {
 pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Result<()> {
     let effect = match command {
         EndpointsCommand::List(_) | EndpointsCommand::Show(_) => Effect::None,
-        EndpointsCommand::Delete { .. } | EndpointsCommand::Disable { .. } | EndpointsCommand::Rotate { .. } => {
-            Effect::Destructive
-        }
+        EndpointsCommand::Delete { .. }
+        | EndpointsCommand::Disable { .. }
+        | EndpointsCommand::Rotate { .. } => Effect::Destructive,
         _ => Effect::Reversible,
     };
     let admin = change::open_store(global, effect).await?.admin;
     let operator = user::operator();
     let store = &*admin;
-    let report = |endpoint: &Endpoint, text: &str| output::line(format!("endpoint {:?} {text}", endpoint.id));
+    let report = |endpoint: &Endpoint, text: &str| {
+        output::line(format!("endpoint {:?} {text}", endpoint.id))
+    };
     match command {
         EndpointsCommand::List(args) => show_endpoints::list(store, args).await?,
         EndpointsCommand::Show(args) => show_endpoints::show(store, args).await?,
@@ -188,7 +197,9 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
             let fields = fields.into_update(Some(url))?;
             let imported_secret = secret_options.read()?;
             let (id, signing_secret) =
-                endpoints::add(store, &operator, &tenant, fields, imported_secret).await.map_err(command_error)?;
+                endpoints::add(store, &operator, &tenant, fields, imported_secret)
+                    .await
+                    .map_err(command_error)?;
             secret_options.print(&id, &signing_secret)?;
         }
         EndpointsCommand::Update { endpoint, url, fields, no_headers } => {
@@ -206,29 +217,41 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
             let imported_secret = secret_options.read()?;
             let endpoint = endpoint.find(store).await?;
             let signing_secret =
-                endpoints::rotate(store, &operator, &endpoint, imported_secret, grace).await.map_err(command_error)?;
+                endpoints::rotate(store, &operator, &endpoint, imported_secret, grace)
+                    .await
+                    .map_err(command_error)?;
             secret_options.print(&endpoint.id, &signing_secret)?;
         }
         EndpointsCommand::Disable { endpoint, reason } => {
             let endpoint = endpoint.find(store).await?;
-            endpoints::disable(store, &operator, &endpoint, reason.as_deref()).await.map_err(command_error)?;
+            endpoints::disable(store, &operator, &endpoint, reason.as_deref())
+                .await
+                .map_err(command_error)?;
             report(&endpoint, "is disabled");
         }
         EndpointsCommand::Enable { endpoint, resend: false, .. } => {
             let endpoint = endpoint.find(store).await?;
             endpoints::enable(store, &operator, &endpoint).await.map_err(command_error)?;
-            report(&endpoint, "is enabled; to send what it missed, repeat the command with --resend");
+            report(
+                &endpoint,
+                "is enabled; to send what it missed, repeat the command with --resend",
+            );
         }
         EndpointsCommand::Enable { endpoint, resend: true, rate } => {
             let endpoint = endpoint.find(store).await?;
             // This also enables the endpoint.
-            let resent = endpoints::resend(store, &operator, &endpoint, rate, filters::event_types(global)?)
-                .await
-                .map_err(command_error)?;
+            let resent =
+                endpoints::resend(store, &operator, &endpoint, rate, filters::event_types(global)?)
+                    .await
+                    .map_err(command_error)?;
             let count = resent.count;
             report(
                 &endpoint,
-                &format!("is enabled; resending {}{}", counted(count, "message"), describe_spread(rate, count)),
+                &format!(
+                    "is enabled; resending {}{}",
+                    counted(count, "message"),
+                    describe_spread(rate, count)
+                ),
             );
             if let Some(note) = describe_in_doubt_skipped(resent.in_doubt_skipped) {
                 output::note(&format!(
@@ -239,7 +262,8 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         }
         EndpointsCommand::Delete { endpoint, yes } => {
             let endpoint = endpoint.find(store).await?;
-            let question = format!("Delete endpoint {:?} of tenant {:?}?", endpoint.id, endpoint.tenant);
+            let question =
+                format!("Delete endpoint {:?} of tenant {:?}?", endpoint.id, endpoint.tenant);
             if !yes && user::is_interactive() && !user::ask_yes_no(&question) {
                 bail!("nothing was changed");
             }
@@ -248,7 +272,11 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         }
         EndpointsCommand::Test(endpoint) => {
             let endpoint = endpoint.find(store).await?;
-            output::line(endpoints::send_test_event(store, &operator, &endpoint).await.map_err(command_error)?);
+            output::line(
+                endpoints::send_test_event(store, &operator, &endpoint)
+                    .await
+                    .map_err(command_error)?,
+            );
         }
     }
     Ok(())

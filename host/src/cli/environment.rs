@@ -24,9 +24,11 @@ use crate::config::{Config, OutboxConfig, WrongSettings};
 pub enum EnvironmentCommand {
     /// Show the environment that the outbox is stamped with
     Show,
-    /// Stamp the outbox with the configured environment. Relays with another one, or none, then refuse it and its copies
+    /// Stamp the outbox with the configured environment. Relays with another one, or none, then
+    /// refuse it and its copies
     Stamp,
-    /// Take over a copy of another environment's outbox. Without a configured environment, this removes the stamp
+    /// Take over a copy of another environment's outbox. Without a configured environment, this
+    /// removes the stamp
     Adopt(AdoptArgs),
 }
 
@@ -46,11 +48,16 @@ pub struct AdoptArgs {
 pub async fn environment(global: &Global, command: EnvironmentCommand) -> anyhow::Result<()> {
     let configured = settings::load_for_command(global)?.environment;
     if configured.as_ref().is_some_and(|name| name.chars().count() > NAME_CHARS_MAX) {
-        return Err(WrongSettings::one(format!("environment is too long; use at most {NAME_CHARS_MAX} characters")));
+        return Err(WrongSettings::one(format!(
+            "environment is too long; use at most {NAME_CHARS_MAX} characters"
+        )));
     }
     match command {
         EnvironmentCommand::Show => {
-            change::for_each_outbox(global, Effect::None, async |store: &dyn OutboxAdmin| show(store).await).await
+            change::for_each_outbox(global, Effect::None, async |store: &dyn OutboxAdmin| {
+                show(store).await
+            })
+            .await
         }
         EnvironmentCommand::Stamp => {
             change::for_each_outbox(global, Effect::Reversible, async |store: &dyn OutboxAdmin| {
@@ -76,7 +83,8 @@ async fn stamp(store: &dyn OutboxAdmin, configured: Option<&str>) -> anyhow::Res
             "no environment is configured; set environment in outboxd.toml, or OUTBOXD_ENVIRONMENT",
         ));
     };
-    let change = async { Ok(store.stamp(configured).await.map(|()| Done { changed: 1, more: false })?) };
+    let change =
+        async { Ok(store.stamp(configured).await.map(|()| Done { changed: 1, more: false })?) };
     // `changes` runs the change, and records it in the audit log.
     user::operator().changes(store, "stamp", &format!("environment {name:?}"), change).await?;
     show(store).await
@@ -157,19 +165,27 @@ async fn adopt(
         );
     }
     change::note_database(outbox);
-    let old_stamp = other_stamp.map_or("no other environment's stamp".into(), |stamp| format!("the stamp {stamp:?}"));
-    user::confirm(&format!("This outbox has {old_stamp}. Is it a copy, and not the original?"), args.yes)?;
+    let old_stamp = other_stamp
+        .map_or("no other environment's stamp".into(), |stamp| format!("the stamp {stamp:?}"));
+    user::confirm(
+        &format!("This outbox has {old_stamp}. Is it a copy, and not the original?"),
+        args.yes,
+    )?;
     // The stamp changes last, so that no relay delivers before the messages are discarded and the
     // endpoints are disabled.
     let change = async {
         if args.discard_waiting {
             let progress = Progress::new("discarding");
-            let discarded = environment::discard_waiting(store, &|count| progress.set_count(count)).await?;
+            let discarded =
+                environment::discard_waiting(store, &|count| progress.set_count(count)).await?;
             drop(progress);
             output::line(format!("discarded {}", counted(discarded, "waiting message")));
         }
         if args.disable_endpoints {
-            output::line(format!("disabled {}", counted(environment::disable_endpoints(store).await?, "endpoint")));
+            output::line(format!(
+                "disabled {}",
+                counted(environment::disable_endpoints(store).await?, "endpoint")
+            ));
         }
         if let Some(configured) = configured {
             // The outbox lists the plugins that have run in each environment. What the original has
@@ -179,6 +195,8 @@ async fn adopt(
         store.stamp(configured).await?;
         Ok::<_, ChangeError>(Done { changed: 1, more: false })
     };
-    user::operator().changes(store, "adopt", &format!("an outbox with {old_stamp}"), change).await?;
+    user::operator()
+        .changes(store, "adopt", &format!("an outbox with {old_stamp}"), change)
+        .await?;
     show(store).await
 }

@@ -42,7 +42,9 @@ pub struct EraseFilters {
 
 impl EraseFilters {
     pub fn is_empty(&self) -> bool {
-        [&self.topic, &self.key, &self.plugin, &self.endpoint].iter().all(|values| values.is_empty())
+        [&self.topic, &self.key, &self.plugin, &self.endpoint]
+            .iter()
+            .all(|values| values.is_empty())
             && self.header.is_empty()
             && self.tenant.is_none()
     }
@@ -52,11 +54,17 @@ impl EraseFilters {
 /// `--state` and `--older-than`.
 pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::Result<()> {
     let EraseFilters { topic, key, header, tenant, plugin, endpoint } = &args.filters;
-    let search =
-        Search { topics: topic.clone(), keys: key.clone(), headers: header.iter().cloned().collect(), ..search };
+    let search = Search {
+        topics: topic.clone(),
+        keys: key.clone(),
+        headers: header.iter().cloned().collect(),
+        ..search
+    };
     // The search keeps one value for each header's name.
     if search.headers.len() < header.len() {
-        return Err(WrongSettings::one("a header is named twice; run the command once for each value"));
+        return Err(WrongSettings::one(
+            "a header is named twice; run the command once for each value",
+        ));
     }
     let mut erasure = Erasure { search, tenant: None };
     if let Some(tenant) = tenant {
@@ -66,7 +74,10 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
         let validity = folder.check_manifests();
         let plugins = folder.routing;
         if validity.verdict == Verdict::Fail {
-            return Err(WrongSettings::one(format!("--tenant needs every manifest to be valid: {}", validity.found)));
+            return Err(WrongSettings::one(format!(
+                "--tenant needs every manifest to be valid: {}",
+                validity.found
+            )));
         }
         if plugins.iter().all(|plugin| plugin.tenant.is_none()) {
             return Err(WrongSettings::one(format!(
@@ -77,18 +88,28 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
         erasure.tenant = Some((tenant.clone(), plugins));
     }
     let routing = if plugin.is_empty() { Vec::new() } else { filters::routing(global)? };
-    let recipients = ErasePlan::recipients(plugin, endpoint, &routing).map_err(WrongSettings::one)?;
+    let recipients =
+        ErasePlan::recipients(plugin, endpoint, &routing).map_err(WrongSettings::one)?;
     let plan = ErasePlan { filter: erasure, recipients, includes_waiting: args.include_waiting };
-    change::for_each_outbox(global, Effect::destructive_unless(args.dry_run), async |store: &dyn OutboxAdmin| {
-        erase_in(store, &plan, args).await
-    })
+    change::for_each_outbox(
+        global,
+        Effect::destructive_unless(args.dry_run),
+        async |store: &dyn OutboxAdmin| erase_in(store, &plan, args).await,
+    )
     .await
 }
 
 /// Finds the matching messages in one outbox, asks for confirmation, and deletes them.
-async fn erase_in(store: &dyn OutboxAdmin, plan: &ErasePlan, args: &PurgeArgs) -> anyhow::Result<()> {
+async fn erase_in(
+    store: &dyn OutboxAdmin,
+    plan: &ErasePlan,
+    args: &PurgeArgs,
+) -> anyhow::Result<()> {
     let progress = Progress::new("searching");
-    let found = plan.select(store, &|count| progress.set_count(count)).await.map_err(change::command_error)?;
+    let found = plan
+        .select(store, &|count| progress.set_count(count))
+        .await
+        .map_err(change::command_error)?;
     drop(progress);
     if found.waiting > 0 && !args.include_waiting {
         output::note(&format!(
@@ -105,7 +126,8 @@ async fn erase_in(store: &dyn OutboxAdmin, plan: &ErasePlan, args: &PurgeArgs) -
         user::confirm(&format!("Delete {count} permanently?"), args.yes)?;
     }
     let progress = Progress::new("deleting");
-    let (done, warnings) = plan.carry_out(store, &user::operator(), found, &|count| progress.set_count(count)).await?;
+    let (done, warnings) =
+        plan.carry_out(store, &user::operator(), found, &|count| progress.set_count(count)).await?;
     drop(progress);
     warnings.iter().for_each(|warning| output::note(warning));
     output::line(format!("{} deleted", counted(done.changed, "message")));

@@ -30,14 +30,16 @@ pub struct FailuresArgs {
 pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()> {
     let mut outboxes = outbox::open_all(global).await?;
     let wanted_topics = &args.topic;
-    let terms =
-        wanted_topics.iter().map(|topic| ("topic", topic)).chain(args.plugin.iter().map(|name| ("plugin", name)));
+    let terms = wanted_topics
+        .iter()
+        .map(|topic| ("topic", topic))
+        .chain(args.plugin.iter().map(|name| ("plugin", name)));
     let filter = &filters::parse(global, &terms.collect())?;
     let period = if args.day { Period::Day } else { Period::Hour };
     let causes_in_outbox = |Store { admin: store, .. }| async move {
         let tallies = match store.tallies(period).await {
-            // The table with the counts of attempts can't be read. Say so once, not for each outbox,
-            // and group the failures without it.
+            // The table with the counts of attempts can't be read. Say so once, not for each
+            // outbox, and group the failures without it.
             Err(StoreError::Broken(why)) => {
                 static NOTED: Once = Once::new();
                 NOTED.call_once(|| output::note(&format!("attempts are not counted: {why}")));

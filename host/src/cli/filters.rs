@@ -32,8 +32,8 @@ pub struct Filters {
 #[derive(Clone, Debug, Args)]
 #[group(id = "filters")]
 pub struct CommonFilters {
-    /// Only messages in this state: pending, processing, held (queued behind its key), delivered or dead.
-    /// Repeat to match any of several
+    /// Only messages in this state: pending, processing, held (queued behind its key), delivered or
+    /// dead. Repeat to match any of several
     #[arg(long, value_parser = reject_failed_state, help_heading = HEADING)]
     pub state: Vec<String>,
     /// Only events of this topic. Repeat to match any of several
@@ -45,8 +45,8 @@ pub struct CommonFilters {
     /// Only messages with this header. Repeat to require several
     #[arg(long, value_name = "NAME=VALUE", help_heading = HEADING)]
     header: Vec<String>,
-    /// Only messages with this text in their payload, key, headers or error, in any case. To match a field, write
-    /// payload.order=7
+    /// Only messages with this text in their payload, key, headers or error, in any case. To match
+    /// a field, write payload.order=7
     #[arg(long, alias = "search", help_heading = HEADING)]
     text: Option<String>,
     /// Only messages whose ID starts or ends with these digits (at least 8)
@@ -58,22 +58,24 @@ pub struct CommonFilters {
     /// Only webhooks for the endpoints of this tenant
     #[arg(long, help_heading = HEADING)]
     tenant: Option<String>,
-    /// Only messages with this kind of failure, for example retry (the plugin asked for one), cancelled (the plugin gave
-    /// up), trap (it crashed) or deadline. Repeat to match any of several
+    /// Only messages with this kind of failure, for example retry (the plugin asked for one),
+    /// cancelled (the plugin gave up), trap (it crashed) or deadline. Repeat to match any of
+    /// several
     #[arg(long, help_heading = HEADING)]
     reason: Vec<String>,
-    /// Only messages with this cause of "outboxd failures", for example "503 from hooks.example.com". Repeat for any of
-    /// several
+    /// Only messages with this cause of "outboxd failures", for example "503 from
+    /// hooks.example.com". Repeat for any of several
     #[arg(long, help_heading = HEADING)]
     cause: Vec<String>,
     /// Only dead letters and messages that wait for a retry, not scheduled or discarded messages
     #[arg(long, help_heading = HEADING)]
     failed: bool,
-    /// Only dead letters that may have arrived (see retry.at_most_once). Without it, redrive and replay skip them
+    /// Only dead letters that may have arrived (see retry.at_most_once). Without it, redrive and
+    /// replay skip them
     #[arg(long, help_heading = HEADING)]
     pub in_doubt: bool,
-    /// Only messages since this time: 2h (ago), or in UTC 02:14 or 2026-11-30T02:14. A delivered or dead message counts
-    /// by when it finished, any other by when it was published
+    /// Only messages since this time: 2h (ago), or in UTC 02:14 or 2026-11-30T02:14. A delivered or
+    /// dead message counts by when it finished, any other by when it was published
     #[arg(long, value_name = "TIME", help_heading = HEADING)]
     since: Option<String>,
     /// Only messages before this time, written and counted as for --since
@@ -83,7 +85,9 @@ pub struct CommonFilters {
 
 impl Filters {
     pub fn terms(&self) -> Terms {
-        self.common.terms().with("endpoint", &Vec::from_iter(self.endpoint.iter().map(String::as_str)))
+        self.common
+            .terms()
+            .with("endpoint", &Vec::from_iter(self.endpoint.iter().map(String::as_str)))
     }
 }
 
@@ -108,7 +112,10 @@ impl CommonFilters {
             ("since", self.since.as_slice()),
             ("until", self.until.as_slice()),
         ];
-        values.into_iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value))).collect()
+        values
+            .into_iter()
+            .flat_map(|(name, values)| values.iter().map(move |value| (name, value)))
+            .collect()
     }
 }
 

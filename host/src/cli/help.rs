@@ -1,4 +1,5 @@
-//! The list of commands in `outboxd --help`, grouped by task. Clap has only one heading for all subcommands.
+//! The list of commands in `outboxd --help`, grouped by task. Clap has only one heading for all
+//! subcommands.
 
 use clap::Command;
 
@@ -10,7 +11,10 @@ pub const GROUPS: [(&str, &[&str]); 7] = [
     ("Inspect messages", &["stats", "ls", "messages", "failures", "changes"]),
     ("Send messages again", &["redrive", "replay", "messages retry-now"]),
     ("Control delivery", &["pause", "resume", "keys", "endpoints", "purge"]),
-    ("Work on plugins", &["plugin", "plugins", "plugin check", "plugin test", "plugin try", "plugin invoke"]),
+    (
+        "Work on plugins",
+        &["plugin", "plugins", "plugin check", "plugin test", "plugin try", "plugin invoke"],
+    ),
     ("Set up your shell", &["completions", "man"]),
 ];
 
@@ -18,7 +22,11 @@ pub const GROUPS: [(&str, &[&str]); 7] = [
 pub fn grouped(cli: Command) -> Command {
     let header = cli.get_styles().get_header();
     let literal = cli.get_styles().get_literal();
-    let width = GROUPS.iter().flat_map(|(_, paths)| paths.iter().map(|path| path.len())).max().unwrap_or_default();
+    let width = GROUPS
+        .iter()
+        .flat_map(|(_, paths)| paths.iter().map(|path| path.len()))
+        .max()
+        .unwrap_or_default();
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
     for (heading, paths) in GROUPS {
         template += &format!("\n{header}{heading}:{header:#}\n");
@@ -60,8 +68,10 @@ mod tests {
         let help = grouped(Cli::command()).render_help().to_string();
 
         for path in GROUPS.iter().flat_map(|(_, paths)| paths.iter()) {
-            let about = find(&Cli::command(), path).expect(path).get_about().expect(path).to_string();
-            let line = help.lines().find(|line| line.starts_with(&format!("  {path}  "))).expect(path);
+            let about =
+                find(&Cli::command(), path).expect(path).get_about().expect(path).to_string();
+            let line =
+                help.lines().find(|line| line.starts_with(&format!("  {path}  "))).expect(path);
             assert!(line.ends_with(&about) && line.chars().count() <= 100, "{line}");
         }
     }

@@ -48,10 +48,9 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     }
     let is_here = args.folder == Path::new(".");
     // An SQLite path is made absolute, so that it names the same file from inside the folder.
-    let database = global
-        .database
-        .as_ref()
-        .map(|url| if url.starts_with("sqlite:") && !is_here { canonical_name(url) } else { url.clone() });
+    let database = global.database.as_ref().map(|url| {
+        if url.starts_with("sqlite:") && !is_here { canonical_name(url) } else { url.clone() }
+    });
     let env_url = std::env::var("DATABASE_URL").ok().filter(|url| !url.is_empty());
     let global = Global { config: None, database, table: global.table.clone(), outbox: None };
 
@@ -63,7 +62,10 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     result?;
 
     let folder = args.folder.display();
-    output::line(format!("outboxd.toml and the folder plugins were written to {:?}. Next:", args.folder));
+    output::line(format!(
+        "outboxd.toml and the folder plugins were written to {:?}. Next:",
+        args.folder
+    ));
     if !is_here {
         output::line(format!("  cd {}", output::shell_quote(&folder.to_string())));
     }
@@ -73,13 +75,15 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     {
         output::line("  unset DATABASE_URL        # it would override outboxd.toml");
     }
-    output::line(r#"  outboxd publish greet --payload '{"name": "world"}'    # for the handler in plugins/greet.ts"#);
+    output::line(
+        r#"  outboxd publish greet --payload '{"name": "world"}'    # for the handler in plugins/greet.ts"#,
+    );
     output::line("  outboxd run");
     Ok(())
 }
 
-/// Writes the files, records them in `created`, and migrates. `has_env_url` says whether `DATABASE_URL`
-/// is set.
+/// Writes the files, records them in `created`, and migrates. `has_env_url` says whether
+/// `DATABASE_URL` is set.
 async fn create_project(
     global: &Global,
     has_env_url: bool,
@@ -106,7 +110,8 @@ async fn create_project(
     // Migrate from inside the folder, where the user will run the next commands.
     std::env::set_current_dir(folder).with_context(|| format!("cannot enter {folder:?}"))?;
     let migrated = migrate::migrate(global, MigrateArgs::default()).await;
-    let database_description = settings::load_for_command(global).map(|config| crate::daemon::described(&config));
+    let database_description =
+        settings::load_for_command(global).map(|config| crate::daemon::described(&config));
     std::env::set_current_dir(here).context("cannot return to the current folder")?;
     // If the database is at fault, and not the settings, the error names it.
     match (migrated, database_description) {
@@ -126,7 +131,11 @@ fn configuration(global: &Global, has_env_url: bool) -> String {
         None if has_env_url => r#"{ env = "DATABASE_URL" }"#.into(),
         None => quoted(DATABASE_DEFAULT),
     };
-    let table = global.table.as_ref().map(|table| format!("table = {}\n", quoted(table))).unwrap_or_default();
+    let table = global
+        .table
+        .as_ref()
+        .map(|table| format!("table = {}\n", quoted(table)))
+        .unwrap_or_default();
     format!(
         r#"# The settings of outboxd. Each has a default: "outboxd run --check" shows them all.
 
@@ -159,21 +168,28 @@ impl CreatedPaths {
         match fs::create_dir(path) {
             Ok(()) => self.0.push(path.to_owned()),
             Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => {}
-            Err(error) => return Err(anyhow!("cannot make the folder {path:?}: {error}; name another one")),
+            Err(error) => {
+                return Err(anyhow!("cannot make the folder {path:?}: {error}; name another one"));
+            }
         }
         Ok(())
     }
 
     fn create_file(&mut self, path: &Path, text: &str) -> anyhow::Result<()> {
         // A file with a database password is readable only by its owner.
-        let has_password = text.lines().any(|line| without_password(line) != line && line.starts_with("database"));
+        let has_password =
+            text.lines().any(|line| without_password(line) != line && line.starts_with("database"));
         let mode = if has_password { 0o600 } else { 0o644 };
         let mut file = match OpenOptions::new().write(true).create_new(true).mode(mode).open(path) {
             Ok(file) => file,
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                return Err(anyhow!("{path:?} exists already and was not changed; choose another folder"));
+                return Err(anyhow!(
+                    "{path:?} exists already and was not changed; choose another folder"
+                ));
             }
-            Err(error) => return Err(anyhow!("cannot write {path:?}: {error}; choose a writable folder")),
+            Err(error) => {
+                return Err(anyhow!("cannot write {path:?}: {error}; choose a writable folder"));
+            }
         };
         self.0.push(path.to_owned());
         file.write_all(text.as_bytes()).with_context(|| format!("cannot write {path:?}"))
@@ -205,12 +221,16 @@ mod tests {
     #[test]
     fn the_configuration_uses_the_flag_or_the_variable_or_the_default() {
         let database = |url, has_env_url| {
-            configuration(&global(url), has_env_url).parse::<toml::Table>().unwrap()["database"].clone()
+            configuration(&global(url), has_env_url).parse::<toml::Table>().unwrap()["database"]
+                .clone()
         };
 
         assert_eq!(database(None, false).as_str(), Some("sqlite:outbox.db"));
         assert_eq!(database(None, true)["env"].as_str(), Some("DATABASE_URL"));
-        assert_eq!(database(Some("postgres://a \"b\"@c/d"), true).as_str(), Some("postgres://a \"b\"@c/d"));
+        assert_eq!(
+            database(Some("postgres://a \"b\"@c/d"), true).as_str(),
+            Some("postgres://a \"b\"@c/d")
+        );
     }
 
     #[test]
@@ -219,10 +239,17 @@ mod tests {
         let path = dir.path().join("outboxd.toml");
         let mut created = CreatedPaths::default();
 
-        created.create_file(&path, &configuration(&global(Some("postgres://shop:canary@db/shop")), false)).unwrap();
+        created
+            .create_file(
+                &path,
+                &configuration(&global(Some("postgres://shop:canary@db/shop")), false),
+            )
+            .unwrap();
 
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(created.create_file(&path, "other").unwrap_err().to_string().contains("exists already"));
+        assert!(
+            created.create_file(&path, "other").unwrap_err().to_string().contains("exists already")
+        );
         assert!(fs::read_to_string(&path).unwrap().contains("canary"));
         created.remove_all();
         assert!(!path.exists());

@@ -47,7 +47,8 @@ pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
     if !args.json
         && let Some(store) = outbox::single_store(&outboxes)
     {
-        let tenants = tenants_of_keys(store, &Vec::from_iter(keys.iter().map(|key| key.item.clone()))).await;
+        let tenants =
+            tenants_of_keys(store, &Vec::from_iter(keys.iter().map(|key| key.item.clone()))).await;
         for key in keys.iter_mut().map(|key| &mut key.item.key) {
             if let Some(tenant) = tenants.get(key.as_str()) {
                 *key = format!("{key} ({tenant})");
@@ -55,7 +56,8 @@ pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
         }
     }
     outbox::note_unavailable(&outboxes.unavailable);
-    let header = ["topic", "key", "state", "since", "due in", "behind", "message", "reason", "error"];
+    let header =
+        ["topic", "key", "state", "since", "due in", "behind", "message", "reason", "error"];
     output::named_list("keys", keys, args.limit, args.json, &header, row)
 }
 

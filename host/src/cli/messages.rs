@@ -29,7 +29,8 @@ pub enum MessagesCommand {
     /// Find messages, newest first
     #[command(visible_alias = "ls", aliases = ["search", "find"])]
     List(ListArgs),
-    /// Show one message with its payload, what its last 20 attempts sent, and its recipients and follow-ups
+    /// Show one message with its payload, what its last 20 attempts sent, and its recipients and
+    /// follow-ups
     #[command(aliases = ["get", "view", "describe"])]
     Show {
         /// ID of the message, or its first or last 8 digits
@@ -42,12 +43,13 @@ pub enum MessagesCommand {
     Record(RecordArgs),
     /// Correct a dead letter's payload and redrive it
     ///
-    /// The message keeps its ID and its place in its key's order. A receiver that deduplicates by ID may ignore it
+    /// The message keeps its ID and its place in its key's order. A receiver that deduplicates by
+    /// ID may ignore it
     Repair(RepairArgs),
     /// Discard messages: they become dead letters with the reason "discarded"
     ///
-    /// Filters and --all select pending and held messages. Add --state dead to select dead letters instead. An ID can also
-    /// name a message that is in flight
+    /// Filters and --all select pending and held messages. Add --state dead to select dead letters
+    /// instead. An ID can also name a message that is in flight
     Discard(DiscardArgs),
     /// Send pending messages now, instead of after their backoff or delay
     ///
@@ -61,7 +63,8 @@ pub struct ListArgs {
     /// Show at most this many messages
     #[arg(long, short = 'n', value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-    /// Show the next page: messages older than this one. The previous page ends with the full ID to pass
+    /// Show the next page: messages older than this one. The previous page ends with the full ID to
+    /// pass
     #[arg(long, value_name = "ID")]
     after: Option<uuid::Uuid>,
     /// Print JSON
@@ -90,12 +93,15 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let query = &filter.query;
     // JSON lists every message, and a table groups copies under their event. JSON has no place to
     // say how far the search got, so it waits for a full page.
-    let (rows, time_limit) = if args.json { (Rows::Messages, Duration::MAX) } else { (Rows::Events, SEARCH_TIME_MAX) };
+    let (rows, time_limit) =
+        if args.json { (Rows::Messages, Duration::MAX) } else { (Rows::Events, SEARCH_TIME_MAX) };
     // The outbox is searched in windows of messages, until the page is full or the time is up. A
     // search for text is expensive, so it gets no time, and stops after the first window.
     let time_limit = if query.search.text.is_some() { Duration::ZERO } else { time_limit };
     let started = Instant::now();
-    let page = |store: Store| async move { find::page_of(rows, &*store.admin, filter, after, limit, time_limit).await };
+    let page = |store: Store| async move {
+        find::page_of(rows, &*store.admin, filter, after, limit, time_limit).await
+    };
     let found = outboxes.search(limit, page).await?;
     // `older` is a preview of matches beyond this page, which a flood of newer messages would hide.
     let listed = found.messages.iter().chain(&found.older).cloned().collect();
@@ -125,14 +131,20 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
         output::note(advice);
     }
     if let Some(next) = found.next {
-        let has_grouped_rows = !args.json && messages.iter().any(|event| event.item.recipients.is_some());
+        let has_grouped_rows =
+            !args.json && messages.iter().any(|event| event.item.recipients.is_some());
         output::note(&describe_next_page(&found, after, next, has_grouped_rows));
     }
     Ok(())
 }
 
 /// Says how much of the outbox this page covers, and how to get the next one.
-fn describe_next_page(found: &Matches, after: Option<MessageId>, next: MessageId, has_grouped_rows: bool) -> String {
+fn describe_next_page(
+    found: &Matches,
+    after: Option<MessageId>,
+    next: MessageId,
+    has_grouped_rows: bool,
+) -> String {
     let mut notes = Vec::new();
     let shown = found.messages.len();
     let total = found.count;
@@ -153,8 +165,18 @@ fn describe_next_page(found: &Matches, after: Option<MessageId>, next: MessageId
 fn format_table(messages: &[Named<Event>]) -> String {
     let has_type = messages.iter().any(|event| event.item.event_type.is_some());
     let has_recipient = messages.iter().any(|event| event.item.copy.is_some());
-    let mut header =
-        vec!["id", "topic", "type", "recipient", "key", "state", "attempts", "published", "reason", "error"];
+    let mut header = vec![
+        "id",
+        "topic",
+        "type",
+        "recipient",
+        "key",
+        "state",
+        "attempts",
+        "published",
+        "reason",
+        "error",
+    ];
     header.retain(|name| match *name {
         "type" => has_type,
         "recipient" => has_recipient,
@@ -172,14 +194,18 @@ fn row(event: &Event, has_type: bool, has_recipient: bool) -> Vec<String> {
         _ => ago,
     };
     // The state of an event with recipients is a summary, such as "2 of 3 delivered, 1 dead".
-    let mut state = event.recipients.as_ref().map_or_else(|| message.state.clone(), ToString::to_string);
+    let mut state =
+        event.recipients.as_ref().map_or_else(|| message.state.clone(), ToString::to_string);
     // A narrow terminal would cut off the failures, so the leading "N of M delivered" is dropped.
     let is_narrow = output::terminal_width().is_some_and(|width| width < output::WIDE_TERMINAL);
     if is_narrow && let Some((_, undelivered)) = state.split_once(", ") {
         state = undelivered.into();
     }
     let copy = event.copy.as_ref();
-    let mut cells = vec![output::message_id(&message.id), copy.map_or(&message.topic, |copy| &copy.topic).clone()];
+    let mut cells = vec![
+        output::message_id(&message.id),
+        copy.map_or(&message.topic, |copy| &copy.topic).clone(),
+    ];
     if has_type {
         cells.push(text(&event.event_type));
     }
@@ -193,7 +219,9 @@ fn row(event: &Event, has_type: bool, has_recipient: bool) -> Vec<String> {
         state,
         message.attempts.to_string(),
         published,
-        shown_reason(failed.reason.as_deref(), failed.last_error.as_deref()).unwrap_or_default().into(),
+        shown_reason(failed.reason.as_deref(), failed.last_error.as_deref())
+            .unwrap_or_default()
+            .into(),
         text(&failed.last_error),
     ]);
     cells

@@ -17,7 +17,8 @@ use crate::config::database_name::without_password;
 use crate::config::{Cluster, Config, MigrateMode, OutboxConfig, OutboxSource};
 use crate::daemon::outbox_options;
 
-const STABLE_IDS_ENABLED: &str = "new fan-out copies have stable IDs; do not start an older relay again";
+const STABLE_IDS_ENABLED: &str =
+    "new fan-out copies have stable IDs; do not start an older relay again";
 
 #[derive(Debug, Default, Args)]
 pub struct MigrateArgs {
@@ -27,7 +28,8 @@ pub struct MigrateArgs {
     /// Leave out begin and commit, for a migration tool that adds its own
     #[arg(long, requires = "print")]
     pub no_transaction: bool,
-    /// Enable cancel, replace, binary payloads, endpoints and stable IDs on an upgraded outbox; stop all older relays first
+    /// Enable cancel, replace, binary payloads, endpoints and stable IDs on an upgraded outbox;
+    /// stop all older relays first
     #[arg(long, conflicts_with = "print")]
     pub enable_features: bool,
     /// Add the index that finds delivered messages by key to an upgraded outbox
@@ -37,7 +39,11 @@ pub struct MigrateArgs {
 
 pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     if args.print {
-        return print_sql(global, if args.no_transaction { Printed::Statements } else { Printed::Transaction }).await;
+        return print_sql(
+            global,
+            if args.no_transaction { Printed::Statements } else { Printed::Transaction },
+        )
+        .await;
     }
     let guard = &ChangeGuard::new(global)?;
     let mut config = guard.config.clone();
@@ -72,7 +78,9 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     let config = &config;
     let mut outboxes = outbox::keep_writable(config, outbox::list(config).await?).await;
     let work = |outbox: OutboxConfig| async move {
-        migrate_one(guard, &outbox, args).await.map_err(|error| StoreError::Broken(format!("{error:#}")))
+        migrate_one(guard, &outbox, args)
+            .await
+            .map_err(|error| StoreError::Broken(format!("{error:#}")))
     };
     // `each` migrates the outboxes. Its result can be ignored, because it moves every outbox that
     // fails to `unavailable`.
@@ -98,7 +106,11 @@ async fn print_sql(global: &Global, printed: Printed) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn migrate_cluster(config: &Config, cluster: &Cluster, args: &MigrateArgs) -> anyhow::Result<()> {
+async fn migrate_cluster(
+    config: &Config,
+    cluster: &Cluster,
+    args: &MigrateArgs,
+) -> anyhow::Result<()> {
     let Cluster { coordinator, colocate_with, .. } = cluster;
     let options = outbox_options(config, coordinator)?;
     let migrated = citus::migrate(&options, colocate_with).await.context("cannot migrate")?;
@@ -120,21 +132,29 @@ async fn migrate_cluster(config: &Config, cluster: &Cluster, args: &MigrateArgs)
 }
 
 /// Repairs and migrates one outbox, and prints what was done.
-async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &MigrateArgs) -> anyhow::Result<()> {
+async fn migrate_one(
+    guard: &ChangeGuard<'_>,
+    outbox: &OutboxConfig,
+    args: &MigrateArgs,
+) -> anyhow::Result<()> {
     guard.check_owner_if_readable(outbox).await?;
     let config = &guard.config;
     let options = outbox_options(config, outbox)?;
-    let prefix = if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
+    let prefix =
+        if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
     let report = |text: &str| output::line(format!("{prefix}{text}"));
     let table = &outbox.table;
     let database = without_password(&outbox.database);
     let repair = async || {
         let damage = outboxd_store::repair(&options).await.context("cannot migrate")?;
-        damage.iter().for_each(|damage| report(&format!("repaired outbox {table}, where {damage}")));
+        damage
+            .iter()
+            .for_each(|damage| report(&format!("repaired outbox {table}, where {damage}")));
         anyhow::Ok(())
     };
     repair().await?;
-    let (migrated, procedures) = outboxd_store::migrate_explicitly(&options).await.context("cannot migrate")?;
+    let (migrated, procedures) =
+        outboxd_store::migrate_explicitly(&options).await.context("cannot migrate")?;
     let to = migrated.to;
     let was_created = migrated.from == 0;
     let was_upgraded = (1..to).contains(&migrated.from);
@@ -146,10 +166,15 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
     report(&match migrated.from {
         from if from == to => format!("table {table} in {database} is up to date: version {to}"),
         0 => format!("table {table} in {database} was created: version {to}"),
-        from => format!("table {table} in {database} was updated from version {from} to version {to}"),
+        from => {
+            format!("table {table} in {database} was updated from version {from} to version {to}")
+        }
     });
     if !was_created {
-        procedures.installed.iter().for_each(|name| report(&format!("procedure {name} was installed")));
+        procedures
+            .installed
+            .iter()
+            .for_each(|name| report(&format!("procedure {name} was installed")));
     }
     if was_created && let Some(stamp) = inherit_stamp(guard, outbox).await? {
         report(&format!("it belongs to the environment {stamp:?}, like its siblings"));
@@ -160,7 +185,9 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
     }
     if args.enable_features {
         outboxd_store::enable_features(&options).await.context("cannot enable the features")?;
-        report("cancel, replace, binary payloads and endpoints are enabled; relays before 0.2.0 can no longer start");
+        report(
+            "cancel, replace, binary payloads and endpoints are enabled; relays before 0.2.0 can no longer start",
+        );
         report(STABLE_IDS_ENABLED);
     } else if has_version_changed && !outboxd_store::schema(&options).await?.has_endpoints {
         report(
@@ -174,7 +201,10 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
     // MySQL procedures that could not be replaced get only a note. Relays don't use them, so they
     // must not fail a deployment.
     if let Some(pending) = procedures.pending {
-        output::note(&format!("{prefix}{}; have an administrator run the statements below", pending.reason));
+        output::note(&format!(
+            "{prefix}{}; have an administrator run the statements below",
+            pending.reason
+        ));
         output::line(pending.statements.trim_end());
     }
     Ok(())
@@ -182,12 +212,19 @@ async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &Migr
 
 /// Gives a new discovered outbox the environment stamp of the other outboxes from the same query,
 /// and returns that stamp. `Owner::Us` means that they have the configured environment's stamp.
-async fn inherit_stamp(guard: &ChangeGuard<'_>, outbox: &OutboxConfig) -> anyhow::Result<Option<String>> {
+async fn inherit_stamp(
+    guard: &ChangeGuard<'_>,
+    outbox: &OutboxConfig,
+) -> anyhow::Result<Option<String>> {
     let stamp = match guard.inherited_owner(outbox).await? {
         Owner::Nobody => return Ok(None),
         Owner::Us => guard.config.environment.clone(),
         Owner::Other(stamp) => Some(stamp),
     };
-    Store::connect(&outbox::command_options(&guard.config, outbox)?).await?.admin.stamp(stamp.as_deref()).await?;
+    Store::connect(&outbox::command_options(&guard.config, outbox)?)
+        .await?
+        .admin
+        .stamp(stamp.as_deref())
+        .await?;
     Ok(stamp)
 }

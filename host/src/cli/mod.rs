@@ -72,10 +72,13 @@ pub fn main() -> ExitCode {
     }
     let cli = args::parse();
     logging::start();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return fail(&anyhow::Error::new(error).context("cannot start the runtime")),
-    };
+    let runtime =
+        match tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build() {
+            Ok(runtime) => runtime,
+            Err(error) => {
+                return fail(&anyhow::Error::new(error).context("cannot start the runtime"));
+            }
+        };
     // These commands create their own outbox, so their errors must not name the configured
     // database.
     let has_own_outbox = matches!(cli.command, Command::Demo(_) | Command::Init(_));

@@ -13,15 +13,19 @@ pub struct Global {
     /// Configuration file [default: outboxd.toml in the current directory, if it exists]
     #[arg(long, global = true, value_name = "FILE", env = "OUTBOXD_CONFIG", hide_env_values = true, help_heading = HEADING)]
     pub config: Option<PathBuf>,
-    /// Database with the outbox table: sqlite:PATH, postgres://USER:PASSWORD@HOST/NAME or mysql://… [default:
-    /// DATABASE_URL, else the configuration file, else sqlite:outbox.db]
+    /// Database with the outbox table: sqlite:PATH, postgres://USER:PASSWORD@HOST/NAME or mysql://…
+    /// [default: DATABASE_URL, else the configuration file, else sqlite:outbox.db]
     #[arg(long, global = true, value_name = "URL", env = "OUTBOXD_DATABASE", hide_env_values = true, help_heading = HEADING)]
     pub database: Option<String>,
     /// Outbox table, optionally with a schema, for example shop.outbox [default: outbox]
     #[arg(long, global = true, value_name = "NAME", env = "OUTBOXD_TABLE", hide_env_values = true, help_heading = HEADING)]
     pub table: Option<String>,
-    /// Use only this entry of [outboxes], or one discovered outbox such as tenants/acme. "*" lets a command change all
-    #[allow(rustdoc::broken_intra_doc_links, reason = "this is help text, and the brackets are those of TOML")]
+    /// Use only this entry of [outboxes], or one discovered outbox such as tenants/acme. "*" lets a
+    /// command change all
+    #[allow(
+        rustdoc::broken_intra_doc_links,
+        reason = "this is help text, and the brackets are those of TOML"
+    )]
     #[arg(long, global = true, value_name = "NAME", help_heading = HEADING)]
     pub outbox: Option<String>,
 }

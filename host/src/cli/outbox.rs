@@ -2,8 +2,8 @@
 //!
 //! Several outboxes are returned as an `Across`. Its `targets` are the outboxes that can be used,
 //! and `unavailable` has an error for each of the others, so that one failing database doesn't stop
-//! a command. Each `Target` has an outbox's name and a `handle`, which is its configuration until it
-//! is opened, and then its store. Commands that change an outbox go through `change.rs`.
+//! a command. Each `Target` has an outbox's name and a `handle`, which is its configuration until
+//! it is opened, and then its store. Commands that change an outbox go through `change.rs`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -24,7 +24,8 @@ use crate::daemon::{Watcher, outbox_options};
 
 /// How long to wait for each of several outboxes to respond before it counts as unavailable.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A relay's own timeout shrinks with its lease, but a command holds no lease and may count many messages.
+/// A relay's own timeout shrinks with its lease, but a command holds no lease and may count many
+/// messages.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most outboxes that an error or a note lists by name.
 const NAMES_SHOWN_MAX: usize = 10;
@@ -78,7 +79,8 @@ pub async fn require_single(global: &Global) -> anyhow::Result<(Config, OutboxCo
         // Only the cluster knows where the shard is. If it lists none, its problems say why.
         let (mut listed, warnings) = list_with_warnings(&config).await?;
         let failures = listed.unavailable.into_iter().map(|problem| problem.error);
-        let problems: Vec<String> = warnings.into_iter().map(|(_, warning)| warning).chain(failures).collect();
+        let problems: Vec<String> =
+            warnings.into_iter().map(|(_, warning)| warning).chain(failures).collect();
         let shard = listed.targets.pop().ok_or_else(|| anyhow!(problems.join("; ")))?;
         return Ok((config, shard.handle));
     }
@@ -86,22 +88,33 @@ pub async fn require_single(global: &Global) -> anyhow::Result<(Config, OutboxCo
     if outbox.discovered_as.is_some() {
         // The command works without the discovery query, but relays don't, so warn if that fails.
         for problem in list(&config).await?.unavailable {
-            output::note(&format!("relays may not deliver from {}: {}", outbox.name, problem.error));
+            output::note(&format!(
+                "relays may not deliver from {}: {}",
+                outbox.name, problem.error
+            ));
         }
     }
     Ok((config, outbox))
 }
 
-/// Opens the outbox for a single command, which gets an error at once if the database is unavailable.
+/// Opens the outbox for a single command, which gets an error at once if the database is
+/// unavailable.
 pub async fn connect(global: &Global) -> anyhow::Result<Store> {
     let (config, outbox) = require_single(global).await?;
     connect_to(global, &config, &outbox).await
 }
 
-pub async fn connect_to(global: &Global, config: &Config, outbox: &OutboxConfig) -> anyhow::Result<Store> {
+pub async fn connect_to(
+    global: &Global,
+    config: &Config,
+    outbox: &OutboxConfig,
+) -> anyhow::Result<Store> {
     let exists = |file: &str| Path::new(file).exists();
     // The user is probably in the wrong folder, and a new, empty outbox would mislead them.
-    if global.config.is_none() && outbox.database == DATABASE_DEFAULT && !exists("outboxd.toml") && !exists("outbox.db")
+    if global.config.is_none()
+        && outbox.database == DATABASE_DEFAULT
+        && !exists("outboxd.toml")
+        && !exists("outbox.db")
     {
         return Err(WrongSettings::one(
             "this folder holds neither outboxd.toml nor outbox.db; name the relay's configuration with --config or \
@@ -129,21 +142,31 @@ pub async fn list(config: &Config) -> anyhow::Result<Across<OutboxConfig>> {
 
 /// Lists the outboxes of `[outboxes]`, and returns the warnings as pairs of an entry's name and a
 /// message. An entry whose query fails counts as one unavailable outbox.
-pub async fn list_with_warnings(config: &Config) -> anyhow::Result<(Across<OutboxConfig>, Vec<(&str, String)>)> {
+pub async fn list_with_warnings(
+    config: &Config,
+) -> anyhow::Result<(Across<OutboxConfig>, Vec<(&str, String)>)> {
     // A `Watcher` lists the outboxes of one entry. It gets the store options unchanged.
-    let watchers = config.outboxes.iter().map(|source| Watcher::new(config, source, |options| options));
+    let watchers =
+        config.outboxes.iter().map(|source| Watcher::new(config, source, |options| options));
     let watchers = watchers.collect::<anyhow::Result<Vec<Watcher>>>()?;
     let mut listed = Across::new(vec![], vec![]);
     let mut warnings = Vec::new();
     let listings = join_all(watchers.iter().map(Watcher::list)).await;
     for (source, listing) in config.outboxes.iter().zip(listings) {
-        let target = |handle: OutboxConfig| Target { name: handle.name.clone(), server: handle.server(), handle };
+        let target = |handle: OutboxConfig| Target {
+            name: handle.name.clone(),
+            server: handle.server(),
+            handle,
+        };
         match listing {
             Ok(listing) => {
                 listed.targets.extend(listing.outboxes.into_iter().map(target));
-                warnings.extend(listing.rejected.into_iter().map(|warning| (source.name(), warning)));
+                warnings
+                    .extend(listing.rejected.into_iter().map(|warning| (source.name(), warning)));
             }
-            Err(error) => listed.unavailable.push(Unavailable { outbox: source.name().into(), error }),
+            Err(error) => {
+                listed.unavailable.push(Unavailable { outbox: source.name().into(), error })
+            }
         }
     }
     Ok((listed, warnings))
@@ -151,7 +174,10 @@ pub async fn list_with_warnings(config: &Config) -> anyhow::Result<(Across<Outbo
 
 /// Returns a budget of connections for each database server, which its outboxes share.
 fn servers(config: &Config) -> Servers {
-    Servers::new(ServerOptions { connections_max: config.connections_per_server, ..ServerOptions::default() })
+    Servers::new(ServerOptions {
+        connections_max: config.connections_per_server,
+        ..ServerOptions::default()
+    })
 }
 
 /// Moves the outboxes whose database doesn't respond to `unavailable`. They are checked
@@ -166,10 +192,14 @@ async fn drop_unavailable(config: &Config, listed: &mut Across<OutboxConfig>) {
         };
         (outbox, error)
     };
-    for (outbox, error) in join_all(std::mem::take(&mut listed.targets).into_iter().map(check)).await {
+    for (outbox, error) in
+        join_all(std::mem::take(&mut listed.targets).into_iter().map(check)).await
+    {
         match error {
             Some(error @ StoreError::Unavailable(_)) => {
-                listed.unavailable.push(Unavailable { outbox: outbox.name, error: error.to_string() });
+                listed
+                    .unavailable
+                    .push(Unavailable { outbox: outbox.name, error: error.to_string() });
             }
             _ => listed.targets.push(outbox),
         }
@@ -182,7 +212,8 @@ pub async fn open(config: &Config, mut listed: Across<OutboxConfig>) -> Across<S
     drop_unavailable(config, &mut listed).await;
     let servers = &servers(config);
     let connect = |outbox: OutboxConfig| async move {
-        let options = command_options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
+        let options = command_options(config, &outbox)
+            .map_err(|error| StoreError::Broken(error.to_string()))?;
         servers.connect_as(&outbox.name, &options).await
     };
     listed.patience = Some(RESPONSE_TIMEOUT);
@@ -192,11 +223,16 @@ pub async fn open(config: &Config, mut listed: Across<OutboxConfig>) -> Across<S
     Across::new(opened, listed.unavailable)
 }
 
-/// Keeps the listed outboxes whose database responds and is writable, for commands that open connections of their own.
-pub async fn keep_writable(config: &Config, mut listed: Across<OutboxConfig>) -> Across<OutboxConfig> {
+/// Keeps the listed outboxes whose database responds and is writable, for commands that open
+/// connections of their own.
+pub async fn keep_writable(
+    config: &Config,
+    mut listed: Across<OutboxConfig>,
+) -> Across<OutboxConfig> {
     drop_unavailable(config, &mut listed).await;
     let probe = |outbox: OutboxConfig| async move {
-        let options = command_options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
+        let options = command_options(config, &outbox)
+            .map_err(|error| StoreError::Broken(error.to_string()))?;
         // A server that is read-only counts as unavailable here.
         match outboxd_store::primary_url(&options).await {
             Err(error @ StoreError::Unavailable(_)) => Err(error),
@@ -220,7 +256,10 @@ pub async fn open_all(global: &Global) -> anyhow::Result<Across<Store>> {
     };
     // An outbox has a name only if it comes from `[outboxes]`.
     let name = if config.outboxes.is_empty() { String::new() } else { outbox.name };
-    Ok(Across::new(vec![Target { name, server: String::new(), handle: connect(global).await? }], vec![]))
+    Ok(Across::new(
+        vec![Target { name, server: String::new(), handle: connect(global).await? }],
+        vec![],
+    ))
 }
 
 /// Tells the user which outboxes are missing from the result.
@@ -246,14 +285,19 @@ pub fn single_store(across: &Across<Store>) -> Option<&dyn OutboxAdmin> {
 }
 
 /// Finds the outbox of a message, and its full ID.
-pub async fn locate_message(across: &mut Across<Store>, id: &IdPart) -> anyhow::Result<(Target<Store>, MessageId)> {
+pub async fn locate_message(
+    across: &mut Across<Store>,
+    id: &IdPart,
+) -> anyhow::Result<(Target<Store>, MessageId)> {
     if let Some(store) = single_store(across) {
         // This fails if the store does, and also unless exactly one message matches.
         return Ok((across.targets[0].clone(), find::one(store, id).await??));
     }
     let found = across.locate(id).await?;
-    let unsearched =
-        across.unavailable.first().map(|Unavailable { outbox, error }| format!("{outbox} was not searched: {error}"));
+    let unsearched = across
+        .unavailable
+        .first()
+        .map(|Unavailable { outbox, error }| format!("{outbox} was not searched: {error}"));
     match (&found[..], unsearched) {
         ([(first_outbox, first), (second_outbox, second), ..], _) => Err(anyhow!(
             "{id} fits several messages, among them {first} in {} and {second} in {}; pass the full ID, or --outbox",
@@ -261,9 +305,10 @@ pub async fn locate_message(across: &mut Across<Store>, id: &IdPart) -> anyhow::
             second_outbox.name
         )),
         // A shortened ID may also match a message in the outbox that was not searched.
-        ([(outbox, full)], Some(unsearched)) if id.whole().is_none() => {
-            Err(anyhow!("{id} fits {full} in {}, but {unsearched}; pass the full ID, or --outbox", outbox.name))
-        }
+        ([(outbox, full)], Some(unsearched)) if id.whole().is_none() => Err(anyhow!(
+            "{id} fits {full} in {}, but {unsearched}; pass the full ID, or --outbox",
+            outbox.name
+        )),
         ([found], _) => Ok(found.clone()),
         ([], None) => Err(anyhow!("no outbox has a message {id}")),
         ([], Some(unsearched)) => Err(anyhow!("message {id} was not found, but {unsearched}")),
@@ -283,9 +328,9 @@ pub fn fail_if_any(failed: &[Unavailable]) -> anyhow::Result<()> {
 
 /// Adds the name of the database to an error that came from the outbox.
 pub fn add_database_context(global: &Global, error: anyhow::Error) -> anyhow::Error {
-    let is_store_error = error
-        .chain()
-        .any(|cause| cause.is::<StoreError>() || cause.is::<outboxd_admin::operations::bulk::ChangeError>());
+    let is_store_error = error.chain().any(|cause| {
+        cause.is::<StoreError>() || cause.is::<outboxd_admin::operations::bulk::ChangeError>()
+    });
     match load_for_command(global).and_then(|config| single_selected(&config)) {
         Ok(Some(outbox)) if is_store_error => error.context(outbox.described()),
         _ => error,
@@ -296,7 +341,10 @@ pub fn add_database_context(global: &Global, error: anyhow::Error) -> anyhow::Er
 /// Their queries may find more outboxes later.
 pub fn discovering_entries(global: &Global) -> anyhow::Result<Vec<String>> {
     let config = load_for_command(global)?;
-    let is_selected = |name: &str| global.outbox.as_deref().is_some_and(|selected| selected == "*" || selected == name);
-    let entries = config.outboxes.iter().filter(|source| matches!(source, OutboxSource::Discovered(_)));
+    let is_selected = |name: &str| {
+        global.outbox.as_deref().is_some_and(|selected| selected == "*" || selected == name)
+    };
+    let entries =
+        config.outboxes.iter().filter(|source| matches!(source, OutboxSource::Discovered(_)));
     Ok(entries.map(|entry| entry.name().to_owned()).filter(|name| is_selected(name)).collect())
 }

@@ -92,8 +92,13 @@ pub fn named_list<T: Serialize>(
     Ok(())
 }
 
-/// Lays out a table whose first column names the outbox, unless the configuration has a single `database`.
-pub fn named_table<T>(header: &[&str], items: &[Named<T>], row: impl Fn(&T) -> Vec<String>) -> String {
+/// Lays out a table whose first column names the outbox, unless the configuration has a single
+/// `database`.
+pub fn named_table<T>(
+    header: &[&str],
+    items: &[Named<T>],
+    row: impl Fn(&T) -> Vec<String>,
+) -> String {
     let has_outbox_names = items.iter().any(|item| !item.outbox.is_empty());
     let mut header = header.to_vec();
     let mut rows: Vec<Vec<String>> = items.iter().map(|named| row(&named.item)).collect();
@@ -108,7 +113,10 @@ pub fn named_table<T>(header: &[&str], items: &[Named<T>], row: impl Fn(&T) -> V
 
 /// Returns the terminal's width in characters, or `None` if stdout is not a terminal.
 pub fn terminal_width() -> Option<usize> {
-    rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|width| *width > 0)
+    rustix::termios::tcgetwinsize(io::stdout())
+        .ok()
+        .map(|size| usize::from(size.ws_col))
+        .filter(|width| *width > 0)
 }
 
 /// The width in characters below which tables are abbreviated, for example with short IDs.
@@ -139,7 +147,8 @@ fn table_within(max_width: Option<usize>, header: &[&str], rows: &[Vec<String>])
         // characters that they replace.
         None => one_line(cell, 8 * cell.len() + 1),
     };
-    let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().enumerate().map(truncate).collect()).collect();
+    let rows: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().enumerate().map(truncate).collect()).collect();
     let max_width = max_width.unwrap_or(usize::MAX);
     let widths = column_widths(max_width, header, &rows);
 
@@ -168,7 +177,8 @@ fn column_widths(max_width: usize, header: &[&str], rows: &[Vec<String>]) -> Vec
     };
     let mut widths: Vec<usize> = (0..header.len()).map(widest_cell).collect();
     // Columns are separated by two spaces.
-    let total_width = |widths: &[usize]| widths.iter().map(|width| width + 2).sum::<usize>().saturating_sub(2);
+    let total_width =
+        |widths: &[usize]| widths.iter().map(|width| width + 2).sum::<usize>().saturating_sub(2);
     if total_width(&widths) > max_width {
         widths.pop();
     }
@@ -189,11 +199,16 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
             Some(line) if line.width() + word.trim_end().width() <= width => line.push_str(word),
             _ => lines.push(word.into()),
         }
-        // Split a word that is longer than a line, after the longest part that fits. A part has room
-        // for at least one double-width character, or this would never end.
+        // Split a word that is longer than a line, after the longest part that fits. A part has
+        // room for at least one double-width character, or this would never end.
         let part_width_max = width.max(2);
-        while let Some(line) = lines.last_mut().filter(|line| line.trim_end().width() > part_width_max) {
-            let end = line.char_indices().map(|(at, _)| at).rfind(|at| line[..*at].width() <= part_width_max);
+        while let Some(line) =
+            lines.last_mut().filter(|line| line.trim_end().width() > part_width_max)
+        {
+            let end = line
+                .char_indices()
+                .map(|(at, _)| at)
+                .rfind(|at| line[..*at].width() <= part_width_max);
             let rest = line.split_off(end.unwrap_or(line.len()));
             lines.push(rest);
         }
@@ -217,7 +232,9 @@ fn fit(cell: &str, width: usize) -> String {
 /// (<https://no-color.org>).
 fn has_colours() -> bool {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-    io::stdout().is_terminal() && set("NO_COLOR").is_none() && set("TERM").is_some_and(|term| term != "dumb")
+    io::stdout().is_terminal()
+        && set("NO_COLOR").is_none()
+        && set("TERM").is_some_and(|term| term != "dumb")
 }
 
 pub fn green(text: &str) -> String {
@@ -248,7 +265,11 @@ pub fn indented(text: &str, spaces: usize) -> String {
 /// Quotes a word for the shell, if necessary.
 pub(super) fn shell_quote(word: &str) -> String {
     let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
-    if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    if word.chars().all(is_plain) {
+        word.into()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
 }
 
 #[cfg(test)]
@@ -257,7 +278,8 @@ mod tests {
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
-        let rows = vec![vec!["orders".to_owned(), "12".to_owned()], vec!["a".to_owned(), "3".to_owned()]];
+        let rows =
+            vec![vec!["orders".to_owned(), "12".to_owned()], vec!["a".to_owned(), "3".to_owned()]];
 
         assert_eq!(table(&["topic", "n"], &rows), "topic   n\norders  12\na       3");
     }
@@ -265,7 +287,11 @@ mod tests {
     #[test]
     fn a_table_fits_its_terminal_and_is_not_truncated_in_a_pipe() {
         let header = ["a", "b", "c", "d", "e", "f", "g", "h", "error"];
-        let rows = [[vec!["x".repeat(70); 8], vec![format!("{} {}", "注".repeat(90), "word ".repeat(60))]].concat()];
+        let rows = [[
+            vec!["x".repeat(70); 8],
+            vec![format!("{} {}", "注".repeat(90), "word ".repeat(60))],
+        ]
+        .concat()];
 
         assert!(table_within(Some(80), &header, &rows).lines().all(|line| line.width() <= 80));
         assert!(table_within(None, &header, &rows).ends_with(rows[0].join("  ").trim_end()));
@@ -273,14 +299,20 @@ mod tests {
 
     #[test]
     fn wide_characters_take_two_columns() {
-        let rows = vec![vec!["注文作成".to_owned(), "12".to_owned()], vec!["e\u{301}".to_owned(), "3".to_owned()]];
+        let rows = vec![
+            vec!["注文作成".to_owned(), "12".to_owned()],
+            vec!["e\u{301}".to_owned(), "3".to_owned()],
+        ];
 
         assert_eq!(table(&["topic", "n"], &rows), "topic     n\n注文作成  12\ne\u{301}         3");
     }
 
     #[test]
     fn a_truncated_cell_is_exactly_as_wide_as_its_column() {
-        assert_eq!([fit("注文作成", 5), fit("注文作成", 6), fit("orders", 5)], ["注文…", "注文… ", "orde…"]);
+        assert_eq!(
+            [fit("注文作成", 5), fit("注文作成", 6), fit("orders", 5)],
+            ["注文…", "注文… ", "orde…"]
+        );
     }
 
     #[test]

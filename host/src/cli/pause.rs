@@ -19,20 +19,27 @@ pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
     let refusal = |why: String| WrongSettings::one(format!("nothing is paused: {why}"));
     // A plugin with an invalid manifest can't be paused from here. A running relay still uses its
     // previous version, whose topics this command doesn't know.
-    let has_invalid_manifest = |name: &&String| folder.has_manifest(name) && find_plugin(name, routing).is_err();
+    let has_invalid_manifest =
+        |name: &&String| folder.has_manifest(name) && find_plugin(name, routing).is_err();
     let invalid_manifest_error = |name| {
-        refusal(format!("{name:?} is a plugin whose manifest is invalid; fix that, or pause it in the admin UI"))
+        refusal(format!(
+            "{name:?} is a plugin whose manifest is invalid; fix that, or pause it in the admin UI"
+        ))
     };
     if let Some(name) = args.plugin.iter().find(has_invalid_manifest) {
         return Err(invalid_manifest_error(name));
     }
     args.topics.iter().try_for_each(|topic| check_pausable(topic)).map_err(refusal)?;
-    let plugins =
-        args.plugin.iter().map(|name| find_plugin(name, routing)).collect::<Result<Vec<_>, _>>().map_err(refusal)?;
+    let plugins = args
+        .plugin
+        .iter()
+        .map(|name| find_plugin(name, routing))
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(refusal)?;
     let report = |what: String, changed| match changed {
-        Changed::Yes => {
-            output::line(format!("{what} is paused: its messages wait on every relay until \"outboxd resume\""))
-        }
+        Changed::Yes => output::line(format!(
+            "{what} is paused: its messages wait on every relay until \"outboxd resume\""
+        )),
         Changed::No => output::line(format!("{what} was paused already")),
     };
     let pause_in_outbox = async |admin: &dyn OutboxAdmin| {
@@ -47,13 +54,17 @@ pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
         for topic in &args.topics {
             report(
                 format!("topic {topic:?}"),
-                pauses::pause_topic(admin, &user::operator(), topic, routing).await.map_err(command_error)?,
+                pauses::pause_topic(admin, &user::operator(), topic, routing)
+                    .await
+                    .map_err(command_error)?,
             );
         }
         for plugin in &plugins {
             report(
                 format!("plugin {:?}", plugin.plugin),
-                pauses::pause_plugin(admin, &user::operator(), plugin).await.map_err(command_error)?,
+                pauses::pause_plugin(admin, &user::operator(), plugin)
+                    .await
+                    .map_err(command_error)?,
             );
         }
         warn_if_unknown(admin, &args.topics).await;
@@ -101,13 +112,17 @@ pub async fn resume(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
         for name in &args.plugin {
             report(
                 format!("plugin {name:?}"),
-                pauses::resume_plugin(admin, &user::operator(), name, &routing).await.map_err(command_error)?,
+                pauses::resume_plugin(admin, &user::operator(), name, &routing)
+                    .await
+                    .map_err(command_error)?,
             );
         }
         for topic in &args.topics {
             report(
                 format!("topic {topic:?}"),
-                pauses::resume_topic(admin, &user::operator(), topic, &routing).await.map_err(command_error)?,
+                pauses::resume_topic(admin, &user::operator(), topic, &routing)
+                    .await
+                    .map_err(command_error)?,
             );
         }
         Ok(())
@@ -121,7 +136,11 @@ mod tests {
 
     #[test]
     fn a_topic_without_messages_gets_a_warning_with_the_nearest_one() {
-        let topic = |name: &str, pending| TopicStats { topic: name.into(), pending, ..TopicStats::default() };
+        let topic = |name: &str, pending| TopicStats {
+            topic: name.into(),
+            pending,
+            ..TopicStats::default()
+        };
         let topics = [topic("orders.created", 2), topic("order.created", 0)];
 
         assert_eq!(unknown_topic("orders.created", &topics), None);

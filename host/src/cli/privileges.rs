@@ -1,4 +1,5 @@
-//! `outboxd privileges`: prints the `grant` statements that this configuration and these manifests need.
+//! `outboxd privileges`: prints the `grant` statements that this configuration and these manifests
+//! need.
 
 use std::path::PathBuf;
 
@@ -44,14 +45,18 @@ pub async fn privileges(global: &Global, mut args: PrivilegesArgs) -> anyhow::Re
             outbox
         }
     };
-    let Some(privileges) = Privileges::of(&outbox_options(config, &outbox)?, cluster.is_some())? else {
-        return Err(WrongSettings::one("SQLite has no roles; pass --database postgres:// or mysql://".to_owned()));
+    let Some(privileges) = Privileges::of(&outbox_options(config, &outbox)?, cluster.is_some())?
+    else {
+        return Err(WrongSettings::one(
+            "SQLite has no roles; pass --database postgres:// or mysql://".to_owned(),
+        ));
     };
     let folder = PluginFolder::read(config);
     if let Some(why) = folder.why_incomplete(config) {
         output::note(&format!("the relay may need more: {why}"));
     }
-    let relay_features = [&Feature::OF_EVERY_RELAY[..], &folder.features(&outbox, &settings.limits)].concat();
+    let relay_features =
+        [&Feature::OF_EVERY_RELAY[..], &folder.features(&outbox, &settings.limits)].concat();
     for (role, features) in [
         (args.relay, &relay_features[..]),
         (args.producer, &[Feature::Publishing, Feature::Cancelling]),

@@ -31,8 +31,10 @@ pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     }
     let messages = vec![with_options(&args, read_message(&args, config.payload_max)?)];
     let url = primary_url(&options).await?;
-    let published = outboxd_client::standalone::publish(&url, &outbox.table, config.payload_max, messages);
-    let published = published.await.map_err(explain_missing_outbox).with_context(|| outbox.described())?;
+    let published =
+        outboxd_client::standalone::publish(&url, &outbox.table, config.payload_max, messages);
+    let published =
+        published.await.map_err(explain_missing_outbox).with_context(|| outbox.described())?;
     note_duplicates(count_duplicates(&published));
     if args.json {
         return output::json(&published);
@@ -59,12 +61,20 @@ fn note_duplicates(count: u64) {
 
 /// Chooses the outbox to publish to. On Citus that is the coordinator, which picks the message's
 /// shard.
-async fn choose_outbox(global: &Global, args: &PublishArgs) -> anyhow::Result<(Config, OutboxConfig)> {
+async fn choose_outbox(
+    global: &Global,
+    args: &PublishArgs,
+) -> anyhow::Result<(Config, OutboxConfig)> {
     let config = settings::load_for_command(global)?;
-    match (outbox::citus_cluster(&config).map(|cluster| cluster.coordinator.clone()), &args.tenant) {
+    match (outbox::citus_cluster(&config).map(|cluster| cluster.coordinator.clone()), &args.tenant)
+    {
         (Some(coordinator), Some(_)) => Ok((config, coordinator)),
-        (Some(_), None) => Err(WrongSettings::one("on Citus, pass the value of the distribution column with --tenant")),
-        (None, Some(_)) => Err(WrongSettings::one("--tenant requires an outbox on Citus; choose one with --outbox")),
+        (Some(_), None) => Err(WrongSettings::one(
+            "on Citus, pass the value of the distribution column with --tenant",
+        )),
+        (None, Some(_)) => Err(WrongSettings::one(
+            "--tenant requires an outbox on Citus; choose one with --outbox",
+        )),
         (None, None) => outbox::require_single(global).await,
     }
 }
@@ -118,13 +128,15 @@ async fn publish_lines(
 ) -> anyhow::Result<()> {
     let mut payloads = BufReader::new(spool_lines(config.payload_max)?).lines();
     let mut results = BufWriter::new(temporary_file()?);
-    // `publish_batches` calls `next_batch` until that returns `None`, and passes each batch's results
-    // to `write_results`.
+    // `publish_batches` calls `next_batch` until that returns `None`, and passes each batch's
+    // results to `write_results`.
     let next_batch = || {
         let mut batch = Vec::new();
         let mut bytes = 0;
         while batch.len() < BATCH_LINES_MAX && bytes < BATCH_BYTES_MAX {
-            let Some(line) = payloads.next().transpose().map_err(temporary_file_error)? else { break };
+            let Some(line) = payloads.next().transpose().map_err(temporary_file_error)? else {
+                break;
+            };
             bytes += line.len();
             batch.push(with_options(args, NewMessage::from_json(&args.topic, line)));
         }
@@ -147,7 +159,8 @@ async fn publish_lines(
         Ok(())
     };
     let url = primary_url(options).await?;
-    let published = publish_batches(&url, &outbox.table, config.payload_max, next_batch, write_results);
+    let published =
+        publish_batches(&url, &outbox.table, config.payload_max, next_batch, write_results);
     published.await.map_err(explain_missing_outbox).with_context(|| outbox.described())?;
     note_duplicates(duplicates);
     if args.json {
@@ -167,29 +180,36 @@ fn json_element(published: &Published) -> String {
     format!("\n  {}", text.replace('\n', "\n  "))
 }
 
-/// Copies the lines of standard input that are not empty into a file. Fails on the first that is not JSON.
+/// Copies the lines of standard input that are not empty into a file. Fails on the first that is
+/// not JSON.
 fn spool_lines(payload_max: u64) -> anyhow::Result<File> {
     let mut checked = BufWriter::new(temporary_file()?);
     let lines = std::iter::from_fn(|| input::line(io::stdin().lock(), payload_max).transpose());
     for (line, number) in lines.zip(1..) {
-        let line =
-            line.map_err(|error| read_error(&format!("line {number} of standard input"), &error, payload_max))?;
+        let line = line.map_err(|error| {
+            read_error(&format!("line {number} of standard input"), &error, payload_max)
+        })?;
         let line = without_bom(&line);
         if line.trim().is_empty() {
             continue;
         }
-        serde_json::from_str::<serde::de::IgnoredAny>(line)
-            .with_context(|| format!("line {number} of standard input is not JSON; nothing was published"))?;
+        serde_json::from_str::<serde::de::IgnoredAny>(line).with_context(|| {
+            format!("line {number} of standard input is not JSON; nothing was published")
+        })?;
         writeln!(checked, "{line}").map_err(temporary_file_error)?;
     }
-    let mut checked = checked.into_inner().map_err(|error| temporary_file_error(error.into_error()))?;
+    let mut checked =
+        checked.into_inner().map_err(|error| temporary_file_error(error.into_error()))?;
     checked.rewind()?;
     Ok(checked)
 }
 
 fn temporary_file() -> anyhow::Result<File> {
     tempfile::tempfile().with_context(|| {
-        format!("cannot write a temporary file into {:?}; choose another folder with TMPDIR", std::env::temp_dir())
+        format!(
+            "cannot write a temporary file into {:?}; choose another folder with TMPDIR",
+            std::env::temp_dir()
+        )
     })
 }
 
@@ -211,9 +231,13 @@ pub fn read_payload(
         (None, Some(path)) if path == Path::new("-") => {
             ("standard input".into(), input::stream(io::stdin(), payload_max))
         }
-        (None, Some(path)) => (format!("{path:?}"), File::open(path).and_then(|file| input::file(file, payload_max))),
+        (None, Some(path)) => {
+            (format!("{path:?}"), File::open(path).and_then(|file| input::file(file, payload_max)))
+        }
         (None, None) => {
-            return Err(WrongSettings::one("say what to publish: --payload JSON, --file FILE or --lines"));
+            return Err(WrongSettings::one(
+                "say what to publish: --payload JSON, --file FILE or --lines",
+            ));
         }
     };
     let bytes = bytes.map_err(|error| read_error(&source, &error, payload_max))?;
@@ -225,8 +249,9 @@ fn read_message(args: &PublishArgs, payload_max: u64) -> anyhow::Result<NewMessa
     if let Some(content_type) = &args.content_type {
         return Ok(NewMessage::binary(&args.topic, bytes, content_type));
     }
-    let text = input::text(bytes)
-        .map_err(|error| anyhow!("cannot read {source}: {error}; to publish bytes, pass --content-type"))?;
+    let text = input::text(bytes).map_err(|error| {
+        anyhow!("cannot read {source}: {error}; to publish bytes, pass --content-type")
+    })?;
     Ok(NewMessage::from_json(&args.topic, without_bom(&text)))
 }
 

@@ -36,21 +36,27 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
         // With a filter, the state and the age have no defaults.
         let states = if args.state.is_some() { vec![state] } else { vec![] };
         let time_ms = args.older_than.map_or(Search::ALWAYS, time_range_before);
-        return super::erase::run(global, &args, Search { states, time_ms, ..Search::default() }).await;
+        return super::erase::run(global, &args, Search { states, time_ms, ..Search::default() })
+            .await;
     }
     let older_than = args.older_than.unwrap_or(OLDER_THAN_DEFAULT);
     let purge_outbox = async |store: &dyn OutboxAdmin| {
         let noun = format!("{} message", state.as_str());
         if args.dry_run {
-            let old = Search { states: vec![state], time_ms: time_range_before(older_than), ..Search::default() };
+            let old = Search {
+                states: vec![state],
+                time_ms: time_range_before(older_than),
+                ..Search::default()
+            };
             let count = find::count_purgeable(store, &old.into()).await?.with(&noun);
             output::line(format!("would delete {count}; nothing was changed"));
             return Ok(());
         }
         let what = format!("{noun}s older than {}", humantime::format_duration(older_than));
         // `changes` runs the deletion, and records it in the audit log.
-        let done =
-            user::operator().changes(store, "purge", &what, delete_in_batches(store, finished, older_than)).await;
+        let done = user::operator()
+            .changes(store, "purge", &what, delete_in_batches(store, finished, older_than))
+            .await;
         let total = done.map_err(|failure| failure.error)?.changed;
         output::line(format!("{total} {noun}{} deleted", if total == 1 { "" } else { "s" }));
         Ok(())
@@ -71,7 +77,10 @@ async fn delete_in_batches(
     let progress = Progress::new("deleting");
     let mut changed = 0;
     loop {
-        let purged = store.purge(state, older_than, BATCH).await.map_err(|error| ChangeError { changed, error })?;
+        let purged = store
+            .purge(state, older_than, BATCH)
+            .await
+            .map_err(|error| ChangeError { changed, error })?;
         changed += purged;
         progress.set_count(changed);
         if purged < u64::from(BATCH) {

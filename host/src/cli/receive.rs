@@ -52,7 +52,9 @@ pub async fn receive(args: ReceiveArgs) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let address = args.address;
     let listener = TcpListener::bind(address).await.map_err(|error| {
-        anyhow!("cannot listen at {address}: {error}; name another port, as in \"outboxd receive 9001\"")
+        anyhow!(
+            "cannot listen at {address}: {error}; name another port, as in \"outboxd receive 9001\""
+        )
     })?;
     logging::say(&format!("listening at http://{}; Ctrl-C stops it", listener.local_addr()?));
     let app = Router::new().fallback(handle_request).with_state(args);
@@ -67,7 +69,10 @@ pub async fn receive(args: ReceiveArgs) -> anyhow::Result<()> {
 async fn handle_request(State(args): State<ReceiveArgs>, request: Request<Body>) -> Response {
     let (head, body) = request.into_parts();
     let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
-        output::line(format!("{} {}: the body is incomplete, or larger than 16 MiB\n", head.method, head.uri));
+        output::line(format!(
+            "{} {}: the body is incomplete, or larger than 16 MiB\n",
+            head.method, head.uri
+        ));
         return StatusCode::PAYLOAD_TOO_LARGE.into_response();
     };
     let signature = args.secret.as_ref().map(|secret| Signature::of(secret, &head.headers, &body));
@@ -75,7 +80,14 @@ async fn handle_request(State(args): State<ReceiveArgs>, request: Request<Body>)
         Some(Signature::Invalid(_)) => StatusCode::UNAUTHORIZED,
         Some(Signature::Valid) | None => args.status,
     };
-    output::line(format_request(&head.method, &head.uri, &head.headers, &body, signature.as_ref(), status));
+    output::line(format_request(
+        &head.method,
+        &head.uri,
+        &head.headers,
+        &body,
+        signature.as_ref(),
+        status,
+    ));
     match args.retry_after {
         Some(seconds) => (status, [(header::RETRY_AFTER, seconds.to_string())]).into_response(),
         None => status.into_response(),
@@ -99,7 +111,10 @@ impl Signature {
         };
         let content = [id.as_bytes(), b".", timestamp.as_bytes(), b".", body].concat();
         let expected = webhook_signatures(secret, &content);
-        if signatures.split(' ').any(|signature| expected.iter().any(|expected| expected == signature)) {
+        if signatures
+            .split(' ')
+            .any(|signature| expected.iter().any(|expected| expected == signature))
+        {
             Signature::Valid
         } else {
             Signature::Invalid("wrong: the relay signs with another key, or the body was changed")
@@ -116,7 +131,8 @@ fn format_request(
     signature: Option<&Signature>,
     status: StatusCode,
 ) -> String {
-    let mut lines = vec![format!("{method} {} -> {}", one_line(&uri.to_string(), 2000), status.as_u16())];
+    let mut lines =
+        vec![format!("{method} {} -> {}", one_line(&uri.to_string(), 2000), status.as_u16())];
     lines.extend(headers.iter().map(|(name, value)| {
         let value = String::from_utf8_lossy(value.as_bytes());
         format!("{name}: {}", one_line(&value, 1000))
@@ -138,7 +154,9 @@ fn format_request(
 fn parse_address(text: &str) -> Result<SocketAddr, String> {
     match text.parse::<u16>() {
         Ok(port) => Ok(([127, 0, 0, 1], port).into()),
-        Err(_) => text.parse().map_err(|_| "expected a port such as 9000, or an address such as 0.0.0.0:9000".into()),
+        Err(_) => text
+            .parse()
+            .map_err(|_| "expected a port such as 9000, or an address such as 0.0.0.0:9000".into()),
     }
 }
 
@@ -165,7 +183,10 @@ mod tests {
 
         assert_eq!(Signature::of(&secret, &headers, body), Signature::Valid);
         assert_ne!(Signature::of(&secret, &headers, b"{}"), Signature::Valid);
-        assert_ne!(Signature::of(&SecretString::from("whsec_a2V5"), &headers, body), Signature::Valid);
+        assert_ne!(
+            Signature::of(&SecretString::from("whsec_a2V5"), &headers, body),
+            Signature::Valid
+        );
         headers.remove("webhook-signature");
         assert!(
             matches!(Signature::of(&secret, &headers, body), Signature::Invalid(why) if why.starts_with("missing"))

@@ -23,16 +23,18 @@ pub struct RecordArgs {
     /// New file to write, for example orders.tests/no-total.json [default: standard output]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Outcome that the test expects: cancel if the plugin gives up, fault if it crashes or exceeds a limit. The test replays
-    /// the recorded responses; for a success it replaces the one that failed with 200
+    /// Outcome that the test expects: cancel if the plugin gives up, fault if it crashes or exceeds
+    /// a limit. The test replays the recorded responses; for a success it replaces the one that
+    /// failed with 200
     #[arg(long, value_name = "OUTCOME", default_value = "success", value_parser = ["success", "retry", "cancel", "fault"])]
     expect: String,
-    /// Replace email addresses, configured secrets and credentials in URLs with placeholders, as well as values of fields
-    /// and headers whose names contain words such as password, token or phone
+    /// Replace email addresses, configured secrets and credentials in URLs with placeholders, as
+    /// well as values of fields and headers whose names contain words such as password, token or
+    /// phone
     #[arg(long)]
     redact: bool,
-    /// Replace the values of these fields (at any depth) and headers with placeholders, for example iban,note. The name
-    /// "key" also covers the message's key
+    /// Replace the values of these fields (at any depth) and headers with placeholders, for example
+    /// iban,note. The name "key" also covers the message's key
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     strike: Vec<String>,
     #[command(flatten)]
@@ -40,9 +42,11 @@ pub struct RecordArgs {
 }
 
 pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
-    let (its_outbox, id) = outbox::locate_message(&mut outbox::open_all(global).await?, &args.id).await?;
+    let (its_outbox, id) =
+        outbox::locate_message(&mut outbox::open_all(global).await?, &args.id).await?;
     let store = its_outbox.handle.admin;
-    let recording = Recording::load(&*store, id).await?.with_context(|| format!("there is no message {id}"))?;
+    let recording =
+        Recording::load(&*store, id).await?.with_context(|| format!("there is no message {id}"))?;
     let redaction = Redaction { fields: args.strike, usual: args.redact };
     let topic = &recording.message.summary.topic;
     let mut playback = Playback::load(&*store, id, &recording).await?;
@@ -57,11 +61,13 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
     let (recorded, lacks_body) = match args.response.simulated(&*store).await? {
         Some(mut simulated) => {
             let replies = simulated.replies(&*store, topic).await?;
-            let recorded = replies.and_then(|replies| recording.test_case(&args.expect, &replies, &redaction));
+            let recorded =
+                replies.and_then(|replies| recording.test_case(&args.expect, &replies, &redaction));
             (recorded, simulated.lacks_body())
         }
         None if !playback.is_empty() => {
-            let recorded = recording.test_case(&args.expect, &playback.replies_in_order(), &redaction);
+            let recorded =
+                recording.test_case(&args.expect, &playback.replies_in_order(), &redaction);
             let has_incomplete_reply = playback.are_incomplete.contains(&true);
             (recorded, has_incomplete_reply)
         }
@@ -71,17 +77,20 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
             (recorded, is_reply_made_up || !recording.has_whole_response())
         }
     };
-    let (mut test_case, redacted) = recorded.map_err(|why| anyhow!("cannot record message {id}: {why}"))?;
+    let (mut test_case, redacted) =
+        recorded.map_err(|why| anyhow!("cannot record message {id}: {why}"))?;
     // `confirms` are the brokers' responses. The test case gets them only if one is an error.
     let has_failed_send = playback.confirms.iter().any(|confirm| confirm.get("error").is_some());
     if has_failed_send {
-        test_case = test_case.merged(Some(ExactJson::object([("confirms", ExactJson::of(&playback.confirms))])));
+        test_case = test_case
+            .merged(Some(ExactJson::object([("confirms", ExactJson::of(&playback.confirms))])));
     }
     match &args.output {
         None => output::json(&test_case)?,
         Some(file) => {
             let text = output::json_text(&test_case)? + "\n";
-            write_new_file(file, &text).with_context(|| format!("cannot write the new file {file:?}"))?;
+            write_new_file(file, &text)
+                .with_context(|| format!("cannot write the new file {file:?}"))?;
             output::line(format!("wrote {}; \"outboxd plugin test\" runs it", file.display()));
         }
     }
@@ -90,7 +99,10 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
     } else {
         Vec::from_iter(redacted).join(", ")
     };
-    output::note(&format!("redacted: {}; read the rest before you share it", one_line(&names, 1000)));
+    output::note(&format!(
+        "redacted: {}; read the rest before you share it",
+        one_line(&names, 1000)
+    ));
     if args.expect == "success" && lacks_body {
         suggest_response_body(&*store, topic).await;
     }

@@ -26,25 +26,36 @@ fn escape(text: &StyledStr) -> String {
 
 /// Lists the visible commands below `parent`, depth first, each with its full name.
 fn commands<'a>(path: &str, parent: &'a Command) -> Vec<(String, &'a Command)> {
-    let visible = parent.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help");
+    let visible = parent
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set() && command.get_name() != "help");
     let with_children = |command: &'a Command| {
         let path = format!("{path} {}", command.get_name());
         // The subcommands of `plugins` repeat those of `plugin`.
-        let children = if command.get_name() == "plugins" { vec![] } else { commands(&path, command) };
+        let children =
+            if command.get_name() == "plugins" { vec![] } else { commands(&path, command) };
         [(path, command)].into_iter().chain(children)
     };
     visible.flat_map(with_children).collect()
 }
 
 fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
-    command.get_arguments().filter(|arg| !arg.is_hide_set() && !["help", "version"].contains(&arg.get_id().as_str()))
+    command
+        .get_arguments()
+        .filter(|arg| !arg.is_hide_set() && !["help", "version"].contains(&arg.get_id().as_str()))
 }
 
 fn row(arg: &Arg) -> String {
     let short = arg.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
-    let mut help = arg.get_long_help().or(arg.get_help()).map(escape).unwrap_or_default().replace("\n\n", ". ");
+    let mut help = arg
+        .get_long_help()
+        .or(arg.get_help())
+        .map(escape)
+        .unwrap_or_default()
+        .replace("\n\n", ". ");
     if arg.get_action().takes_values() {
-        let values: Vec<_> = arg.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
+        let values: Vec<_> =
+            arg.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
         if !values.is_empty() {
             help += &format!(" [values: {}]", values.join(", "));
         }
@@ -58,20 +69,28 @@ fn row(arg: &Arg) -> String {
     format!("| {short}`{}` | {help} |\n", arg.to_string().replace('|', "\\|"))
 }
 
-/// The message filters are the same for every command that takes them, so they get a section of their own.
+/// The message filters are the same for every command that takes them, so they get a section of
+/// their own.
 fn is_filter(arg: &Arg) -> bool {
     arg.get_help_heading() == Some(super::filters::HEADING)
 }
 
 fn section(path: &str, command: &Command) -> String {
     let about = command.get_long_about().or(command.get_about()).map(escape).unwrap_or_default();
-    let usage = command.clone().render_usage().to_string().replace("Usage: ", "").replace("\n       ", "\n");
-    let mut text = format!("\n## {path}\n\n{}.\n\n```text\n{usage}\n```\n", about.replace("\n\n", ". "));
+    let usage = command
+        .clone()
+        .render_usage()
+        .to_string()
+        .replace("Usage: ", "")
+        .replace("\n       ", "\n");
+    let mut text =
+        format!("\n## {path}\n\n{}.\n\n```text\n{usage}\n```\n", about.replace("\n\n", ". "));
     let aliases: Vec<_> = command.get_all_aliases().map(|alias| format!("`{alias}`")).collect();
     if !aliases.is_empty() {
         text += &format!("\nAliases: {}\n", aliases.join(", "));
     }
-    let rows: String = arguments(command).filter(|arg| !arg.is_global_set() && !is_filter(arg)).map(row).collect();
+    let rows: String =
+        arguments(command).filter(|arg| !arg.is_global_set() && !is_filter(arg)).map(row).collect();
     if !rows.is_empty() {
         text += &format!("\n{OPTIONS}{rows}");
     }
@@ -84,7 +103,8 @@ fn section(path: &str, command: &Command) -> String {
     text
 }
 
-/// Lists the commands in the groups of `--help`. Subcommands that are in no group follow their parent.
+/// Lists the commands in the groups of `--help`. Subcommands that are in no group follow their
+/// parent.
 fn index(cli: &Command) -> String {
     let is_grouped = |path: &str| GROUPS.iter().any(|(_, paths)| paths.contains(&path));
     let mut text = String::new();
@@ -96,7 +116,10 @@ fn index(cli: &Command) -> String {
             let ungrouped = children.into_iter().filter(|(path, _)| !is_grouped(path));
             for (path, command) in [((*path).to_owned(), command)].into_iter().chain(ungrouped) {
                 let about = command.get_about().map(escape).unwrap_or_default();
-                text += &format!("| [`outboxd {path}`](#outboxd-{}) | {about} |\n", path.replace(' ', "-"));
+                text += &format!(
+                    "| [`outboxd {path}`](#outboxd-{}) | {about} |\n",
+                    path.replace(' ', "-")
+                );
             }
         }
     }
@@ -108,7 +131,8 @@ fn the_cli_reference_is_up_to_date() {
     let mut cli = Cli::command();
     cli.build();
     let commands = commands("outboxd", &cli);
-    let (_, filtered) = commands.iter().find(|(_, command)| arguments(command).any(is_filter)).unwrap();
+    let (_, filtered) =
+        commands.iter().find(|(_, command)| arguments(command).any(is_filter)).unwrap();
 
     let mut page = format!("{INTRODUCTION}{}", index(&cli));
     page += &format!("\n## Global options\n\n{OPTIONS}");

@@ -17,10 +17,12 @@ use crate::config::database_name::canonical_name;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 
-/// Returns the JSON at `path`, or `None` if no relay with this database URL and table runs at the admin address.
+/// Returns the JSON at `path`, or `None` if no relay with this database URL and table runs at the
+/// admin address.
 pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<Option<Value>> {
     let Some(address) = config.admin else { return Ok(None) };
-    // A refused connection means that no relay runs there. The request below reports other failures.
+    // A refused connection means that no relay runs there. The request below reports other
+    // failures.
     if let Ok(Err(error)) = timeout(TIMEOUT, TcpStream::connect(address)).await
         && error.kind() == std::io::ErrorKind::ConnectionRefused
     {
@@ -46,18 +48,23 @@ pub async fn get(
     token: Option<&SecretString>,
     time_limit: Duration,
 ) -> anyhow::Result<Value> {
-    timeout(time_limit, send_request(address, path, token))
-        .await
-        .with_context(|| format!("the relay at {address} did not respond within {} s", time_limit.as_secs()))?
+    timeout(time_limit, send_request(address, path, token)).await.with_context(|| {
+        format!("the relay at {address} did not respond within {} s", time_limit.as_secs())
+    })?
 }
 
-async fn send_request(address: SocketAddr, path: &str, token: Option<&SecretString>) -> anyhow::Result<Value> {
+async fn send_request(
+    address: SocketAddr,
+    path: &str,
+    token: Option<&SecretString>,
+) -> anyhow::Result<Value> {
     let mut stream = TcpStream::connect(address).await.map_err(|error| {
         anyhow!(
             "cannot reach a relay at {address} ({error}); start one with \"outboxd run\", or name its address with --admin"
         )
     })?;
-    let authorization = token.map(|token| format!("Authorization: Bearer {}\r\n", token.expose_secret()));
+    let authorization =
+        token.map(|token| format!("Authorization: Bearer {}\r\n", token.expose_secret()));
     let authorization = authorization.unwrap_or_default();
     // With HTTP/1.0, the response isn't chunked and ends when the connection closes.
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n{authorization}\r\n");

@@ -26,10 +26,12 @@ pub struct RepairArgs {
 }
 
 pub async fn repair(global: &Global, args: RepairArgs) -> anyhow::Result<()> {
-    let (_, payload) = read_payload(&args.payload, &args.file, settings::load_for_command(global)?.payload_max)?;
+    let (_, payload) =
+        read_payload(&args.payload, &args.file, settings::load_for_command(global)?.payload_max)?;
     let repair = async |store: &dyn OutboxAdmin, ids: Vec<MessageId>| {
-        let repaired =
-            repair::repair(store, &user::operator(), ids[0], &payload).await.map_err(change::command_error)?;
+        let repaired = repair::repair(store, &user::operator(), ids[0], &payload)
+            .await
+            .map_err(change::command_error)?;
         output::line(format!("message {} was repaired and will be retried", ids[0]));
         repaired.warnings.iter().for_each(|warning| output::note(warning));
         Ok(())

@@ -9,7 +9,9 @@ use outboxd_admin::operations::act::{RATE_DEFAULT, spacing};
 use outboxd_admin::operations::bulk::times;
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::format::counted;
-use outboxd_admin::operations::replay::{Replay, Request, Selection, describe_reach, oldest_delivery};
+use outboxd_admin::operations::replay::{
+    Replay, Request, Selection, describe_reach, oldest_delivery,
+};
 use outboxd_base::times::now_ms;
 use outboxd_core::MessageId;
 use outboxd_store::OutboxAdmin;
@@ -71,7 +73,8 @@ pub async fn replay(global: &Global, args: ReplayArgs) -> anyhow::Result<()> {
     let overrides = Overrides { plugins: args.plugins.clone(), ..Overrides::default() };
     let config = settings::load(global, overrides, Purpose::Outbox)?;
     let effect = Effect::destructive_unless(args.dry_run);
-    let replay_in_outbox = async |store: &dyn OutboxAdmin, ids| replay_in(store, &config, &args, ids).await;
+    let replay_in_outbox =
+        async |store: &dyn OutboxAdmin, ids| replay_in(store, &config, &args, ids).await;
     if args.ids.is_empty() {
         return change::for_each_outbox(global, effect, async |store: &dyn OutboxAdmin| {
             replay_in_outbox(store, vec![]).await
@@ -99,7 +102,9 @@ async fn replay_in(
         spacing: args.rate,
     };
     let folder = PluginFolder::read(config);
-    let mut replay = Replay::new(store, request, folder.routing.clone(), now_ms()).await.map_err(command_error)?;
+    let mut replay = Replay::new(store, request, folder.routing.clone(), now_ms())
+        .await
+        .map_err(command_error)?;
     replay = replay.with_types(folder.types.clone());
     if args.include_recipients {
         replay = replay.with_recipients(store).await?;
@@ -114,22 +119,35 @@ async fn replay_in(
     let is_by_filter = args.ids.is_empty();
     if is_by_filter || selected == 0 {
         // Older messages may have been purged, so say how far back a replay can go.
-        output::note(&format!("{} ({})", describe_reach(oldest_delivery(store).await?), describe_retention(config)));
+        output::note(&format!(
+            "{} ({})",
+            describe_reach(oldest_delivery(store).await?),
+            describe_retention(config)
+        ));
     }
     // For example " (3 delivered before, 1 failed)".
-    let kinds = counts_by_kind.describe_kinds().map(|kinds| format!(" ({kinds})")).unwrap_or_default();
+    let kinds =
+        counts_by_kind.describe_kinds().map(|kinds| format!(" ({kinds})")).unwrap_or_default();
     if args.dry_run {
-        output::line(format!("would replay {}{kinds}; nothing was changed", replay.describe(selected)));
+        output::line(format!(
+            "would replay {}{kinds}; nothing was changed",
+            replay.describe(selected)
+        ));
         return Ok(());
     }
-    let needs_confirmation = selected > UNCONFIRMED_MAX && is_by_filter && !args.yes && user::is_interactive();
-    if needs_confirmation && !user::ask_yes_no(&format!("Replay {}{kinds}?", replay.describe(selected))) {
+    let needs_confirmation =
+        selected > UNCONFIRMED_MAX && is_by_filter && !args.yes && user::is_interactive();
+    if needs_confirmation
+        && !user::ask_yes_no(&format!("Replay {}{kinds}?", replay.describe(selected)))
+    {
         bail!("nothing was changed");
     }
 
     let progress = Progress::new("replaying");
-    let changed =
-        replay.carry_out(store, &selection, &user::operator(), &|count| progress.set_count(count)).await?.changed;
+    let changed = replay
+        .carry_out(store, &selection, &user::operator(), &|count| progress.set_count(count))
+        .await?
+        .changed;
     drop(progress);
     match changed {
         0 => output::line("no messages to replay"),
@@ -161,8 +179,11 @@ async fn replay_in(
 /// Warns about side effects that the replay repeats, and about messages that it skips.
 fn note_caveats(selection: &Selection, folder: &PluginFolder) {
     for (manifest, routing) in folder.plugins.iter().zip(&folder.routing) {
-        if !manifest.publish.is_empty() && selection.repeated_topics().any(|topic| routing.owns(topic)) {
-            let topics = Vec::from_iter(manifest.publish.iter().map(ToString::to_string)).join(", ");
+        if !manifest.publish.is_empty()
+            && selection.repeated_topics().any(|topic| routing.owns(topic))
+        {
+            let topics =
+                Vec::from_iter(manifest.publish.iter().map(ToString::to_string)).join(", ");
             output::note(&format!(
                 "plugin {} will publish its follow-ups to {topics} again, and repeat their write-backs",
                 routing.plugin
@@ -183,7 +204,8 @@ fn note_caveats(selection: &Selection, folder: &PluginFolder) {
 }
 
 fn describe_retention(config: &Config) -> String {
-    let period = config.retention.delivered.map(|period| humantime::format_duration(period).to_string());
+    let period =
+        config.retention.delivered.map(|period| humantime::format_duration(period).to_string());
     format!("retention.delivered is {}", period.as_deref().unwrap_or("never"))
 }
 

@@ -17,17 +17,19 @@ const BODY_BYTES_MAX: u64 = 1 << 20;
 #[derive(Debug, Args)]
 #[group(id = "response")]
 pub struct ResponseArgs {
-    /// Simulate this HTTP status for every request [default: the response in the message's history, else 200]
+    /// Simulate this HTTP status for every request [default: the response in the message's history,
+    /// else 200]
     #[arg(long, visible_alias = "response-status", value_name = "STATUS", value_parser = clap::value_parser!(u16).range(200..600))]
     answer: Option<u16>,
-    /// Simulate this response body, or the content of @FILE. Repeat the option to give each request its own
+    /// Simulate this response body, or the content of @FILE. Repeat the option to give each request
+    /// its own
     #[arg(long, value_name = "BODY", allow_hyphen_values = true)]
     response_body: Vec<String>,
     /// Simulate this response header. Repeat the option for more headers
     #[arg(long, value_name = "NAME=VALUE", value_parser = name_and_value)]
     response_header: Vec<(String, String)>,
-    /// Simulate the response that another message got: its ID, or "delivered" for the newest delivered message of the same
-    /// topic
+    /// Simulate the response that another message got: its ID, or "delivered" for the newest
+    /// delivered message of the same topic
     #[arg(long, value_name = "ID|delivered", conflicts_with = "response_body")]
     response_from: Option<String>,
 }
@@ -38,17 +40,24 @@ impl ResponseArgs {
         let body = match self.response_from.as_deref() {
             Some("delivered") => Body::OfDelivered,
             Some(id) => {
-                let wrong =
-                    |_| WrongSettings::one(format!("--response-from {id:?} is neither a message ID nor \"delivered\""));
+                let wrong = |_| {
+                    WrongSettings::one(format!(
+                        "--response-from {id:?} is neither a message ID nor \"delivered\""
+                    ))
+                };
                 Body::Of(find::one(store, &id.parse().map_err(wrong)?).await??)
             }
             None if self.response_body.is_empty() => Body::Empty,
-            None => Body::Given(self.response_body.iter().map(|body| read_body(body)).collect::<Result<_, _>>()?),
+            None => Body::Given(
+                self.response_body.iter().map(|body| read_body(body)).collect::<Result<_, _>>()?,
+            ),
         };
         if body == Body::Empty && self.answer.is_none() && self.response_header.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Simulated::new(self.answer, &self.response_header, body).map_err(WrongSettings::one)?))
+        Ok(Some(
+            Simulated::new(self.answer, &self.response_header, body).map_err(WrongSettings::one)?,
+        ))
     }
 }
 
@@ -56,15 +65,21 @@ impl ResponseArgs {
 fn read_body(body: &str) -> anyhow::Result<String> {
     let Some(path) = body.strip_prefix('@') else { return Ok(body.into()) };
     let text = input::text_file(path, BODY_BYTES_MAX);
-    let text = text.map_err(|error| WrongSettings::one(format!("--response-body: cannot read {path:?}: {error}")))?;
+    let text = text.map_err(|error| {
+        WrongSettings::one(format!("--response-body: cannot read {path:?}: {error}"))
+    })?;
     Ok(input::without_bom(&text).into())
 }
 
-/// Points out that a simulated response lacks a body, and offers the one from a delivered message of `topic`.
+/// Points out that a simulated response lacks a body, and offers the one from a delivered message
+/// of `topic`.
 pub async fn suggest_response_body(store: &dyn OutboxAdmin, topic: &str) {
     let offer = match Sample::of_topic(store, topic).await {
         Ok(Ok(Sample { id, status, body, .. })) => {
-            format!(", or --response-from delivered to use what message {id} got: {status} {}", one_line(&body, 200))
+            format!(
+                ", or --response-from delivered to use what message {id} got: {status} {}",
+                one_line(&body, 200)
+            )
         }
         _ => String::new(),
     };

@@ -38,7 +38,9 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     // A relay must not deliver from another environment's outbox. An outbox that a query has
     // discovered may inherit its environment from its *siblings*, the other outboxes from that
     // query. A relay for just that outbox never opens them, so their environment is checked here.
-    if let Some(selected) = outbox::single_selected(config)?.filter(|outbox| outbox.discovered_as.is_some()) {
+    if let Some(selected) =
+        outbox::single_selected(config)?.filter(|outbox| outbox.discovered_as.is_some())
+    {
         ChangeGuard::new(global)?.check_siblings(&selected).await?;
     }
     let shutdown = shutdown::on_signal()?;

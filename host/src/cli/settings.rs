@@ -12,7 +12,9 @@ use tracing::warn;
 
 use super::options::Global;
 use crate::config::database_name::passwords;
-use crate::config::{self, Config, Environment, OutboxSource, Overrides, Purpose, Settings, WrongSettings};
+use crate::config::{
+    self, Config, Environment, OutboxSource, Overrides, Purpose, Settings, WrongSettings,
+};
 
 /// Parses a command-line argument. An error gets exit code 2.
 pub fn parse_argument<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T> {
@@ -27,13 +29,20 @@ pub fn load(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::
 }
 
 /// Like [`load`], but also returns the settings that are not in `Config`, such as shared limits.
-pub fn load_all(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::Result<Settings> {
+pub fn load_all(
+    global: &Global,
+    overrides: Overrides,
+    purpose: Purpose,
+) -> anyhow::Result<Settings> {
     let (settings, path) = read(global, overrides, purpose)?;
     let config = &settings.config;
     if config.ignores_outboxes {
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {
-            warn!("[outboxes] in {path:?} is ignored, because {} names a database", config.database_from)
+            warn!(
+                "[outboxes] in {path:?} is ignored, because {} names a database",
+                config.database_from
+            )
         });
     }
     Ok(settings)
@@ -43,7 +52,8 @@ pub fn load_all(global: &Global, overrides: Overrides, purpose: Purpose) -> anyh
 /// URLs may be unavailable, and missing secrets get dummy values.
 pub fn load_for_checks(global: &Global) -> anyhow::Result<Config> {
     // Act as if `--database` named the default, so that the configured URLs aren't needed.
-    let global = Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
+    let global =
+        Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
     let (Settings { config, .. }, _) = read(&global, Overrides::default(), Purpose::Outbox)?;
     Ok(Config { secrets: config.secrets.for_checks(), ..config })
 }
@@ -68,19 +78,25 @@ fn path(global: &Global) -> PathBuf {
     global.config.clone().unwrap_or_else(|| PathBuf::from("outboxd.toml"))
 }
 
-fn read(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyhow::Result<(Settings, PathBuf)> {
+fn read(
+    global: &Global,
+    mut overrides: Overrides,
+    purpose: Purpose,
+) -> anyhow::Result<(Settings, PathBuf)> {
     overrides.database = global.database.clone();
     overrides.table = global.table.clone();
     overrides.outbox = global.outbox.clone();
     let path = path(global);
     let text = match input::text_file(&path, SETTINGS_BYTES_MAX) {
         Ok(text) => Some(text),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound && global.config.is_none() => None,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound && global.config.is_none() => {
+            None
+        }
         Err(error) => return Err(WrongSettings::one(format!("cannot read {path:?}: {error}"))),
     };
     let file = text.as_deref().map(|text| (path.as_path(), text));
-    let settings =
-        config::resolve_settings(file, overrides, &Environment::of_process(), purpose).map_err(WrongSettings)?;
+    let settings = config::resolve_settings(file, overrides, &Environment::of_process(), purpose)
+        .map_err(WrongSettings)?;
     redact_secrets_of(&settings);
     Ok((settings, path))
 }
@@ -93,10 +109,19 @@ fn redact_secrets_of(Settings { config, limits, .. }: &Settings) {
     for broker in config.brokers.values() {
         secrets.extend(broker.login.load().secrets().cloned());
     }
-    secrets.extend(config.proxies.http.iter().chain(&config.proxies.https).filter_map(|proxy| proxy.password()));
+    secrets.extend(
+        config
+            .proxies
+            .http
+            .iter()
+            .chain(&config.proxies.https)
+            .filter_map(|proxy| proxy.password()),
+    );
     let urls = config.listen_database.iter().chain([&config.database]).map(String::as_str);
     let urls = urls.chain(config.outboxes.iter().flat_map(OutboxSource::urls));
-    let urls = urls.chain(limits.values().flat_map(|limit| &limit.outbox).map(|outbox| outbox.database.as_str()));
+    let urls = urls.chain(
+        limits.values().flat_map(|limit| &limit.outbox).map(|outbox| outbox.database.as_str()),
+    );
     let url_passwords = urls.flat_map(|url| passwords(url).into_iter().map(|range| &url[range]));
     redact::configure(secrets.iter().map(ExposeSecret::expose_secret).chain(url_passwords));
 }

@@ -25,7 +25,11 @@ pub fn man() -> anyhow::Result<()> {
 
 /// Appends a section for each subcommand of `command`, recursively. `parent_path` is the full name
 /// of `command`.
-fn append_sections(parent_path: &str, command: &clap::Command, page: &mut Vec<u8>) -> std::io::Result<()> {
+fn append_sections(
+    parent_path: &str,
+    command: &clap::Command,
+    page: &mut Vec<u8>,
+) -> std::io::Result<()> {
     for command in command.get_subcommands().filter(|command| command.get_name() != "help") {
         let name = format!("{parent_path} {}", command.get_name());
         let man = clap_mangen::Man::new(command.clone());

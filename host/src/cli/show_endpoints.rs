@@ -53,15 +53,17 @@ struct WithDeliveries<'a> {
 
 pub async fn list(store: &dyn OutboxAdmin, args: ListArgs) -> anyhow::Result<()> {
     let filter = (args.tenant.as_deref(), args.state.as_deref());
-    let page =
-        endpoints::list_by_state(store, filter, args.after.as_deref(), args.limit).await.map_err(command_error)?;
+    let page = endpoints::list_by_state(store, filter, args.after.as_deref(), args.limit)
+        .await
+        .map_err(command_error)?;
     let header = ["tenant", "state", "topics", "id and url"];
     output::list("endpoints", page.endpoints, args.limit, args.json, &header, endpoint_row)?;
     note_next_page(page.next);
     Ok(())
 }
 
-/// The ID is in the last column, which a narrow terminal doesn't cut: every other command needs all of it.
+/// The ID is in the last column, which a narrow terminal doesn't cut: every other command needs all
+/// of it.
 fn endpoint_row(endpoint: &Endpoint) -> Vec<String> {
     let last = format!("{}  {}", endpoint.id, endpoint.url);
     vec![endpoint.tenant.clone(), displayed_state(endpoint).into(), endpoint.topics.join(","), last]
@@ -69,8 +71,9 @@ fn endpoint_row(endpoint: &Endpoint) -> Vec<String> {
 
 pub async fn show(store: &dyn OutboxAdmin, args: ShowArgs) -> anyhow::Result<()> {
     let endpoint = args.endpoint.find(store).await?;
-    let page =
-        endpoints::deliveries(store, &endpoint, args.after.map(MessageId), args.limit).await.map_err(command_error)?;
+    let page = endpoints::deliveries(store, &endpoint, args.after.map(MessageId), args.limit)
+        .await
+        .map_err(command_error)?;
     if args.json {
         output::json(&WithDeliveries { endpoint: &endpoint, deliveries: &page.deliveries })?;
     } else {
@@ -96,7 +99,9 @@ fn displayed_state(endpoint: &Endpoint) -> &'static str {
 }
 
 fn format_details(endpoint: &Endpoint) -> String {
-    let when = |prefix: &str, at: Option<i64>| at.map(|at| format!("{prefix}{} ({})", moment(at), relative(at)));
+    let when = |prefix: &str, at: Option<i64>| {
+        at.map(|at| format!("{prefix}{} ({})", moment(at), relative(at)))
+    };
     let fields = [
         ("endpoint", Some(endpoint.id.clone())),
         ("tenant", Some(endpoint.tenant.clone())),
@@ -108,15 +113,22 @@ fn format_details(endpoint: &Endpoint) -> String {
         ("reason", endpoint.disabled_reason.clone()),
         ("failing", when("since ", endpoint.failing_since_ms)),
         ("error", endpoint.last_error.clone()),
-        ("rotation", when("the old secret also signs until ", endpoint.previous_secret_expires_at_ms)),
+        (
+            "rotation",
+            when("the old secret also signs until ", endpoint.previous_secret_expires_at_ms),
+        ),
         ("added", when("", Some(endpoint.created_at_ms))),
     ];
-    fields.into_iter().filter_map(|(name, value)| Some(format!("{name:<10} {}\n", one_line(&value?, 4000)))).collect()
+    fields
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("{name:<10} {}\n", one_line(&value?, 4000))))
+        .collect()
 }
 
 fn delivery_row(delivery: &EndpointDelivery) -> Vec<String> {
-    let response =
-        delivery.http_status.map(|status| format!("{status} {}", delivery.response.as_deref().unwrap_or_default()));
+    let response = delivery
+        .http_status
+        .map(|status| format!("{status} {}", delivery.response.as_deref().unwrap_or_default()));
     vec![
         output::message_id(&delivery.id),
         delivery.topic.clone().unwrap_or_default(),

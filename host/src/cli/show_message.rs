@@ -13,8 +13,12 @@ use outboxd_admin::operations::attempts::{AttemptRecord, FullStory};
 use outboxd_admin::operations::copy_info::CopyInfo;
 use outboxd_admin::operations::events::Recipient;
 use outboxd_admin::operations::filter::IdPart;
-use outboxd_admin::operations::format::{describe_reason, fate, pretty_json, short_digest, shown_reason, trace_id};
-use outboxd_admin::operations::message_context::{Children, Story, is_redriven_before, is_replayed_before};
+use outboxd_admin::operations::format::{
+    describe_reason, fate, pretty_json, short_digest, shown_reason, trace_id,
+};
+use outboxd_admin::operations::message_context::{
+    Children, Story, is_redriven_before, is_replayed_before,
+};
 use outboxd_admin::operations::shown_once::ShownOnce;
 use outboxd_core::{binary, one_line, safe_text};
 use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary, TopicStats};
@@ -37,12 +41,16 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
     let routes = TopicRoutes::read(&settings::load_for_command(global)?.plugins);
     let Some(story) = Story::load(&*store, id, |topic| routes.plugin(topic)).await? else {
         let children = Children::of_deleted(&*store, id).await?;
-        let remaining: Vec<String> =
-            describe_children(&children).map(|(name, message)| format!("{name} {message}")).collect();
+        let remaining: Vec<String> = describe_children(&children)
+            .map(|(name, message)| format!("{name} {message}"))
+            .collect();
         if remaining.is_empty() {
             bail!("there is no message {id}")
         } else {
-            bail!("message {id} was deleted after its delivery; not yet delivered: {}", remaining.join("; "))
+            bail!(
+                "message {id} was deleted after its delivery; not yet delivered: {}",
+                remaining.join("; ")
+            )
         }
     };
     let full = FullStory::load(&*store, id, story, &filters::event_types(global)?).await?;
@@ -53,10 +61,12 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
     if !its_outbox.name.is_empty() {
         output::line(format!("{:<10} {}", "outbox", its_outbox.name));
     }
-    // The statistics are needed only to tell whether the topic is paused. So if they cannot be read,
-    // the message is still shown.
+    // The statistics are needed only to tell whether the topic is paused. So if they cannot be
+    // read, the message is still shown.
     let topics = store.bounded_stats().await;
-    let topics = topics.inspect_err(|error| output::note(&format!("cannot tell whether the topic is paused: {error}")));
+    let topics = topics.inspect_err(|error| {
+        output::note(&format!("cannot tell whether the topic is paused: {error}"))
+    });
     output::line(render(&full, &topics.unwrap_or_default()));
     Ok(())
 }
@@ -64,7 +74,12 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
 /// Formats a message from its own row alone. `topics` is used to show whether its topic is paused.
 pub fn format_message(message: &MessageDetail, topics: &[TopicStats]) -> String {
     render(
-        &FullStory { story: Story::of(message.clone()), event_type: None, recipients: None, records: Vec::new() },
+        &FullStory {
+            story: Story::of(message.clone()),
+            event_type: None,
+            recipients: None,
+            records: Vec::new(),
+        },
         topics,
     )
 }
@@ -135,7 +150,10 @@ fn write_status(full: &FullStory, topics: &[TopicStats], line: &mut impl FnMut(&
     if let Some(why) = why_it_waits(summary, topics) {
         line("waits", why);
     }
-    line("published", format!("{} ({})", moment(summary.created_at_ms), relative(summary.created_at_ms)));
+    line(
+        "published",
+        format!("{} ({})", moment(summary.created_at_ms), relative(summary.created_at_ms)),
+    );
     if let Some(due) = story.due_at_ms {
         line("due", format!("{} ({})", moment(due), relative(due)));
     }
@@ -147,7 +165,10 @@ fn write_status(full: &FullStory, topics: &[TopicStats], line: &mut impl FnMut(&
         line("redrives", story.redrives.to_string());
     }
     if summary.lapses > 0 {
-        line("lost", format!("{} leases: its relay crashed or hung during an attempt", summary.lapses));
+        line(
+            "lost",
+            format!("{} leases: its relay crashed or hung during an attempt", summary.lapses),
+        );
     }
 }
 
@@ -161,11 +182,16 @@ fn write_related(full: &FullStory, line: &mut impl FnMut(&str, String)) {
         }
     }
     match &full.recipients {
-        Some(recipients) => recipients.copies.iter().for_each(|copy| line("recipient", describe_recipient(copy))),
+        Some(recipients) => {
+            recipients.copies.iter().for_each(|copy| line("recipient", describe_recipient(copy)))
+        }
         None => describe_children(&story.children).for_each(|(name, message)| line(name, message)),
     }
     if story.children.related_incomplete {
-        line("note", "the search for copies and follow-ups reached its limit, so some may be missing".into());
+        line(
+            "note",
+            "the search for copies and follow-ups reached its limit, so some may be missing".into(),
+        );
     }
 }
 
@@ -181,8 +207,12 @@ fn write_checkpoint_and_payload(story: &Story, line: &mut impl FnMut(&str, Strin
     match (&message.payload, message.binary_payload()) {
         (Some(payload), _) => line("payload", json(payload)),
         (None, Some(bytes)) if bytes.is_empty() => line("payload", "empty".into()),
-        (None, Some(bytes)) => line("payload", indented(&binary::hex_dump(&bytes, DUMPED_BYTES_MAX), SHOWN_BYTES_MAX)),
-        (None, None) => line("payload", format!("{} bytes, too large to show", message.payload_bytes)),
+        (None, Some(bytes)) => {
+            line("payload", indented(&binary::hex_dump(&bytes, DUMPED_BYTES_MAX), SHOWN_BYTES_MAX))
+        }
+        (None, None) => {
+            line("payload", format!("{} bytes, too large to show", message.payload_bytes))
+        }
     }
 }
 
@@ -200,7 +230,11 @@ fn write_history(text: &mut String, full: &FullStory, shown: &mut ShownOnce) {
         }
         if let Some(entry) = message.history.get(index) {
             let record = full.records.get(index).unwrap_or(&no_record);
-            let _ = writeln!(text, "\n{}", format_attempt(entry, trace_id(message, entry), record, shown));
+            let _ = writeln!(
+                text,
+                "\n{}",
+                format_attempt(entry, trace_id(message, entry), record, shown)
+            );
         }
     }
 }
@@ -208,7 +242,9 @@ fn write_history(text: &mut String, full: &FullStory, shown: &mut ShownOnce) {
 /// Describes each copy and follow-up, with its kind.
 fn describe_children(children: &Children) -> impl Iterator<Item = (&'static str, String)> {
     let copies = children.copies.iter().map(|copy| ("copy", describe_related(copy)));
-    copies.chain(children.follow_ups.iter().map(|follow_up| ("follow-up", describe_related(follow_up))))
+    copies.chain(
+        children.follow_ups.iter().map(|follow_up| ("follow-up", describe_related(follow_up))),
+    )
 }
 
 fn describe_related(message: &MessageSummary) -> String {
@@ -216,7 +252,12 @@ fn describe_related(message: &MessageSummary) -> String {
 }
 
 fn describe_recipient(Recipient { summary, info }: &Recipient) -> String {
-    format!("{} {}: {}", summary.id, one_line(&info.recipient_in_full(), 700), describe_progress(summary))
+    format!(
+        "{} {}: {}",
+        summary.id,
+        one_line(&info.recipient_in_full(), 700),
+        describe_progress(summary)
+    )
 }
 
 fn describe_progress(message: &MessageSummary) -> String {
@@ -236,7 +277,9 @@ fn indented(text: &str, bytes_max: usize) -> String {
 fn why_it_waits(summary: &MessageSummary, topics: &[TopicStats]) -> Option<String> {
     let is_paused = topics.iter().any(|topic| topic.paused && topic.topic == summary.topic);
     match summary.state.as_str() {
-        "pending" | "held" if is_paused => Some("its topic is paused; \"outboxd resume\" ends that".into()),
+        "pending" | "held" if is_paused => {
+            Some("its topic is paused; \"outboxd resume\" ends that".into())
+        }
         "held" => Some("for other messages of its key; \"outboxd keys\" shows them".into()),
         _ => None,
     }
@@ -250,7 +293,9 @@ fn describe_state(message: &MessageDetail) -> String {
             ahead => format!(", next try {ahead}"),
         },
         "processing" => format!(", its lease ends {}", relative(summary.available_at_ms)),
-        "delivered" => summary.delivered_at_ms.map(|at| format!(", {}", relative(at))).unwrap_or_default(),
+        "delivered" => {
+            summary.delivered_at_ms.map(|at| format!(", {}", relative(at))).unwrap_or_default()
+        }
         "dead" => summary.dead_at_ms.map(|at| format!(", {}", relative(at))).unwrap_or_default(),
         _ => String::new(),
     };
@@ -260,7 +305,12 @@ fn describe_state(message: &MessageDetail) -> String {
 }
 
 /// Formats one entry of the history, with the requests that the attempt sent.
-fn format_attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRecord, shown: &mut ShownOnce) -> String {
+fn format_attempt(
+    entry: &HistoryEntry,
+    trace: Option<&str>,
+    record: &AttemptRecord,
+    shown: &mut ShownOnce,
+) -> String {
     let mut text = format!(
         "attempt {:<3} {}  {}, took {}",
         entry.attempt,
@@ -268,7 +318,9 @@ fn format_attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRec
         if record.was_routed { "routed" } else { &entry.result },
         span(entry.took_ms)
     );
-    if let Some(reason) = shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason) {
+    if let Some(reason) =
+        shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason)
+    {
         let _ = write!(text, ", {reason}");
     }
     if let Some(status) = entry.http_status {
@@ -280,7 +332,11 @@ fn format_attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRec
     // Adds an indented line, unless the value is missing or empty.
     let mut add = |name: &str, value: Option<&str>| {
         if let Some(value) = value.filter(|value| !value.is_empty()) {
-            let value = if matches!(name, "error" | "response" | "log") { shown.text(value) } else { value };
+            let value = if matches!(name, "error" | "response" | "log") {
+                shown.text(value)
+            } else {
+                value
+            };
             let _ = write!(text, "\n    {name}: {}", output::indented(value, 11));
         }
     };
@@ -288,7 +344,12 @@ fn format_attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRec
     for exchange in &record.exchanges {
         add(
             exchange.kind(),
-            Some(&format!("{} -> {} in {} ms", exchange.target(), exchange.result(), exchange.took_ms)),
+            Some(&format!(
+                "{} -> {} in {} ms",
+                exchange.target(),
+                exchange.result(),
+                exchange.took_ms
+            )),
         );
         exchange.details().iter().for_each(|(name, value)| add(name, Some(value)));
     }

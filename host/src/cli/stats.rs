@@ -19,7 +19,8 @@ use crate::config::{Config, Overrides, Purpose};
 struct Row {
     #[serde(flatten)]
     stats: TopicStats,
-    /// The counts may be estimates, because the topic or its outbox has over 100,000 undelivered messages.
+    /// The counts may be estimates, because the topic or its outbox has over 100,000 undelivered
+    /// messages.
     is_estimate: bool,
     /// No plugin handles the topic, so its messages wait without using attempts. This comes from
     /// the relay at the admin address, or from the plugin folder if no relay responds.
@@ -45,8 +46,9 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     let mut outboxes = outbox::open_all(global).await?;
     let routes = TopicRoutes::read(&config.plugins);
     let is_exact = args.exact;
-    let count =
-        |Store { admin, .. }| async move { if is_exact { admin.stats().await } else { admin.bounded_stats().await } };
+    let count = |Store { admin, .. }| async move {
+        if is_exact { admin.stats().await } else { admin.bounded_stats().await }
+    };
     // This moves each outbox that fails to `outboxes.unavailable`, and fails only if all do.
     let counted = outboxes.all(count).await;
     // If there are several outboxes and all have failed, list their errors before failing.
@@ -85,8 +87,10 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     } else if lines.is_empty() {
         output::line("no messages");
     } else {
-        let header = ["topic", "pending", "processing", "held", "delivered", "dead", "longest wait", "note"];
-        let cells_with_only = |note: &str| [vec![String::new(); header.len() - 1], vec![note.to_owned()]].concat();
+        let header =
+            ["topic", "pending", "processing", "held", "delivered", "dead", "longest wait", "note"];
+        let cells_with_only =
+            |note: &str| [vec![String::new(); header.len() - 1], vec![note.to_owned()]].concat();
         output::line(output::named_table(&header, &lines, |line| match line {
             Line::Topic(row) => cells(row),
             Line::Empty => cells_with_only("no messages"),
@@ -111,12 +115,19 @@ async fn fetch_relay_topics(config: &Config) -> Option<RelayTopics> {
     Some(topics.as_array()?.iter().map(|topic| (key(topic), topic.clone())).collect())
 }
 
-fn row(outbox: &str, stats: TopicStats, is_estimate: bool, routes: &TopicRoutes, relay: Option<&RelayTopics>) -> Row {
-    // Prefer the relay's view to the manifests, because it may have rejected a plugin. The manifests
-    // decide if there is no relay, or if it doesn't know a new topic yet.
+fn row(
+    outbox: &str,
+    stats: TopicStats,
+    is_estimate: bool,
+    routes: &TopicRoutes,
+    relay: Option<&RelayTopics>,
+) -> Row {
+    // Prefer the relay's view to the manifests, because it may have rejected a plugin. The
+    // manifests decide if there is no relay, or if it doesn't know a new topic yet.
     let relay_topic = relay.and_then(|relay| relay.get(&(outbox.to_owned(), stats.topic.clone())));
-    let unrouted =
-        relay_topic.and_then(|topic| topic["unrouted"].as_bool()).unwrap_or_else(|| !routes.contains(&stats.topic));
+    let unrouted = relay_topic
+        .and_then(|topic| topic["unrouted"].as_bool())
+        .unwrap_or_else(|| !routes.contains(&stats.topic));
     let is_parked = relay_topic.is_some_and(|topic| topic["parked"] == true);
     let parked = relay.is_some().then_some(is_parked);
     Row { is_estimate, stats, unrouted, parked }
@@ -159,5 +170,14 @@ fn cells(row: &Row) -> Vec<String> {
     let longest_wait = stats.oldest_due_ms.map(output::span).unwrap_or_default();
     let [pending, processing, held, dead] =
         [stats.pending, stats.processing, stats.held, stats.dead].map(|count| count.to_string());
-    vec![stats.topic.clone(), pending, processing, held, delivered, dead, longest_wait, notes.join("; ")]
+    vec![
+        stats.topic.clone(),
+        pending,
+        processing,
+        held,
+        delivered,
+        dead,
+        longest_wait,
+        notes.join("; "),
+    ]
 }

@@ -12,26 +12,34 @@ pub fn correction(cli: Command, args: &[OsString], error: &Error) -> Option<Stri
         _ => "",
     };
     // A rejected argument that is valid JSON was probably meant as the payload.
-    let is_payload = serde_json::from_str::<serde::de::IgnoredAny>(context(ContextKind::InvalidArg)).is_ok();
+    let is_payload =
+        serde_json::from_str::<serde::de::IgnoredAny>(context(ContextKind::InvalidArg)).is_ok();
     let invoke_example = "outboxd plugin invoke FILE --payload '{}'";
     match (command_path(cli.clone(), args).as_str(), error.kind()) {
-        ("", ErrorKind::InvalidSubcommand) => suggest_command(&cli, context(ContextKind::InvalidSubcommand)),
+        ("", ErrorKind::InvalidSubcommand) => {
+            suggest_command(&cli, context(ContextKind::InvalidSubcommand))
+        }
         ("migrate", ErrorKind::UnknownArgument) if context(ContextKind::InvalidArg) == "up" => {
             Some("to apply every migration, use \"outboxd migrate\"".into())
         }
         // "failed" is the only value that clap rejects for `--state`. Others are checked later.
-        ("replay", ErrorKind::ValueValidation) if context(ContextKind::InvalidArg).starts_with("--state") => {
-            Some("there is no state \"failed\"; to send dead letters again, use \"outboxd redrive\"".into())
+        ("replay", ErrorKind::ValueValidation)
+            if context(ContextKind::InvalidArg).starts_with("--state") =>
+        {
+            Some(
+                "there is no state \"failed\"; to send dead letters again, use \"outboxd redrive\""
+                    .into(),
+            )
         }
-        ("publish", ErrorKind::UnknownArgument) if is_payload => {
-            Some("the payload needs --payload before it: outboxd publish TOPIC --payload '{}'".into())
-        }
+        ("publish", ErrorKind::UnknownArgument) if is_payload => Some(
+            "the payload needs --payload before it: outboxd publish TOPIC --payload '{}'".into(),
+        ),
         ("plugin invoke" | "plugins invoke", ErrorKind::UnknownArgument) if is_payload => {
             Some(format!("the payload needs --payload before it: {invoke_example}"))
         }
-        ("plugin invoke" | "plugins invoke", ErrorKind::MissingRequiredArgument) => {
-            Some(format!("pass the plugin's file, such as plugins/NAME.ts, and a payload: {invoke_example}"))
-        }
+        ("plugin invoke" | "plugins invoke", ErrorKind::MissingRequiredArgument) => Some(format!(
+            "pass the plugin's file, such as plugins/NAME.ts, and a payload: {invoke_example}"
+        )),
         _ => None,
     }
 }
@@ -47,7 +55,9 @@ fn command_path(cli: Command, args: &[OsString]) -> String {
 /// spelling, such as `stats` for `start`.
 fn suggest_command(cli: &Command, typed: &str) -> Option<String> {
     if ["start", "serve", "up"].contains(&typed) {
-        return Some(format!("there is no command {typed:?}; to start a relay, use \"outboxd run\""));
+        return Some(format!(
+            "there is no command {typed:?}; to start a relay, use \"outboxd run\""
+        ));
     }
     // The subcommands of `plugins` repeat those of `plugin`.
     let parents = cli.get_subcommands().filter(|parent| parent.get_name() != "plugins");
@@ -55,7 +65,8 @@ fn suggest_command(cli: &Command, typed: &str) -> Option<String> {
         .filter(|parent| parent.get_subcommands().any(|command| command.get_name() == typed))
         .map(|parent| format!("\"outboxd {} {typed}\"", parent.get_name()))
         .collect();
-    (!forms.is_empty()).then(|| format!("there is no command {typed:?}; use {}", forms.join(" or ")))
+    (!forms.is_empty())
+        .then(|| format!("there is no command {typed:?}; use {}", forms.join(" or ")))
 }
 
 #[cfg(test)]
@@ -85,7 +96,11 @@ mod tests {
             ("outboxd plugin invoke orders", "outboxd plugin invoke FILE --payload '{}'"),
             ("outboxd plugin invoke orders.ts {}", "outboxd plugin invoke FILE --payload '{}'"),
         ] {
-            assert!(suggestion(line).is_some_and(|text| text.ends_with(form)), "{line}: {:?}", suggestion(line));
+            assert!(
+                suggestion(line).is_some_and(|text| text.ends_with(form)),
+                "{line}: {:?}",
+                suggestion(line)
+            );
         }
     }
 

@@ -21,14 +21,18 @@ pub struct TopicRoutes {
 impl TopicRoutes {
     pub fn read(folder: &Path) -> TopicRoutes {
         let mut routes = TopicRoutes::default();
-        let files = std::fs::read_dir(folder).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
+        let files = std::fs::read_dir(folder)
+            .into_iter()
+            .flatten()
+            .filter_map(|entry| Some(entry.ok()?.path()));
         files.filter(|path| is_plugin(path)).for_each(|component| routes.add(&component));
         routes
     }
 
     fn add(&mut self, component: &Path) {
         let Some(plugin) = component.file_stem().and_then(|stem| stem.to_str()) else { return };
-        let manifest = input::text_file(component.with_extension("toml"), SETTINGS_BYTES_MAX).unwrap_or_default();
+        let manifest = input::text_file(component.with_extension("toml"), SETTINGS_BYTES_MAX)
+            .unwrap_or_default();
         let reader = Reader::parse(plugin, &manifest).unwrap_or_else(|_| Reader::empty(plugin));
         let mut topics = reader.strings("topics");
         let subscribe = reader.strings("subscribe");
@@ -36,8 +40,9 @@ impl TopicRoutes {
             // By default, a plugin handles the topic with its own name.
             topics = Some(vec![plugin.to_owned()]);
         }
-        let patterns =
-            |names: Option<Vec<String>>| names.into_iter().flatten().filter_map(|name| TopicPattern::parse(&name).ok());
+        let patterns = |names: Option<Vec<String>>| {
+            names.into_iter().flatten().filter_map(|name| TopicPattern::parse(&name).ok())
+        };
         self.owned.extend(patterns(topics).map(|pattern| (pattern, plugin.into())));
         // A plugin also owns the topics of the copies that fan-out makes for its endpoints and for
         // its subscriptions. One with endpoints also owns the topic of their test events.
@@ -59,6 +64,7 @@ impl TopicRoutes {
 
     /// Returns whether a plugin owns `topic` or subscribes to it.
     pub fn contains(&self, topic: &str) -> bool {
-        self.plugin(topic).is_some() || self.subscriptions.iter().any(|subscription| subscription.matches(topic))
+        self.plugin(topic).is_some()
+            || self.subscriptions.iter().any(|subscription| subscription.matches(topic))
     }
 }

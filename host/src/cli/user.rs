@@ -14,7 +14,10 @@ pub fn operator() -> Person {
     let user = ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(variable);
     let user = user.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
     let host = platform::host_name().or_else(|| variable("HOSTNAME"));
-    Person { who: user + &host.map(|host| format!("@{}", host.trim())).unwrap_or_default(), via: Via::Command }
+    Person {
+        who: user + &host.map(|host| format!("@{}", host.trim())).unwrap_or_default(),
+        via: Via::Command,
+    }
 }
 
 /// Returns whether stdin, stdout and stderr are all terminals. Otherwise a script is running the
@@ -27,7 +30,8 @@ pub fn is_interactive() -> bool {
 pub fn ask_yes_no(question: &str) -> bool {
     logging::flush();
     let mut reply = String::new();
-    let asked = write!(io::stderr(), "{question} [y/N] ").and_then(|()| io::stdin().read_line(&mut reply));
+    let asked =
+        write!(io::stderr(), "{question} [y/N] ").and_then(|()| io::stdin().read_line(&mut reply));
     asked.is_ok() && matches!(reply.trim().to_lowercase().as_str(), "y" | "yes")
 }
 

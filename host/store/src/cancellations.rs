@@ -180,16 +180,22 @@ pub(crate) trait CancellationOperations: Sync {
     ) -> Result<Vec<Descendant>, StoreError>;
 
     /// Lists the [`PastMaxWait`] copies in the topics of these cancellations.
-    async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError>;
+    async fn replaced_past_max_wait(
+        &self,
+        cancellations: &[Cancellation],
+    ) -> Result<Vec<PastMaxWait>, StoreError>;
 
     /// Returns how many rows it changed.
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError>;
 }
 
 /// Completes at most `limit` cancellations, and returns how many. If it completes none, it returns
-/// the number of records that it wrote and of series members that it deleted, so that 0 always means
-/// that it made no progress.
-pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) -> Result<u64, StoreError> {
+/// the number of records that it wrote and of series members that it deleted, so that 0 always
+/// means that it made no progress.
+pub(crate) async fn complete(
+    store: &impl CancellationOperations,
+    limit: u32,
+) -> Result<u64, StoreError> {
     // 1. Delete the cancelled messages that still exist, and then read their new state.
     let needs_deletion = |record: &Cancellation, fate| {
         fate == Fate::Undelivered && matches!(record.kind, Kind::Started | Kind::PastMaxWait)
@@ -213,10 +219,17 @@ pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) ->
     // 3. Find their copies and series members, which are cancelled too. A copy can't have died
     // before it was made, so the earliest fan-out limits the search among the dead letters.
     let fanned_out_at = |record: &Cancellation, fate| earliest_fan_out_ms(record, fate, &to_delete);
-    let parents = select(&records, |record, fate| fanned_out_at(record, fate).is_some() || record.is_series());
-    let first_fan_out_ms = records.iter().filter_map(|(record, fate)| fanned_out_at(record, *fate)).min();
+    let parents = select(&records, |record, fate| {
+        fanned_out_at(record, fate).is_some() || record.is_series()
+    });
+    let first_fan_out_ms =
+        records.iter().filter_map(|(record, fate)| fanned_out_at(record, *fate)).min();
     let dead_since_ms = first_fan_out_ms.map(|ms| ms - CLOCK_SKEW_MS);
-    let descendants = if parents.is_empty() { Vec::new() } else { store.descendants(&parents, dead_since_ms).await? };
+    let descendants = if parents.is_empty() {
+        Vec::new()
+    } else {
+        store.descendants(&parents, dead_since_ms).await?
+    };
     let mut implied = Vec::new();
     let mut series_members = Vec::new();
     for (parent, cancellation) in implied_cancellations(&parents, &descendants) {
@@ -236,7 +249,8 @@ pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) ->
     // members' own records might never be read, and no series would end.
     let members_deleted = perform(store, Step::DeleteMessages, &series_members).await?;
 
-    // 5. Of a recipient's copies that are past their maximum wait, only the oldest gets its attempt.
+    // 5. Of a recipient's copies that are past their maximum wait, only the oldest gets its
+    //    attempt.
     implied.retain(|record| record.kind == Kind::PastMaxWait);
     if !implied.is_empty() {
         let waiting_copies = store.replaced_past_max_wait(&implied).await?;
@@ -245,12 +259,20 @@ pub(crate) async fn complete(store: &impl CancellationOperations, limit: u32) ->
 
     // 6. Forget the cancellations that are complete.
     perform(store, Step::DeleteRecords, &completed).await?;
-    Ok(if completed.is_empty() { records_written + members_deleted } else { completed.len() as u64 })
+    Ok(if completed.is_empty() {
+        records_written + members_deleted
+    } else {
+        completed.len() as u64
+    })
 }
 
-/// Returns the earliest time at which the record's message can have been fanned out, or `None` if it
-/// has no copies to cancel. `just_deleted` must be sorted.
-fn earliest_fan_out_ms(record: &Cancellation, fate: Fate, just_deleted: &[Cancellation]) -> Option<i64> {
+/// Returns the earliest time at which the record's message can have been fanned out, or `None` if
+/// it has no copies to cancel. `just_deleted` must be sorted.
+fn earliest_fan_out_ms(
+    record: &Cancellation,
+    fate: Fate,
+    just_deleted: &[Cancellation],
+) -> Option<i64> {
     if !matches!(record.kind, Kind::Started | Kind::PastMaxWait) {
         return None;
     }
@@ -292,14 +314,23 @@ fn cancel_all_but_oldest(mut copies: Vec<PastMaxWait>) -> Vec<Cancellation> {
     // This sorts by ID, which puts the oldest first.
     copies.sort();
     let mut seen = BTreeSet::new();
-    let later = copies.iter().filter(|copy| !seen.insert((&copy.topic, &copy.key, &copy.original_key)));
-    later.map(|copy| Cancellation { id: copy.id, kind: Kind::Started, topic: copy.topic.clone() }).collect()
+    let later =
+        copies.iter().filter(|copy| !seen.insert((&copy.topic, &copy.key, &copy.original_key)));
+    later
+        .map(|copy| Cancellation { id: copy.id, kind: Kind::Started, topic: copy.topic.clone() })
+        .collect()
 }
 
 /// Returns the cancellations that meet a condition, sorted.
-fn select(records: &[(Cancellation, Fate)], applies: impl Fn(&Cancellation, Fate) -> bool) -> Vec<Cancellation> {
+fn select(
+    records: &[(Cancellation, Fate)],
+    applies: impl Fn(&Cancellation, Fate) -> bool,
+) -> Vec<Cancellation> {
     let mut selected = Vec::from_iter(
-        records.iter().filter(|(record, fate)| applies(record, *fate)).map(|(record, _)| record.clone()),
+        records
+            .iter()
+            .filter(|(record, fate)| applies(record, *fate))
+            .map(|(record, _)| record.clone()),
     );
     selected.sort();
     selected
@@ -314,7 +345,8 @@ async fn perform(
     if cancellations.is_empty() { Ok(0) } else { store.perform(step, cancellations).await }
 }
 
-/// Returns the creation time, which is the first 48 bits of a version 7 UUID, or 0 for any other ID.
+/// Returns the creation time, which is the first 48 bits of a version 7 UUID, or 0 for any other
+/// ID.
 fn created_at_ms(id: MessageId) -> i64 {
     if id.0.get_version_num() == 7 { (id.0.as_u128() >> 80) as i64 } else { 0 }
 }
@@ -329,7 +361,8 @@ const LEASE_ASSUMED_MAX: Duration = Duration::from_secs(5 * 60);
 pub(crate) struct LongLease(AtomicBool);
 
 impl LongLease {
-    /// Before the first claim with a long lease, awaits `write`, which tells producers to look further.
+    /// Before the first claim with a long lease, awaits `write`, which tells producers to look
+    /// further.
     pub(crate) async fn announce(
         &self,
         lease: Duration,

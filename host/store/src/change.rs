@@ -10,7 +10,8 @@ use std::time::Duration;
 use outboxd_core::failure::{Carryover, Wait};
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{
-    ERROR_BYTES_MAX, KeyPause, KeyPauseCause, LeaseId, MessageId, Order, Settlement, State, Transition, safe_text,
+    ERROR_BYTES_MAX, KeyPause, KeyPauseCause, LeaseId, MessageId, Order, Settlement, State,
+    Transition, safe_text,
 };
 use serde::Serialize;
 
@@ -22,8 +23,8 @@ use crate::{HistoryEntry, OnDelivered, StoreError};
 /// The most bytes of a handler's log in a history entry.
 const HISTORY_LOG_BYTES_MAX: usize = 2200;
 
-/// The longest error in a history entry. A row with 20 entries stays under 80 KiB, even if every byte of its errors is
-/// escaped.
+/// The longest error in a history entry. A row with 20 entries stays under 80 KiB, even if every
+/// byte of its errors is escaped.
 const HISTORY_ERROR_BYTES_MAX: usize = 1024;
 const HISTORY_RESPONSE_BYTES_MAX: usize = 256;
 const HISTORY_DIGEST_BYTES_MAX: usize = 100;
@@ -59,7 +60,8 @@ pub(crate) struct Change {
     pub(crate) entry: NewHistoryEntry,
     /// Whether the key's next message may start.
     pub(crate) frees_key: bool,
-    /// Whether the topic is ordered. The next message then gets the slot immediately, unless the key is paused.
+    /// Whether the topic is ordered. The next message then gets the slot immediately, unless the
+    /// key is paused.
     pub(crate) is_ordered: bool,
     /// How long the key is paused.
     pub(crate) pause_ms: i64,
@@ -107,9 +109,13 @@ impl Change {
     fn new(settlement: &Settlement, on_delivered: OnDelivered, notes: &Notes) -> Self {
         let transition = &settlement.transition;
         let (state, after) = match transition {
-            Transition::Delivered if on_delivered == OnDelivered::Delete => (DELETED, Duration::ZERO),
+            Transition::Delivered if on_delivered == OnDelivered::Delete => {
+                (DELETED, Duration::ZERO)
+            }
             Transition::Delivered => ("delivered", Duration::ZERO),
-            Transition::Pending { after, .. } | Transition::Released { after, .. } => ("pending", *after),
+            Transition::Pending { after, .. } | Transition::Released { after, .. } => {
+                ("pending", *after)
+            }
             Transition::Dead { .. } => ("dead", Duration::ZERO),
         };
         let reason_and_error = transition.cause();
@@ -121,10 +127,12 @@ impl Change {
         // Decide what happens to the key. After a failed call, a message may wait a long time. If
         // its key has a concurrency limit instead of a strict order, it frees its slot, so that the
         // key's other messages don't wait with it.
-        let waits_after_failed_call =
-            wait.is_some() && reason_and_error.is_some_and(|(reason, _)| !NOT_CALLED_REASONS.contains(&reason));
-        let has_limited_key = settlement.has_key && matches!(settlement.order, Order::Limited { .. });
-        let frees_key = settlement.order.frees_key(transition) || (waits_after_failed_call && has_limited_key);
+        let waits_after_failed_call = wait.is_some()
+            && reason_and_error.is_some_and(|(reason, _)| !NOT_CALLED_REASONS.contains(&reason));
+        let has_limited_key =
+            settlement.has_key && matches!(settlement.order, Order::Limited { .. });
+        let frees_key =
+            settlement.order.frees_key(transition) || (waits_after_failed_call && has_limited_key);
         // `throttled` counts the message's calls that were throttled and used no attempt.
         let is_throttled = waits_after_failed_call && carryover.throttled > 0;
         // The key gets the pause that the core has decided (`rest`). The exception is a released
@@ -135,11 +143,15 @@ impl Change {
             _ => settlement.rest.clone(),
         };
 
-        // Prepare the history entry. Its `clues` are the details that help to find a failure's cause.
+        // Prepare the history entry. Its `clues` are the details that help to find a failure's
+        // cause.
         let record = &settlement.record;
         let clues = record.clues.as_deref().cloned().unwrap_or_default();
         let truncate_to = |text: &str, bytes_max| safe_text(text, bytes_max);
-        let response = record.response_excerpt.as_deref().map(|text| truncate_to(text, HISTORY_RESPONSE_BYTES_MAX));
+        let response = record
+            .response_excerpt
+            .as_deref()
+            .map(|text| truncate_to(text, HISTORY_RESPONSE_BYTES_MAX));
         let mut transcript = note.map(|note| note.transcript.clone()).unwrap_or_default();
         // Leave out what the entry has in its own fields, and then shrink the rest to the limit.
         transcript.compact(record.http_status, response.as_deref());
@@ -161,18 +173,24 @@ impl Change {
                 took_ms: milliseconds(record.took) as u64,
                 result: transition.result(),
                 reason: reason_and_error.map(|(reason, _)| reason.as_str()),
-                error: reason_and_error.map(|(_, error)| truncate_to(error, HISTORY_ERROR_BYTES_MAX)),
+                error: reason_and_error
+                    .map(|(_, error)| truncate_to(error, HISTORY_ERROR_BYTES_MAX)),
                 http_status: record.http_status,
                 response,
                 transcript,
-                digest: record.digest.as_deref().map(|text| truncate_to(text, HISTORY_DIGEST_BYTES_MAX)),
+                digest: record
+                    .digest
+                    .as_deref()
+                    .map(|text| truncate_to(text, HISTORY_DIGEST_BYTES_MAX)),
                 request: clues.request,
                 unanswered: clues.unanswered,
                 trace_id: clues.trace_id,
                 copies: settlement.routed_copies(),
                 wait,
                 carryover,
-                log: note.and_then(|note| note.log.as_deref()).map(|log| truncate_to(log, HISTORY_LOG_BYTES_MAX)),
+                log: note
+                    .and_then(|note| note.log.as_deref())
+                    .map(|log| truncate_to(log, HISTORY_LOG_BYTES_MAX)),
             },
         }
     }
@@ -219,35 +237,57 @@ impl Change {
         self.frees_key || self.pause_ms > 0 || self.key_failures.is_some()
     }
 
-    /// Converts settlements, sorted by ID so that all statements lock rows in the same order. Fails on a release.
+    /// Converts settlements, sorted by ID so that all statements lock rows in the same order. Fails
+    /// on a release.
     pub(crate) fn for_settle(
         settlements: &[Settlement],
         on_delivered: OnDelivered,
         notes: &Notes,
     ) -> Result<Vec<Self>, StoreError> {
-        if settlements.iter().any(|settlement| matches!(settlement.transition, Transition::Released { .. })) {
-            return Err(StoreError::Broken("a release was handed to settle; this is a bug in outboxd".into()));
+        if settlements
+            .iter()
+            .any(|settlement| matches!(settlement.transition, Transition::Released { .. }))
+        {
+            return Err(StoreError::Broken(
+                "a release was handed to settle; this is a bug in outboxd".into(),
+            ));
         }
         Ok(Self::sorted_by_id(settlements, on_delivered, notes))
     }
 
     /// Converts releases, sorted by ID. Fails on any other transition.
-    pub(crate) fn for_release(released: &[Settlement], notes: &Notes) -> Result<Vec<Self>, StoreError> {
-        if released.iter().any(|settlement| !matches!(settlement.transition, Transition::Released { .. })) {
-            return Err(StoreError::Broken("a settle was handed to release; this is a bug in outboxd".into()));
+    pub(crate) fn for_release(
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<Self>, StoreError> {
+        if released
+            .iter()
+            .any(|settlement| !matches!(settlement.transition, Transition::Released { .. }))
+        {
+            return Err(StoreError::Broken(
+                "a settle was handed to release; this is a bug in outboxd".into(),
+            ));
         }
         Ok(Self::sorted_by_id(released, OnDelivered::Keep, notes))
     }
 
-    /// Converts and sorts the settlements. If their transcripts are too large for one statement, each
-    /// gets an equal share of its limit.
-    fn sorted_by_id(settlements: &[Settlement], on_delivered: OnDelivered, notes: &Notes) -> Vec<Self> {
-        let mut changes: Vec<_> =
-            settlements.iter().map(|settlement| Change::new(settlement, on_delivered, notes)).collect();
+    /// Converts and sorts the settlements. If their transcripts are too large for one statement,
+    /// each gets an equal share of its limit.
+    fn sorted_by_id(
+        settlements: &[Settlement],
+        on_delivered: OnDelivered,
+        notes: &Notes,
+    ) -> Vec<Self> {
+        let mut changes: Vec<_> = settlements
+            .iter()
+            .map(|settlement| Change::new(settlement, on_delivered, notes))
+            .collect();
         changes.sort_by_cached_key(|change| change.id);
-        let transcript_bytes = changes.iter().map(|change| change.entry.transcript.bytes()).sum::<usize>();
+        let transcript_bytes =
+            changes.iter().map(|change| change.entry.transcript.bytes()).sum::<usize>();
         if transcript_bytes > STATEMENT_TRANSCRIPT_BYTES_MAX {
-            let share = (STATEMENT_TRANSCRIPT_BYTES_MAX / changes.len()).max(MINIMAL_TRANSCRIPT_BYTES_MAX);
+            let share =
+                (STATEMENT_TRANSCRIPT_BYTES_MAX / changes.len()).max(MINIMAL_TRANSCRIPT_BYTES_MAX);
             changes.iter_mut().for_each(|change| change.entry.transcript.fit(share));
         }
         changes
@@ -257,7 +297,9 @@ impl Change {
 fn transcript_bytes_max(settlement: &Settlement) -> usize {
     match settlement.transition {
         Transition::Released { .. } => RETRY_TRANSCRIPT_BYTES_MAX,
-        Transition::Pending { .. } if settlement.record.attempt.0 > DETAILED_RETRIES => RETRY_TRANSCRIPT_BYTES_MAX,
+        Transition::Pending { .. } if settlement.record.attempt.0 > DETAILED_RETRIES => {
+            RETRY_TRANSCRIPT_BYTES_MAX
+        }
         _ => TRANSCRIPT_BYTES_MAX,
     }
 }
@@ -276,11 +318,14 @@ fn escape_non_ascii(text: &str, chars_max: usize) -> String {
     escaped
 }
 
-/// Returns whether a settlement just deletes its message, without pausing its key or counting a failure.
+/// Returns whether a settlement just deletes its message, without pausing its key or counting a
+/// failure.
 pub(crate) fn only_deletes(settlement: &Settlement, on_delivered: OnDelivered) -> bool {
     let KeyPause { time, failures, .. } = &settlement.rest;
     let needs_no_key_update = time.is_zero() && failures.unwrap_or(0) == 0;
-    settlement.transition == Transition::Delivered && on_delivered == OnDelivered::Delete && needs_no_key_update
+    settlement.transition == Transition::Delivered
+        && on_delivered == OnDelivered::Delete
+        && needs_no_key_update
 }
 
 impl NewHistoryEntry {

@@ -85,11 +85,22 @@ pub(crate) trait ClaimOperations: Sync {
     ///
     /// It reads the keys of the due messages that `pick` allows, and the keys with a free slot. The
     /// free keys are read from [`ClaimState::bounds_of`] onwards, not from `starts`.
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError>;
+    async fn arrange(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        starts: &Starts,
+    ) -> Result<u64, StoreError>;
 
     /// Returns the position at which the window described by `edge` starts, or `None` if too few
     /// messages are due.
-    async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError>;
+    async fn window_start(
+        &self,
+        topic: &str,
+        start: Position,
+        edge: Edge,
+    ) -> Result<Option<Position>, StoreError>;
 
     fn state(&self) -> &ClaimState;
 }
@@ -106,25 +117,32 @@ pub(crate) async fn claim(
     let state = store.state();
     let starts = state.bounds_of(lanes);
     // A lookahead is for lanes with keys, and not for a claim that takes only first attempts.
-    let lookahead_lanes: Vec<&Lane> =
-        if terms.only_first() { Vec::new() } else { lanes.iter().filter(|lane| has_key_limits(lane)).collect() };
+    let lookahead_lanes: Vec<&Lane> = if terms.only_first() {
+        Vec::new()
+    } else {
+        lanes.iter().filter(|lane| has_key_limits(lane)).collect()
+    };
 
     // 1. From time to time, first read one lane beyond its oldest window.
     let first_lane = state.lookahead.lock().next_lane(&lookahead_lanes);
     let (mut claims, _may_find_more) = match first_lane {
-        Some(lane) => claim_ahead(store, lane, terms, ArrangeMode::Busy, starts.of(&lane.topic)).await,
+        Some(lane) => {
+            claim_ahead(store, lane, terms, ArrangeMode::Busy, starts.of(&lane.topic)).await
+        }
         None => (Vec::new(), false),
     };
 
-    // 2. Fill the lanes from their oldest windows. If keys changed there, another claim may find more.
-    let keys_changed = match claim_oldest(store, &unfilled_lanes(lanes, &claims), terms, &starts).await {
-        Ok((oldest, keys_changed)) => {
-            claims.extend(oldest);
-            keys_changed
-        }
-        Err(error) if claims.is_empty() => return Err(error),
-        Err(_) => false,
-    };
+    // 2. Fill the lanes from their oldest windows. If keys changed there, another claim may find
+    //    more.
+    let keys_changed =
+        match claim_oldest(store, &unfilled_lanes(lanes, &claims), terms, &starts).await {
+            Ok((oldest, keys_changed)) => {
+                claims.extend(oldest);
+                keys_changed
+            }
+            Err(error) if claims.is_empty() => return Err(error),
+            Err(_) => false,
+        };
     let counts = count_by_topic(&claims);
     let claimed_in = |lane: &Lane| counts.get(&lane.topic).copied().unwrap_or(0);
 
@@ -139,7 +157,8 @@ pub(crate) async fn claim(
         lookahead.is_idle = claims.is_empty();
     }
 
-    // 4. If a lane has idle slots but yielded nothing, and no key changed, then nothing in its oldest
+    // 4. If a lane has idle slots but yielded nothing, and no key changed, then nothing in its
+    //    oldest
     // window can start. So look further back.
     let mut more = keys_changed;
     for lane in lookahead_lanes {
@@ -191,7 +210,8 @@ async fn claim_oldest(
     // While the relay is saturated, a retry that gets a slot might not start for a long time. So if
     // a key has one slot left over, a first attempt gets it. `Pick::OLDEST` would favor a retry.
     let prefers_first_attempts = mode == ArrangeMode::Busy && terms.pick == Pick::OLDEST;
-    let pick = if prefers_first_attempts { Pick::Any { favors_retries: false } } else { terms.pick };
+    let pick =
+        if prefers_first_attempts { Pick::Any { favors_retries: false } } else { terms.pick };
     let keys_changed = match store.arrange(&to_arrange, mode, pick, starts).await {
         Ok(count) => count > 0,
         Err(error) if claims.is_empty() => return Err(error),
@@ -215,20 +235,26 @@ async fn claim_oldest(
 
 /// Chooses whose keys to arrange after `claims` were leased, and how. Also counts the claim towards
 /// [`ARRANGE_EVERY`].
-fn choose_lanes_to_arrange(state: &ClaimState, lanes: &[Lane], claims: &[ClaimedMessage]) -> (Vec<Lane>, ArrangeMode) {
+fn choose_lanes_to_arrange(
+    state: &ClaimState,
+    lanes: &[Lane],
+    claims: &[ClaimedMessage],
+) -> (Vec<Lane>, ArrangeMode) {
     let counts = count_by_topic(claims);
     let claimed_in = |lane: &Lane| counts.get(&lane.topic).copied().unwrap_or(0);
     let is_unfilled = |lane: &Lane| claimed_in(lane) < lane.slots;
     // A lane is *idle* if it yielded fewer messages than could start at once, and otherwise *busy*.
     // If any lanes are idle, only those are arranged.
     let keyed_lanes = lanes.iter().filter(|lane| has_key_limits(lane));
-    let (idle, mut busy): (Vec<Lane>, Vec<Lane>) = keyed_lanes.cloned().partition(|lane| claimed_in(lane) < lane.idle);
+    let (idle, mut busy): (Vec<Lane>, Vec<Lane>) =
+        keyed_lanes.cloned().partition(|lane| claimed_in(lane) < lane.idle);
     if !idle.is_empty() {
         return (idle, ArrangeMode::Idle);
     }
     // Busy lanes are arranged if new keys may be waiting for a slot.
     let expects_new_keys = state.found_new_keys.load(Relaxed) && busy.iter().any(is_unfilled);
-    let ordered_lane_yielded_nothing = busy.iter().any(|lane| is_ordered_and_busy(lane) && claimed_in(lane) == 0);
+    let ordered_lane_yielded_nothing =
+        busy.iter().any(|lane| is_ordered_and_busy(lane) && claimed_in(lane) == 0);
     if expects_new_keys || ordered_lane_yielded_nothing {
         return (busy, ArrangeMode::Busy);
     }
@@ -246,7 +272,11 @@ fn unfilled_lanes(lanes: &[Lane], claims: &[ClaimedMessage]) -> Vec<Lane> {
     let counts = count_by_topic(claims);
     let unfilled = lanes.iter().map(|lane| {
         let claimed = counts.get(&lane.topic).copied().unwrap_or(0);
-        Lane { slots: lane.slots.saturating_sub(claimed), idle: lane.idle.saturating_sub(claimed), ..lane.clone() }
+        Lane {
+            slots: lane.slots.saturating_sub(claimed),
+            idle: lane.idle.saturating_sub(claimed),
+            ..lane.clone()
+        }
     });
     unfilled.filter(|lane| lane.slots > 0).collect()
 }
@@ -271,7 +301,8 @@ fn has_key_limits(lane: &Lane) -> bool {
     lane.order != Order::None && lane.slots > 0
 }
 
-/// Splits the non-empty lanes into those without and those with per-key limits. Each kind has its own statement.
+/// Splits the non-empty lanes into those without and those with per-key limits. Each kind has its
+/// own statement.
 pub(crate) fn split_by_key_limits(lanes: &[Lane]) -> (Vec<Lane>, Vec<Lane>) {
     lanes.iter().filter(|lane| lane.slots > 0).cloned().partition(|lane| lane.order == Order::None)
 }

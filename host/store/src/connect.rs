@@ -52,7 +52,12 @@ impl Store {
     }
 
     pub(crate) fn from_backend<S: OutboxStore + OutboxAdmin + 'static>(store: Arc<S>) -> Self {
-        Store { outbox: store.clone(), admin: store, addresses: Arc::new([]), seen_addresses: SeenAddresses::default() }
+        Store {
+            outbox: store.clone(),
+            admin: store,
+            addresses: Arc::new([]),
+            seen_addresses: SeenAddresses::default(),
+        }
     }
 }
 
@@ -66,12 +71,17 @@ pub(crate) async fn addresses(options: &StoreOptions) -> Result<Arc<[SocketAddr]
     Ok(addresses.into())
 }
 
-/// Connects once, as a relay does, and returns a URL of the server that it chose, for use with sqlx.
+/// Connects once, as a relay does, and returns a URL of the server that it chose, for use with
+/// sqlx.
 pub async fn primary_url(options: &StoreOptions) -> Result<String, StoreError> {
     const TIMEOUT: Duration = Duration::from_secs(60);
     match kind(&options.url)? {
-        DatabaseKind::Postgres => Ok(with_timeout(TIMEOUT, postgres::connector(options)?.find_primary()).await?.url),
-        DatabaseKind::MySql => Ok(with_timeout(TIMEOUT, mysql::connector(options)?.find_primary()).await?.url),
+        DatabaseKind::Postgres => {
+            Ok(with_timeout(TIMEOUT, postgres::connector(options)?.find_primary()).await?.url)
+        }
+        DatabaseKind::MySql => {
+            Ok(with_timeout(TIMEOUT, mysql::connector(options)?.find_primary()).await?.url)
+        }
         DatabaseKind::Sqlite => Ok(options.url.clone()),
     }
 }

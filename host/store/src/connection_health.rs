@@ -129,10 +129,10 @@ mod tests {
         health.mark_broken(start + SECOND);
 
         assert!(!health.is_usable(at(start), start + 3 * SECOND));
-        assert!(
-            health
-                .is_usable(ConnectionTimes { opened_at: start, responded_at: start + 2 * SECOND }, start + 3 * SECOND)
-        );
+        assert!(health.is_usable(
+            ConnectionTimes { opened_at: start, responded_at: start + 2 * SECOND },
+            start + 3 * SECOND
+        ));
     }
 
     #[test]
@@ -144,7 +144,10 @@ mod tests {
         let old = ConnectionTimes { opened_at: start, responded_at: retry };
 
         assert!(!health.starts_rotation(due - SECOND));
-        assert!(health.starts_rotation(due) && !health.starts_rotation(due), "one rotation at a time");
+        assert!(
+            health.starts_rotation(due) && !health.starts_rotation(due),
+            "one rotation at a time"
+        );
         assert!(health.rotation_failed(due));
         assert!(health.is_usable(old, retry));
         assert!(!health.starts_rotation(retry - SECOND) && health.starts_rotation(retry));

@@ -23,7 +23,8 @@ use crate::servers::pool::Borrower;
 pub(crate) const SETTLE_LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Opens a connection and sets up its session.
-pub(crate) type Opener<C> = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<C, StoreError>> + Send>> + Send + Sync>;
+pub(crate) type Opener<C> =
+    Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<C, StoreError>> + Send>> + Send + Sync>;
 
 /// What the pools need from a connection to any database.
 #[async_trait]
@@ -87,7 +88,13 @@ impl<C: DatabaseConnection> Connections<C> {
         client_timeout: Duration,
     ) -> Self {
         let permits = Semaphore::new(connections_max.max(1));
-        Connections::Own(Arc::new(Pool { open, idle: Mutex::default(), health, permits, client_timeout }))
+        Connections::Own(Arc::new(Pool {
+            open,
+            idle: Mutex::default(),
+            health,
+            permits,
+            client_timeout,
+        }))
     }
 
     /// Closes the idle connections.
@@ -211,14 +218,21 @@ pub(crate) async fn rotate<C: DatabaseConnection>(
         Err(error) => {
             let is_first_failure = health.rotation_failed(Instant::now());
             if is_first_failure {
-                warn!("cannot open a new connection to the database: {}; the open ones stay in use", error.reason());
+                warn!(
+                    "cannot open a new connection to the database: {}; the open ones stay in use",
+                    error.reason()
+                );
             }
         }
     }
 }
 
 /// Closes a connection whose statement failed.
-pub(crate) fn close_after_error<C: DatabaseConnection>(health: &ConnectionHealth, connection: C, error: &sqlx::Error) {
+pub(crate) fn close_after_error<C: DatabaseConnection>(
+    health: &ConnectionHealth,
+    connection: C,
+    error: &sqlx::Error,
+) {
     if affects_other_connections(error) {
         health.mark_broken(Instant::now());
     }
@@ -244,7 +258,9 @@ fn affects_other_connections(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Database(response) => {
             is_read_only(response.as_ref())
-                || response.code().is_some_and(|code| code.starts_with("08") || code.starts_with("57P"))
+                || response
+                    .code()
+                    .is_some_and(|code| code.starts_with("08") || code.starts_with("57P"))
         }
         _ => true,
     }

@@ -1,7 +1,8 @@
 //! Opens a connection to the primary of PostgreSQL or MySQL.
 //!
-//! Nothing is cached between two connections: each reads the URL, the password file and the certificates again and looks the
-//! host name up again. That is how a running relay follows a failover or a rotation of credentials.
+//! Nothing is cached between two connections: each reads the URL, the password file and the
+//! certificates again and looks the host name up again. That is how a running relay follows a
+//! failover or a rotation of credentials.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
@@ -64,8 +65,11 @@ pub(crate) struct Opened<C: Connection> {
 }
 
 /// Adds credentials to a server just before a connection to it is opened.
-pub(crate) type Authorize<C> =
-    Box<dyn Fn(Server<C>) -> Pin<Box<dyn Future<Output = Result<Server<C>, StoreError>> + Send>> + Send + Sync>;
+pub(crate) type Authorize<C> = Box<
+    dyn Fn(Server<C>) -> Pin<Box<dyn Future<Output = Result<Server<C>, StoreError>> + Send>>
+        + Send
+        + Sync,
+>;
 
 /// Opens connections for one database URL. The caller must apply a timeout.
 pub(crate) struct Connector<C: Connection> {
@@ -88,7 +92,12 @@ impl<C: Driver> Connector<C> {
         C::servers(url)?;
         let url = url.to_owned();
         let read_url = reader.cloned().unwrap_or_else(|| Arc::new(move || url.clone()));
-        Ok(Arc::new(Connector { read_url, primary: Mutex::default(), seen: seen.clone(), authorize }))
+        Ok(Arc::new(Connector {
+            read_url,
+            primary: Mutex::default(),
+            seen: seen.clone(),
+            authorize,
+        }))
     }
 
     pub(crate) async fn open(&self) -> Result<Opened<C>, StoreError> {
@@ -110,13 +119,16 @@ impl<C: Driver> Connector<C> {
         adjust: &(dyn Fn(C::Options) -> C::Options + Sync),
     ) -> Result<Opened<C>, StoreError> {
         let read_url = self.read_url.clone();
-        let mut servers = spawn_blocking(move || C::servers(&read_url())).await.map_err(StoreError::aborted)??;
+        let mut servers = spawn_blocking(move || C::servers(&read_url()))
+            .await
+            .map_err(StoreError::aborted)??;
         if let Some(authorize) = &self.authorize {
             for server in std::mem::take(&mut servers) {
                 servers.push(authorize(server).await?);
             }
         }
-        let servers = servers.into_iter().map(|server| Server { options: adjust(server.options), ..server });
+        let servers =
+            servers.into_iter().map(|server| Server { options: adjust(server.options), ..server });
         let mut servers: VecDeque<Server<C>> = servers.collect();
 
         // A single host may have several addresses, and each then counts as a server.
@@ -150,7 +162,9 @@ impl<C: Driver> Connector<C> {
             // host.
             Err(_) => {
                 let seen = self.seen.clone();
-                tokio::spawn(async move { seen.add(lookup_host((host, port)).await.into_iter().flatten()) });
+                tokio::spawn(async move {
+                    seen.add(lookup_host((host, port)).await.into_iter().flatten())
+                });
             }
         }
     }
@@ -159,8 +173,11 @@ impl<C: Driver> Connector<C> {
     pub(crate) async fn addresses(&self) -> Result<Vec<SocketAddr>, StoreError> {
         const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
         let mut addresses = Vec::new();
-        for (host, port) in C::servers(&(self.read_url)())?.into_iter().filter_map(|server| server.host) {
-            let found = timeout(LOOKUP_TIMEOUT, lookup_host((host.trim_matches(['[', ']']), port))).await;
+        for (host, port) in
+            C::servers(&(self.read_url)())?.into_iter().filter_map(|server| server.host)
+        {
+            let found =
+                timeout(LOOKUP_TIMEOUT, lookup_host((host.trim_matches(['[', ']']), port))).await;
             if let Ok(Ok(found)) = found {
                 addresses.extend(found);
             }
@@ -190,10 +207,15 @@ fn take_if_single<T>(all: &mut VecDeque<T>) -> Option<T> {
 /// Returns one server for each address of the host, so that they can be tried in parallel. The
 /// driver would wait minutes for an unresponsive address before it tried the next.
 async fn split_by_address<C: Driver>(server: Server<C>) -> Result<VecDeque<Server<C>>, StoreError> {
-    let is_name = |(host, _): &(String, u16)| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
-    let Some((name, port)) = server.host.clone().filter(is_name) else { return Ok([server].into()) };
-    let unresolved = |error| StoreError::Unavailable(format!("cannot resolve host {name:?}: {error}"));
-    let addresses: Vec<SocketAddr> = lookup_host((name.as_str(), port)).await.map_err(unresolved)?.collect();
+    let is_name =
+        |(host, _): &(String, u16)| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
+    let Some((name, port)) = server.host.clone().filter(is_name) else {
+        return Ok([server].into());
+    };
+    let unresolved =
+        |error| StoreError::Unavailable(format!("cannot resolve host {name:?}: {error}"));
+    let addresses: Vec<SocketAddr> =
+        lookup_host((name.as_str(), port)).await.map_err(unresolved)?.collect();
     let is_ambiguous = addresses.len() > 1;
     let server_at = |address: SocketAddr| Server {
         url: if is_ambiguous { C::url_at(&server, address.ip()) } else { server.url.clone() },
@@ -205,7 +227,9 @@ async fn split_by_address<C: Driver>(server: Server<C>) -> Result<VecDeque<Serve
 
 /// Connects to the first server that accepts writes. If none does, it returns a read-only one,
 /// which is enough for commands that only read.
-async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Opened<C>, StoreError> {
+async fn open_writable<C: Driver>(
+    mut servers: VecDeque<Server<C>>,
+) -> Result<Opened<C>, StoreError> {
     let mut attempts = JoinSet::new();
     let mut read_only: Option<Opened<C>> = None;
     let mut errors = Vec::new();
@@ -236,21 +260,29 @@ async fn open_writable<C: Driver>(mut servers: VecDeque<Server<C>>) -> Result<Op
     }
     // A server that rejected the credentials or is full may be the primary, so its error is more
     // useful than "read-only".
-    let rejection =
-        errors.iter().position(|error| matches!(error, StoreError::Broken(_)) || is_too_many_connections(error));
+    let rejection = errors
+        .iter()
+        .position(|error| matches!(error, StoreError::Broken(_)) || is_too_many_connections(error));
     match (rejection, read_only) {
         (Some(index), _) => Err(errors.swap_remove(index)),
         (None, Some(opened)) => Ok(opened),
         (None, None) => {
             let reasons: Vec<&str> = errors.iter().map(StoreError::reason).collect();
-            Err(StoreError::Unavailable(format!("no server can be reached: {}", reasons.join("; "))))
+            Err(StoreError::Unavailable(format!(
+                "no server can be reached: {}",
+                reasons.join("; ")
+            )))
         }
     }
 }
 
 /// Connects to one of several servers, and also returns whether it accepts writes.
 async fn open_and_check<C: Driver>(server: Server<C>) -> Result<(Opened<C>, bool), StoreError> {
-    let prefix = server.host.as_ref().map(|(host, port)| format!("{host} port {port}: ")).unwrap_or_default();
+    let prefix = server
+        .host
+        .as_ref()
+        .map(|(host, port)| format!("{host} port {port}: "))
+        .unwrap_or_default();
     let mut opened = open_one(server).await.map_err(|error| match error {
         StoreError::Unavailable(reason) => StoreError::Unavailable(prefix + &reason),
         error => error,
@@ -264,7 +296,8 @@ fn is_too_many_connections(error: &StoreError) -> bool {
     ["(53300)", "(1040)"].iter().any(|code| error.reason().ends_with(code))
 }
 
-/// Connects to one server. Like libpq, it continues without TLS if the URL only prefers TLS and no handshake is possible.
+/// Connects to one server. Like libpq, it continues without TLS if the URL only prefers TLS and no
+/// handshake is possible.
 async fn open_one<C: Driver>(server: Server<C>) -> Result<Opened<C>, StoreError> {
     let error = match server.options.connect().await {
         Ok(connection) => return Ok(Opened { connection, server }),

@@ -65,7 +65,8 @@ pub enum Waiting {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WaitingPage {
     pub messages: Vec<DelayedMessage>,
-    /// Where the next page starts, unless this is the last. A page reads a bounded number of rows, and so may be empty.
+    /// Where the next page starts, unless this is the last. A page reads a bounded number of rows,
+    /// and so may be empty.
     pub next: Option<Position>,
 }
 
@@ -75,28 +76,30 @@ pub struct WaitingPage {
 /// No method has a default, or a wrapper could turn a feature off by leaving it out.
 #[async_trait]
 pub trait DeliveryStore: Send + Sync {
-    /// Finds the topics that are due and not paused, and the time until the next one is. Costs one index probe per
-    /// topic, not per row.
+    /// Finds the topics that are due and not paused, and the time until the next one is. Costs one
+    /// index probe per topic, not per row.
     async fn due_topics(&self) -> Result<Due, StoreError>;
 
-    /// Leases due messages, oldest due first. Each lane names a topic, and has the number of messages to take from it in
-    /// `slots`. It skips paused topics, and messages that would have more than `terms.lapses_max` lease expiries. In
-    /// topics that are ordered or limited by key, a message must have one of its key's slots.
+    /// Leases due messages, oldest due first. Each lane names a topic, and has the number of
+    /// messages to take from it in `slots`. It skips paused topics, and messages that would have
+    /// more than `terms.lapses_max` lease expiries. In topics that are ordered or limited by key, a
+    /// message must have one of its key's slots.
     ///
-    /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The lease lasts for
-    /// `terms.lease` on the database's clock.
+    /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The
+    /// lease lasts for `terms.lease` on the database's clock.
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError>;
 
-    /// Extends leases to `lease` from now. Returns the statuses in the order of `held`, which must not repeat a
-    /// message. `Lost` means that another relay may hold the message, so stop the call and don't settle.
+    /// Extends leases to `lease` from now. Returns the statuses in the order of `held`, which must
+    /// not repeat a message. `Lost` means that another relay may hold the message, so stop the call
+    /// and don't settle.
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError>;
 
-    /// Writes the transitions whose lease is still held, and reports the others as `Lost`. `settlements` must not repeat a
-    /// message or contain `Released`. In an ordered topic, a freed slot passes to the key's next message immediately, unless the
-    /// key is paused.
+    /// Writes the transitions whose lease is still held, and reports the others as `Lost`.
+    /// `settlements` must not repeat a message or contain `Released`. In an ordered topic, a freed
+    /// slot passes to the key's next message immediately, unless the key is paused.
     ///
-    /// The same transaction publishes the follow-ups of delivered messages in order, and deletes their checkpoints. A
-    /// permanent error of the follow-ups is `Refused`.
+    /// The same transaction publishes the follow-ups of delivered messages in order, and deletes
+    /// their checkpoints. A permanent error of the follow-ups is `Refused`.
     ///
     /// With `successors`, it also claims the messages to which ordered keys' slots have just
     /// passed. If the database rejects one of them, the settle is `Refused` and must be repeated
@@ -112,21 +115,29 @@ pub trait DeliveryStore: Send + Sync {
     /// those whose lease has expired. Returns the number of messages.
     async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError>;
 
-    /// Makes messages due again after their delay, without counting the attempt or resetting lease expiries. Returns
-    /// the statuses in the order of `released`, which must not repeat a message and may only contain `Released`.
-    /// In a topic that is limited by key, one that failed and has a [`Wait`] frees its slot.
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
+    /// Makes messages due again after their delay, without counting the attempt or resetting lease
+    /// expiries. Returns the statuses in the order of `released`, which must not repeat a message
+    /// and may only contain `Released`. In a topic that is limited by key, one that failed and has
+    /// a [`Wait`] frees its slot.
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError>;
 
     /// Writes a message's checkpoint if its lease is still held, as durably as a settle.
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError>;
 
-    /// Reads a message's checkpoint, and whether its lease is still held. There is no checkpoint if the lease is lost.
+    /// Reads a message's checkpoint, and whether its lease is still held. There is no checkpoint if
+    /// the lease is lost.
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError>;
 
-    /// Returns the `grant` statement that this role needs to publish follow-ups, or `None` if it has the privilege.
+    /// Returns the `grant` statement that this role needs to publish follow-ups, or `None` if it
+    /// has the privilege.
     async fn missing_insert(&self) -> Result<Option<String>, StoreError>;
 
-    /// Returns those of the messages that a producer has cancelled or replaced since they were claimed.
+    /// Returns those of the messages that a producer has cancelled or replaced since they were
+    /// claimed.
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError>;
 
     /// The outbox's customer endpoints. Every database has them.
@@ -138,7 +149,11 @@ pub trait DeliveryStore: Send + Sync {
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError>;
 
     /// Reads a page of a topic's pending messages that are not due yet, soonest first.
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError>;
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError>;
 
     /// Makes delayed messages of a topic due now, and returns how many. It skips a message that is
     /// locked, or whose due time has changed since it was read.
@@ -152,8 +167,8 @@ pub trait DeliveryStore: Send + Sync {
     /// send notifications only to a relay that has registered as idle, which it doesn't do for a
     /// wait under 25 ms.
     ///
-    /// This is safe to cancel, because it waits for the listener task and not for the database. A signal that arrives
-    /// between waits is kept for the next one.
+    /// This is safe to cancel, because it waits for the listener task and not for the database. A
+    /// signal that arrives between waits is kept for the next one.
     async fn wait_for_work(&self, at_most: Duration) -> Wake;
 
     /// Returns whether the store polls in the background, so that an idle relay doesn't have to. If

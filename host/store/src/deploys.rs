@@ -50,12 +50,17 @@ pub trait OutboxDeploys: Send + Sync {
     /// are remembered.
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError>;
 
-    /// Returns the plugins that have run in `environment`, or `None` if nothing was ever recorded for any environment.
+    /// Returns the plugins that have run in `environment`, or `None` if nothing was ever recorded
+    /// for any environment.
     async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError>;
 
     /// Records that a plugin has run in `environment`. Without a `plugin`, it only makes
     /// `loaded_plugins` return a list instead of `None`.
-    async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError>;
+    async fn add_loaded_plugin(
+        &self,
+        environment: &str,
+        plugin: Option<&str>,
+    ) -> Result<(), StoreError>;
 
     /// Returns the database's time in milliseconds since the epoch, and the *sightings*: the
     /// records of the subscribers that relays have seen recently.
@@ -66,7 +71,12 @@ pub trait OutboxDeploys: Send + Sync {
 
     /// Checks whether a key of an ordered topic has unfinished messages whose ID is less than
     /// `before`. This keeps the key's order across the rename of a plugin.
-    async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError>;
+    async fn key_backlog(
+        &self,
+        topic: &str,
+        key: &str,
+        before: MessageId,
+    ) -> Result<KeyBacklog, StoreError>;
 
     /// Returns at most `limit` waiting messages that have had no attempt and became due in the last
     /// `within`, oldest first.

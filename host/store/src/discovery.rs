@@ -17,7 +17,11 @@ type OutboxNames = Vec<Option<String>>;
 
 /// Returns the first column of at most `rows_max` rows, as text. The server ends the query after
 /// `options.statement_timeout`.
-pub async fn query_names(options: &StoreOptions, query: &str, rows_max: usize) -> Result<OutboxNames, StoreError> {
+pub async fn query_names(
+    options: &StoreOptions,
+    query: &str,
+    rows_max: usize,
+) -> Result<OutboxNames, StoreError> {
     let query = query.trim_end_matches(|char: char| char == ';' || char.is_whitespace());
     with_timeout(options.client_timeout(), async {
         match connect::kind(&options.url)? {
@@ -38,13 +42,22 @@ fn query_error(error: sqlx::Error) -> StoreError {
     }
 }
 
-async fn query_postgres(options: &StoreOptions, query: &str, rows_max: usize) -> Result<OutboxNames, StoreError> {
+async fn query_postgres(
+    options: &StoreOptions,
+    query: &str,
+    rows_max: usize,
+) -> Result<OutboxNames, StoreError> {
     let mut connection = postgres::connector(options)?.open().await?.connection;
     // Local settings also work behind a pooler.
-    let begin = format!("begin read only; set local statement_timeout = {}", options.statement_timeout.as_millis());
+    let begin = format!(
+        "begin read only; set local statement_timeout = {}",
+        options.statement_timeout.as_millis()
+    );
     sqlx::raw_sql(AssertSqlSafe(begin)).execute(&mut connection).await?;
     // The line break keeps a `--` comment at the query's end from hiding the parenthesis.
-    let query = format!("select left(found.name::text, 200) from ({query}\n) as found (name) limit {rows_max}");
+    let query = format!(
+        "select left(found.name::text, 200) from ({query}\n) as found (name) limit {rows_max}"
+    );
     let names: sqlx::Result<OutboxNames> =
         sqlx::query_scalar(AssertSqlSafe(query)).persistent(false).fetch_all(&mut connection).await;
     let _ = sqlx::raw_sql("rollback").execute(&mut connection).await;
@@ -53,7 +66,11 @@ async fn query_postgres(options: &StoreOptions, query: &str, rows_max: usize) ->
 }
 
 /// The query is not wrapped, so that `show databases` works.
-async fn query_mysql(options: &StoreOptions, query: &str, rows_max: usize) -> Result<OutboxNames, StoreError> {
+async fn query_mysql(
+    options: &StoreOptions,
+    query: &str,
+    rows_max: usize,
+) -> Result<OutboxNames, StoreError> {
     let mut connection = mysql::connector(options)?.open().await?.connection;
     let ms = options.statement_timeout.as_millis();
     // Setting a user variable keeps a proxy from sharing this session with another client. Only
@@ -79,22 +96,37 @@ fn mysql_name(row: &MySqlRow) -> Result<Option<String>, StoreError> {
     let name = row.try_get::<Option<Vec<u8>>, _>(0).map(|name| name.as_deref().map(lossy_string));
     name.or_else(|_| row.try_get::<i64, _>(0).map(|number| Some(number.to_string())))
         .or_else(|_| row.try_get::<u64, _>(0).map(|number| Some(number.to_string())))
-        .map_err(|_| StoreError::Broken("the first column is neither a string nor an integer; cast it to char".into()))
+        .map_err(|_| {
+            StoreError::Broken(
+                "the first column is neither a string nor an integer; cast it to char".into(),
+            )
+        })
 }
 
-async fn query_sqlite(options: &StoreOptions, query: &str, rows_max: usize) -> Result<OutboxNames, StoreError> {
+async fn query_sqlite(
+    options: &StoreOptions,
+    query: &str,
+    rows_max: usize,
+) -> Result<OutboxNames, StoreError> {
     let connect: SqliteConnectOptions = options.url.parse().map_err(StoreError::invalid_url)?;
-    let connect = connect.read_only(true).create_if_missing(false).busy_timeout(Duration::from_secs(2));
-    let mut connection = connect.disable_statement_logging().connect().await.map_err(query_error)?;
-    // Otherwise an endless query would keep the connection's thread busy after its caller has given up.
-    // SQLite calls the handler every 10,000 instructions, and ends the query if it returns false.
+    let connect =
+        connect.read_only(true).create_if_missing(false).busy_timeout(Duration::from_secs(2));
+    let mut connection =
+        connect.disable_statement_logging().connect().await.map_err(query_error)?;
+    // Otherwise an endless query would keep the connection's thread busy after its caller has given
+    // up. SQLite calls the handler every 10,000 instructions, and ends the query if it returns
+    // false.
     let deadline = Instant::now() + options.statement_timeout;
     connection.lock_handle().await?.set_progress_handler(10_000, move || Instant::now() < deadline);
     let rows = sqlx::query(AssertSqlSafe(query.to_owned())).fetch(&mut connection).take(rows_max);
     let rows: sqlx::Result<Vec<sqlx::sqlite::SqliteRow>> = rows.try_collect().await;
     let _ = connection.close().await;
     let rows = rows.map_err(|error| {
-        if Instant::now() < deadline { query_error(error) } else { StoreError::timed_out(options.statement_timeout) }
+        if Instant::now() < deadline {
+            query_error(error)
+        } else {
+            StoreError::timed_out(options.statement_timeout)
+        }
     })?;
     let mut names = OutboxNames::new();
     for row in rows {

@@ -13,7 +13,9 @@ use crate::connect::kind;
 use crate::database::Database;
 use crate::error::GRANTS;
 use crate::objects::Comparison;
-use crate::{Feature, Notify, Privileges, Schema, Store, StoreError, StoreOptions, mysql, postgres, sqlite};
+use crate::{
+    Feature, Notify, Privileges, Schema, Store, StoreError, StoreOptions, mysql, postgres, sqlite,
+};
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -58,7 +60,11 @@ impl Finding {
     /// The warning for a check that could not be made.
     #[doc(hidden)]
     pub fn unknown(check: &'static str, error: &dyn std::fmt::Display) -> Self {
-        Finding::warn(check, format!("could not be checked: {error}"), "fix that, and run doctor again")
+        Finding::warn(
+            check,
+            format!("could not be checked: {error}"),
+            "fix that, and run doctor again",
+        )
     }
 
     pub fn fail(check: &'static str, found: impl Into<String>, advice: impl Into<String>) -> Self {
@@ -69,7 +75,10 @@ impl Finding {
 /// Checks the database and its outbox, without changing anything. A database that is down is
 /// reported as a finding, and only an invalid URL is an error. A session that holds a snapshot for
 /// longer than `snapshot_max` causes a warning.
-pub async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Result<Vec<Finding>, StoreError> {
+pub async fn examine(
+    options: &StoreOptions,
+    snapshot_max: Duration,
+) -> Result<Vec<Finding>, StoreError> {
     examine_for(options, snapshot_max, &[]).await
 }
 
@@ -87,7 +96,9 @@ pub async fn examine_for(
         DatabaseKind::Sqlite => sqlite::examine(options).await,
     };
     // Without a finding about the schema, the database could not be examined that far.
-    let Some(schema_index) = findings.iter().position(|finding| finding.check == "schema") else { return Ok(findings) };
+    let Some(schema_index) = findings.iter().position(|finding| finding.check == "schema") else {
+        return Ok(findings);
+    };
     let is_schema_usable = findings[schema_index].verdict != Verdict::Fail;
     let is_citus_shard = options.shard.is_some();
     // The checks below open the outbox. On SQLite that sets the file's journal mode, and so might
@@ -105,7 +116,8 @@ pub async fn examine_for(
                 shared_findings.push(check_features(schema));
                 shared_findings.extend(check_stable_ids(options).await);
                 let endpoints = check_endpoints(schema, options).await;
-                shared_findings.push(endpoints.unwrap_or_else(|error| Finding::unknown("endpoints", &error)));
+                shared_findings
+                    .push(endpoints.unwrap_or_else(|error| Finding::unknown("endpoints", &error)));
             }
             Err(error) => shared_findings.push(Finding::unknown("features", &error)),
         }
@@ -113,8 +125,11 @@ pub async fn examine_for(
 
     // A relay can deliver without the privileges for the audit log and the charts (`Records`), and
     // for purging replace keys.
-    let optional =
-        if are_features_enabled { &[Feature::Records, Feature::ReplaceKeys][..] } else { &[Feature::Records] };
+    let optional = if are_features_enabled {
+        &[Feature::Records, Feature::ReplaceKeys][..]
+    } else {
+        &[Feature::Records]
+    };
     // On Citus, connect as if the outbox weren't a shard. Otherwise the statements would lock the
     // shard, which needs one of the privileges that are being checked.
     let unsharded = StoreOptions { notify: Notify::PollOnly, shard: None, ..options.clone() };
@@ -139,7 +154,11 @@ pub async fn examine_for(
 
 /// Checks the role's privileges. It needs those for delivery and for the `used` features. If it
 /// lacks only those for `optional` features, that is a warning, because a relay can still deliver.
-async fn check_privileges(database: &impl Database, used: &[Feature], optional: &[Feature]) -> Finding {
+async fn check_privileges(
+    database: &impl Database,
+    used: &[Feature],
+    optional: &[Feature],
+) -> Finding {
     const CHECK: &str = "privileges";
     let mut lacking = Vec::new();
     let mut grants = Vec::new();
@@ -151,7 +170,9 @@ async fn check_privileges(database: &impl Database, used: &[Feature], optional: 
                 grants.push(missing);
             }
             // The check itself was denied, so the role may not even use the table's schema.
-            Err(error) if error.is_missing_privilege() => return Finding::fail(CHECK, error.reason(), GRANTS),
+            Err(error) if error.is_missing_privilege() => {
+                return Finding::fail(CHECK, error.reason(), GRANTS);
+            }
             Err(error) => return Finding::unknown(CHECK, &error),
         }
     }
@@ -172,7 +193,9 @@ async fn check_privileges(database: &impl Database, used: &[Feature], optional: 
 /// failover makes the relay create the copy again.
 async fn check_stable_ids(options: &StoreOptions) -> Option<Finding> {
     const CHECK: &str = "stable IDs";
-    let found = format!("a fan-out copy that a failover repeats gets a new ID; to prevent that, {ENABLE_ADVICE}");
+    let found = format!(
+        "a fan-out copy that a failover repeats gets a new ID; to prevent that, {ENABLE_ADVICE}"
+    );
     match crate::has_stable_ids(options).await {
         Ok(true) => None,
         Ok(false) => Some(Finding::ok(CHECK, found)),
@@ -193,7 +216,11 @@ const ENABLE_ADVICE: &str = "stop all older relays, then run \"outboxd migrate -
 /// Reports whether cancel, replace and binary payloads are enabled. The verdict is OK either way,
 /// because they are optional.
 fn check_features(schema: Schema) -> Finding {
-    let state = if schema.has_features { "on".into() } else { format!("off; to use them, {ENABLE_ADVICE}") };
+    let state = if schema.has_features {
+        "on".into()
+    } else {
+        format!("off; to use them, {ENABLE_ADVICE}")
+    };
     Finding::ok("features", format!("cancel, replace and binary payloads are {state}"))
 }
 
@@ -203,9 +230,12 @@ async fn check_endpoints(schema: Schema, options: &StoreOptions) -> Result<Findi
     if !schema.has_endpoints {
         return Ok(Finding::ok(CHECK, format!("off; to use them, {ENABLE_ADVICE}")));
     }
-    let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
+    let store =
+        Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
     Ok(match store.admin.missing_endpoint_grant().await? {
-        Some(grant) => Finding::ok(CHECK, format!("on; to deliver to them, this role needs: {grant}")),
+        Some(grant) => {
+            Finding::ok(CHECK, format!("on; to deliver to them, this role needs: {grant}"))
+        }
         None => Finding::ok(CHECK, "on"),
     })
 }
@@ -221,10 +251,15 @@ pub(crate) fn comparison_findings(comparison: Result<Comparison, StoreError>) ->
 pub(crate) fn schema(version: Result<crate::Migrated, StoreError>) -> Finding {
     const CHECK: &str = "schema";
     match version {
-        Ok(migrated) if migrated.from == migrated.to => Finding::ok(CHECK, format!("version {}", migrated.to)),
+        Ok(migrated) if migrated.from == migrated.to => {
+            Finding::ok(CHECK, format!("version {}", migrated.to))
+        }
         Ok(migrated) if migrated.from >= crate::schema::VERSION_MIN => Finding::ok(
             CHECK,
-            format!("version {}; some features need version {}, by \"outboxd migrate\"", migrated.from, migrated.to),
+            format!(
+                "version {}; some features need version {}, by \"outboxd migrate\"",
+                migrated.from, migrated.to
+            ),
         ),
         Ok(migrated) => Finding::fail(
             CHECK,
@@ -255,7 +290,11 @@ pub(crate) fn shard_indexes(missing: &[String]) -> Finding {
     let found = format!("missing or invalid: {}", missing.join(", "));
     let advice = "create them as \"outboxd migrate --print\" shows, with \"create index concurrently\" on a busy table";
     let lacks_claim_index = missing.iter().any(|name| name.contains("_due_"));
-    if lacks_claim_index { Finding::fail(CHECK, found, advice) } else { Finding::warn(CHECK, found, advice) }
+    if lacks_claim_index {
+        Finding::fail(CHECK, found, advice)
+    } else {
+        Finding::warn(CHECK, found, advice)
+    }
 }
 
 /// Compares this host's clock with the database's. Relays use only the database's clock, so a
@@ -263,7 +302,9 @@ pub(crate) fn shard_indexes(missing: &[String]) -> Finding {
 pub(crate) fn clock(database_ms: i64, sent_at: SystemTime, received_at: SystemTime) -> Finding {
     const CHECK: &str = "clock";
     const SKEW_MS_MAX: i64 = 2000;
-    let ms = |time: SystemTime| time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    let ms = |time: SystemTime| {
+        time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+    };
     let sent_at = ms(sent_at);
     let received_at = ms(received_at);
     // The database read its clock at some moment between the request and the response, so only a
@@ -309,7 +350,9 @@ mod tests {
         assert_eq!(advice(StoreError::timed_out(Duration::from_secs(5))), "try again");
         let denied = "permission denied for table outbox_versions (42501)";
         assert_eq!(advice(StoreError::Broken(denied.into())), GRANTS);
-        assert!(advice(StoreError::Broken("version 7; use a newer outboxd".into())).contains("newer"));
+        assert!(
+            advice(StoreError::Broken("version 7; use a newer outboxd".into())).contains("newer")
+        );
         let behind = schema(Ok(crate::Migrated { from: 0, to: 1 }));
         assert!(behind.advice.unwrap().starts_with("run \"outboxd migrate\""));
     }

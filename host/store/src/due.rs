@@ -7,12 +7,13 @@ use std::time::Duration;
 pub struct Due {
     /// The due topics, most overdue first. A key with a free slot also makes its topic due.
     pub topics: Vec<DueTopic>,
-    /// The time until another topic is due, because of a retry, a delayed message, a lease expiry or the end of a
-    /// pause.
+    /// The time until another topic is due, because of a retry, a delayed message, a lease expiry
+    /// or the end of a pause.
     pub next: Option<Duration>,
 }
 
-/// Collects topics with the milliseconds for which each has been due. A negative number is the time until it will be.
+/// Collects topics with the milliseconds for which each has been due. A negative number is the time
+/// until it will be.
 impl FromIterator<(i64, String)> for Due {
     fn from_iter<I: IntoIterator<Item = (i64, String)>>(topics: I) -> Self {
         let mut due = Due::default();

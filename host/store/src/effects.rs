@@ -13,7 +13,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use outboxd_core::{Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition, binary};
+use outboxd_core::{
+    Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition, binary,
+};
 
 use crate::delivery::Notes;
 use crate::row::fence;
@@ -53,7 +55,9 @@ impl Effects {
                 match follow_up.clone() {
                     FollowUp::Copy { topic } => {
                         let headers = BTreeMap::from([Lineage::header_of_copies(held.id)]);
-                        effects.copies.push((held, NewCopy { topic, headers, ..NewCopy::default() }));
+                        effects
+                            .copies
+                            .push((held, NewCopy { topic, headers, ..NewCopy::default() }));
                     }
                     FollowUp::EndpointCopy(copy) => {
                         let dedup_scope = copy.dedup_scope();
@@ -102,7 +106,11 @@ pub(crate) struct BinaryGate {
 }
 
 impl BinaryGate {
-    pub(crate) async fn check(&self, effects: &Effects, outbox: &dyn OutboxAdmin) -> Result<(), StoreError> {
+    pub(crate) async fn check(
+        &self,
+        effects: &Effects,
+        outbox: &dyn OutboxAdmin,
+    ) -> Result<(), StoreError> {
         let is_binary = |(_, draft): &(Held, Draft)| draft.content_type().is_some();
         if self.is_open.load(Ordering::Relaxed) || !effects.drafts.iter().any(is_binary) {
             return Ok(());

@@ -13,7 +13,8 @@ pub enum StoreError {
     /// The database is down, busy or slow. The statement may still have been executed. Try again.
     #[error("the database is unavailable: {0}")]
     Unavailable(String),
-    /// Another session kept a lock on a row or on the table for longer than the lock timeout. Nothing was written.
+    /// Another session kept a lock on a row or on the table for longer than the lock timeout.
+    /// Nothing was written.
     #[error("the database is unavailable: {0}")]
     Locked(String),
     /// A constraint, a type or the encoding rejected one of the rows or values. Nothing was
@@ -38,8 +39,8 @@ impl StoreError {
         matches!(self, StoreError::Broken(reason) if reason.ends_with(MISSING_ADVICE))
     }
 
-    /// Whether the outbox is absent, incomplete or too old to deliver from. All those errors end with
-    /// the same advice.
+    /// Whether the outbox is absent, incomplete or too old to deliver from. All those errors end
+    /// with the same advice.
     #[doc(hidden)]
     pub fn needs_migration(&self) -> bool {
         matches!(self, StoreError::Broken(reason) if reason.ends_with("run \"outboxd migrate\""))
@@ -50,14 +51,18 @@ impl StoreError {
         ["(42501)", "(1142)", "(1143)"].iter().any(|code| self.reason().ends_with(code))
     }
 
-    /// Whether the server ended the statement at its timeout, by the codes of PostgreSQL, MariaDB and MySQL.
+    /// Whether the server ended the statement at its timeout, by the codes of PostgreSQL, MariaDB
+    /// and MySQL.
     pub(crate) fn is_statement_timeout(&self) -> bool {
         ["(57014)", "(1969)", "(3024)"].iter().any(|code| self.reason().ends_with(code))
     }
 
     /// The error for a statement that did not respond in time.
     pub(crate) fn timed_out(after: Duration) -> Self {
-        StoreError::Unavailable(format!("no response within {:.1} s; the connection was closed", after.as_secs_f64()))
+        StoreError::Unavailable(format!(
+            "no response within {:.1} s; the connection was closed",
+            after.as_secs_f64()
+        ))
     }
 
     pub(crate) fn aborted(error: JoinError) -> Self {
@@ -70,7 +75,10 @@ impl StoreError {
 
     /// The message without the prefix and the advice that `Display` adds.
     pub(crate) fn reason(&self) -> &str {
-        let (Self::Unavailable(reason) | Self::Locked(reason) | Self::Refused(reason) | Self::Broken(reason)) = self;
+        let (Self::Unavailable(reason)
+        | Self::Locked(reason)
+        | Self::Refused(reason)
+        | Self::Broken(reason)) = self;
         reason
     }
 }
@@ -84,7 +92,8 @@ pub(crate) async fn with_timeout<T>(
     tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(StoreError::timed_out(limit)))
 }
 
-pub(crate) const READ_ONLY: &str = "the server is read-only; the database URL must lead to the primary";
+pub(crate) const READ_ONLY: &str =
+    "the server is read-only; the database URL must lead to the primary";
 
 /// A driver's error never contains the URL, so it cannot leak a password.
 impl From<sqlx::Error> for StoreError {
@@ -114,8 +123,12 @@ impl From<sqlx::Error> for StoreError {
 
 /// PgBouncer uses one code for all of its errors. These messages mark the permanent ones. The
 /// others, such as an unreachable server, are temporary.
-const PERMANENT_POOLER_ERRORS: [&str; 4] =
-    ["statement pooling mode", "no such database", "does not exist", "password authentication failed"];
+const PERMANENT_POOLER_ERRORS: [&str; 4] = [
+    "statement pooling mode",
+    "no such database",
+    "does not exist",
+    "password authentication failed",
+];
 
 /// Classifies PostgreSQL's errors by their SQLSTATE.
 fn postgres_error(error: &PgDatabaseError) -> StoreError {
@@ -123,12 +136,16 @@ fn postgres_error(error: &PgDatabaseError) -> StoreError {
     let message = error.message();
     let class = code.get(..2).unwrap_or_default();
     match (class, code) {
-        (_, "08P01") if PERMANENT_POOLER_ERRORS.iter().any(|permanent| message.contains(permanent)) => {
+        (_, "08P01")
+            if PERMANENT_POOLER_ERRORS.iter().any(|permanent| message.contains(permanent)) =>
+        {
             StoreError::Broken(format!("{message} ({code})"))
         }
         // A connection error, a transaction rollback, insufficient resources, an operator's
         // intervention, a system error or an internal error.
-        ("08" | "40" | "53" | "57" | "58" | "XX", _) => StoreError::Unavailable(format!("{message} ({code})")),
+        ("08" | "40" | "53" | "57" | "58" | "XX", _) => {
+            StoreError::Unavailable(format!("{message} ({code})"))
+        }
         // Lock not available.
         (_, "55P03") => StoreError::Locked(format!("{message} ({code})")),
         // Read-only transaction, as after a failover.
@@ -160,11 +177,13 @@ fn postgres_error(error: &PgDatabaseError) -> StoreError {
 /// MySQL's error for a table that does not exist.
 pub(crate) const MYSQL_TABLE_MISSING: u16 = 1146;
 
-/// Whether the server rejected a statement because it is read-only, as a former primary is after a failover.
+/// Whether the server rejected a statement because it is read-only, as a former primary is after a
+/// failover.
 pub(crate) fn is_read_only(error: &(dyn DatabaseError + 'static)) -> bool {
     // 1290 is for `read_only`, 1836 and 1874 are for `innodb_read_only`.
-    let is_mysql_read_only =
-        |error: &MySqlDatabaseError| matches!(error.number(), 1290 | 1836 | 1874) || is_replica(error);
+    let is_mysql_read_only = |error: &MySqlDatabaseError| {
+        matches!(error.number(), 1290 | 1836 | 1874) || is_replica(error)
+    };
     let is_postgres_read_only = error.code().is_some_and(|code| code == "25006");
     is_postgres_read_only || error.try_downcast_ref().is_some_and(is_mysql_read_only)
 }
@@ -189,13 +208,16 @@ pub(crate) fn mysql_error(error: &MySqlDatabaseError) -> StoreError {
         (MYSQL_TABLE_MISSING | 1054, _) => StoreError::Broken(format!("{message}{MISSING_ADVICE}")),
         // An invalid or missing value, an error in a trigger, a packet that is too large, or a
         // check constraint. The two classes are invalid data and constraint violations.
-        (1265 | 1364 | 1366 | 1442 | 1644 | 1153 | 3819, _) | (_, "22" | "23") => StoreError::Refused(summary),
+        (1265 | 1364 | 1366 | 1442 | 1644 | 1153 | 3819, _) | (_, "22" | "23") => {
+            StoreError::Refused(summary)
+        }
         // The account has reached its limit of connections or statements.
         (1203 | 1226, _) => StoreError::Unavailable(summary),
         // No account for this host, a statement-based binary log, or a server that requires TLS.
         // The classes cover credentials, privileges, syntax and the choice of database.
         (1130 | 1665 | 3159, _) | (_, "28" | "42" | "3D") => StoreError::Broken(summary),
-        // Most errors have no class: timeouts, a full disk, a server that is read-only or shuts down.
+        // Most errors have no class: timeouts, a full disk, a server that is read-only or shuts
+        // down.
         _ => StoreError::Unavailable(summary),
     }
 }
@@ -203,14 +225,18 @@ pub(crate) fn mysql_error(error: &MySqlDatabaseError) -> StoreError {
 /// Classifies SQLite's errors by their primary result code, which is the low byte.
 fn sqlite_error(code: &str, message: &str) -> StoreError {
     match code.parse::<u32>().map(|code| code & 0xff) {
-        Ok(5 | 6) => StoreError::Unavailable(format!("the database file stayed locked by another process ({message})")),
+        Ok(5 | 6) => StoreError::Unavailable(format!(
+            "the database file stayed locked by another process ({message})"
+        )),
         Ok(13) => StoreError::Unavailable(format!("the disk is full ({message})")),
         Ok(10) => StoreError::Unavailable(format!(
             "the database file cannot be read or written; the disk may be full or failing ({message})"
         )),
         // Out of memory, interrupted, a locking protocol error, or a changed schema.
         Ok(7 | 9 | 15 | 17) => StoreError::Unavailable(message.into()),
-        Ok(8) => StoreError::Broken(format!("the database file or its folder is read-only ({message})")),
+        Ok(8) => {
+            StoreError::Broken(format!("the database file or its folder is read-only ({message})"))
+        }
         Ok(14) => StoreError::Broken(format!(
             "the database file cannot be opened ({message}); check its folder (a relative path starts at the working \
              directory), or create it with \"outboxd migrate\""

@@ -1,7 +1,7 @@
 //! Database work with its types erased.
 //!
-//! The store has hundreds of different statements. If the pools were generic over them, the compiler would generate a task
-//! type and a copy of the pools' code for each one.
+//! The store has hundreds of different statements. If the pools were generic over them, the
+//! compiler would generate a task type and a copy of the pools' code for each one.
 
 use std::any::Any;
 use std::pin::Pin;

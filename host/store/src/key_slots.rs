@@ -34,7 +34,8 @@ pub(crate) const LOCKED_KEY: (i64, [i64; 2], &str) = (1000, [100, 2000], "locked
 /// Why keys are being arranged, which decides which keys are read and which messages are held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ArrangeMode {
-    /// The relay has idle capacity. All due messages without a slot are held, so that claims no longer scan them.
+    /// The relay has idle capacity. All due messages without a slot are held, so that claims no
+    /// longer scan them.
     Idle,
     /// The relay is saturated. Messages that wait behind a running one are not held, since its slot
     /// is usually freed soon and holding a message costs two writes.
@@ -52,7 +53,8 @@ from_row! {
         /// Identifies the key's row, in a format that each database chooses. On PostgreSQL it is
         /// the `ctid`. It is empty if the statement that read the key has only just added it.
         pub(crate) place: String,
-        /// Changes with each write of the key, for optimistic locking. Empty on SQLite and MySQL, which lock instead.
+        /// Changes with each write of the key, for optimistic locking. Empty on SQLite and MySQL,
+        /// which lock instead.
         pub(crate) version: String = String::new(),
         pub(crate) head: Option<String>,
         /// The IDs of the messages that have a slot, as a JSON array.
@@ -104,7 +106,9 @@ pub(crate) fn arrange(
     // Group the rows by key, with each message once and in publish order.
     rows.sort_unstable_by(|a, b| (&a.place, a.seq, &a.id).cmp(&(&b.place, b.seq, &b.id)));
     rows.dedup_by(|a, b| a.place == b.place && a.id == b.id);
-    rows.chunk_by(|a, b| a.place == b.place).filter_map(|rows| arrange_key(rows, lanes, mode, pick, updates)).collect()
+    rows.chunk_by(|a, b| a.place == b.place)
+        .filter_map(|rows| arrange_key(rows, lanes, mode, pick, updates))
+        .collect()
 }
 
 /// Finds the limited keys for which the caller has to read more messages, and returns one row of
@@ -146,12 +150,15 @@ fn arrange_key(
 
     // Only the result of a message that has a slot changes the key.
     let own_updates = rows.iter().filter_map(|row| updates.get(row.id.as_ref()?));
-    let applied: Vec<&KeyUpdate<String>> = own_updates.filter(|update| key.has_slot(&update.id)).collect();
+    let applied: Vec<&KeyUpdate<String>> =
+        own_updates.filter(|update| key.has_slot(&update.id)).collect();
     key.apply(&applied, key_row.now);
 
     let messages = rows.iter().filter_map(|row| row.message(updates)).collect();
-    let retries: Vec<String> = rows.iter().filter(|row| row.is_retry()).filter_map(|row| row.id.clone()).collect();
-    let arranged = mode.arrange(&key.to_key(key_row.order(lanes), key_row.now, messages), &retries, pick);
+    let retries: Vec<String> =
+        rows.iter().filter(|row| row.is_retry()).filter_map(|row| row.id.clone()).collect();
+    let arranged =
+        mode.arrange(&key.to_key(key_row.order(lanes), key_row.now, messages), &retries, pick);
     if applied.is_empty() && arranged.is_none() {
         return None;
     }
@@ -181,7 +188,10 @@ fn arrange_key(
 /// Finds a pending message that had a slot and is now held, because a first attempt gets that slot.
 fn yielding_retry(rows: &[KeyRow], had_slot: &[String], now_held: &[String]) -> Option<String> {
     let pending = rows.iter().filter(|row| row.state.as_deref() == Some(State::Pending.as_str()));
-    pending.filter_map(|row| row.id.as_ref()).find(|id| had_slot.contains(id) && now_held.contains(id)).cloned()
+    pending
+        .filter_map(|row| row.id.as_ref())
+        .find(|id| had_slot.contains(id) && now_held.contains(id))
+        .cloned()
 }
 
 impl ArrangeMode {
@@ -204,8 +214,10 @@ impl ArrangeMode {
         // next one usually arrives soon.
         let keeps_row = only_free_keys && matches!(key.order, Order::Limited { .. });
         let is_over = arranged.is_over && !keeps_row;
-        let is_changed =
-            is_over || arranged.head != key.head || arranged.turns != key.turns || !arranged.held.is_empty();
+        let is_changed = is_over
+            || arranged.head != key.head
+            || arranged.turns != key.turns
+            || !arranged.held.is_empty();
         is_changed.then_some(Arranged { is_over, ..arranged })
     }
 }
@@ -232,7 +244,10 @@ impl KeyRow {
     }
 
     fn order(&self, lanes: &[Lane]) -> Order {
-        usize::try_from(self.lane).ok().and_then(|lane| lanes.get(lane)).map_or(Order::None, |lane| lane.order)
+        usize::try_from(self.lane)
+            .ok()
+            .and_then(|lane| lanes.get(lane))
+            .map_or(Order::None, |lane| lane.order)
     }
 
     /// Returns the joined message, in its next state if it is being settled.
@@ -283,19 +298,27 @@ pub(crate) fn per_key_max(lanes: &[Lane]) -> i64 {
 
 /// Whether this settlement frees one of its key's slots.
 pub(crate) fn frees_slot(settlement: &Settlement) -> bool {
-    settlement.order != Order::None && settlement.has_key && settlement.order.frees_key(&settlement.transition)
+    settlement.order != Order::None
+        && settlement.has_key
+        && settlement.order.frees_key(&settlement.transition)
 }
 
-/// Returns the ordered topics in which these settlements free a slot, as lanes. The settle passes those slots on
-/// itself, while the slots of limited keys wait for the next claim.
+/// Returns the ordered topics in which these settlements free a slot, as lanes. The settle passes
+/// those slots on itself, while the slots of limited keys wait for the next claim.
 pub(crate) fn lanes_with_freed_slots(settlements: &[Settlement]) -> Vec<Lane> {
     let mut lanes: Vec<Lane> = Vec::new();
-    let frees_ordered_slot =
-        |settlement: &&Settlement| matches!(settlement.order, Order::ByKey { .. }) && frees_slot(settlement);
+    let frees_ordered_slot = |settlement: &&Settlement| {
+        matches!(settlement.order, Order::ByKey { .. }) && frees_slot(settlement)
+    };
     for settlement in settlements.iter().filter(frees_ordered_slot) {
         match lanes.iter_mut().find(|lane| lane.topic == settlement.topic) {
             Some(lane) => lane.slots += 1,
-            None => lanes.push(Lane { topic: settlement.topic.clone(), slots: 1, idle: 0, order: settlement.order }),
+            None => lanes.push(Lane {
+                topic: settlement.topic.clone(),
+                slots: 1,
+                idle: 0,
+                order: settlement.order,
+            }),
         }
     }
     lanes

@@ -70,10 +70,14 @@ impl<Id: PartialEq> StoredKey<Id> {
         if frees_slot {
             // The key is no longer full, whichever of its messages `head` has named.
             self.head = None;
-            self.turns.retain(|id| !updates.iter().any(|update| update.frees_slot && update.id == *id));
+            self.turns
+                .retain(|id| !updates.iter().any(|update| update.frees_slot && update.id == *id));
         }
 
-        let longest_pause = updates.iter().max_by_key(|update| update.pause_ms).filter(|update| update.pause_ms > 0);
+        let longest_pause = updates
+            .iter()
+            .max_by_key(|update| update.pause_ms)
+            .filter(|update| update.pause_ms > 0);
         if let Some(pause) = longest_pause {
             let paused_until = now + pause.pause_ms;
             // A new pause never shortens one that is already running.
@@ -88,7 +92,8 @@ impl<Id: PartialEq> StoredKey<Id> {
 
         let failures = || updates.iter().filter_map(|update| update.failures);
         self.failures = match failures().min() {
-            // A success reports zero failures, and resets the count. Otherwise the highest count wins.
+            // A success reports zero failures, and resets the count. Otherwise the highest count
+            // wins.
             Some(0) => 0,
             _ => failures().fold(self.failures, u32::max),
         };
@@ -96,15 +101,25 @@ impl<Id: PartialEq> StoredKey<Id> {
 }
 
 impl<Id> KeyUpdate<Id> {
-    /// Returns the update for a discarded message. It frees the slot and leaves the failure count unchanged.
+    /// Returns the update for a discarded message. It frees the slot and leaves the failure count
+    /// unchanged.
     pub(crate) fn discarded(id: Id) -> Self {
-        KeyUpdate { id, state: State::Dead, is_due: false, frees_slot: true, pause_ms: 0, cause: None, failures: None }
+        KeyUpdate {
+            id,
+            state: State::Dead,
+            is_due: false,
+            frees_slot: true,
+            pause_ms: 0,
+            cause: None,
+            failures: None,
+        }
     }
 
     pub(crate) fn of(id: Id, change: &Change) -> Self {
         KeyUpdate {
             id,
-            // If delivered messages are deleted at once, the change says `deleted`, which is no `State`.
+            // If delivered messages are deleted at once, the change says `deleted`, which is no
+            // `State`.
             state: State::parse(change.state).unwrap_or(State::Delivered),
             is_due: change.after_ms <= 0,
             frees_slot: change.frees_key,

@@ -62,13 +62,16 @@ pub use admin::delivered_summary::Kept;
 #[doc(hidden)]
 pub use admin::recipient_search::{Copies, RecipientSearch};
 pub use admin::records::Scanned as Sifted;
-pub use admin::records::{AttemptLog, Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search};
+pub use admin::records::{
+    AttemptLog, Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search,
+};
 pub use admin::replay::{NewCopy, OutboxReplay, ReplayFacts, Requeue};
 pub use admin::rollups::{Period, Tallies, Tally, TallySheet};
 pub use admin::waits::{EndpointCounts, KeyWait, TopicWaits};
 pub use admin::{
-    Changed, Finished, HistoryEntry, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, Listening, MessageDetail,
-    MessageFilter, MessageSummary, Operation, OutboxAdmin, Selection, SnapshotHolder, SpacedTopic, TopicStats,
+    Changed, Finished, HistoryEntry, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, Listening,
+    MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, Selection,
+    SnapshotHolder, SpacedTopic, TopicStats,
 };
 #[doc(hidden)]
 pub use compat::adapt;
@@ -80,16 +83,18 @@ pub use discovery::query_names;
 pub use doctor::{Finding, Verdict, examine};
 pub use due::{Due, DueTopic, Wake};
 pub use endpoints::{
-    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget, NewEndpoint,
-    OutboxEndpoints, new_endpoint_secret,
+    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget,
+    NewEndpoint, OutboxEndpoints, new_endpoint_secret,
 };
 pub use error::StoreError;
 pub use memory::{MemoryCancelled, MemoryMessage, MemoryStore};
 pub use migrate::{
-    PendingProcedures, Printed, Procedures, check_version, enable_features, index_keys, migrate, migrate_explicitly,
-    print_migrations, repair,
+    PendingProcedures, Printed, Procedures, check_version, enable_features, index_keys, migrate,
+    migrate_explicitly, print_migrations, repair,
 };
-pub use options::{Notify, OnDelivered, PasswordSource, Pooler, SqliteSynchronous, StoreOptions, UrlReader};
+pub use options::{
+    Notify, OnDelivered, PasswordSource, Pooler, SqliteSynchronous, StoreOptions, UrlReader,
+};
 pub use outboxd_core::TableName;
 pub use postgres::citus;
 #[doc(hidden)]

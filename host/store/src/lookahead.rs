@@ -149,7 +149,8 @@ impl<Store: ClaimOperations> Run<'_, Store> {
     /// the topic's due messages don't even fill one window.
     async fn execute(&mut self, start: Position) -> Result<bool, StoreError> {
         let window_rows = window_size(std::slice::from_ref(self.lane), self.mode);
-        let newest_window = self.store.window_start(&self.lane.topic, start, Edge::Last(window_rows)).await?;
+        let newest_window =
+            self.store.window_start(&self.lane.topic, start, Edge::Last(window_rows)).await?;
         let fills_a_window = newest_window.is_some();
         let cursor_goes_first = self.cursor.goes_first;
         self.cursor.goes_first = !cursor_goes_first;
@@ -173,12 +174,19 @@ impl<Store: ClaimOperations> Run<'_, Store> {
     /// Tries two narrow windows at the end of the topic, with the sizes of 1 and of 16 claims. A
     /// claim takes the oldest messages of a window, so in the full newest window it might take only
     /// more of a backlog.
-    async fn claim_very_newest(&mut self, start: Position, window_rows: i64) -> Result<(), StoreError> {
+    async fn claim_very_newest(
+        &mut self,
+        start: Position,
+        window_rows: i64,
+    ) -> Result<(), StoreError> {
         let claim_size = i64::from(self.lane.slots);
         for narrow_rows in [claim_size, 16 * claim_size] {
             if narrow_rows < window_rows
                 && self.claims.is_empty()
-                && let Some(narrow) = self.store.window_start(&self.lane.topic, start, Edge::Last(narrow_rows)).await?
+                && let Some(narrow) = self
+                    .store
+                    .window_start(&self.lane.topic, start, Edge::Last(narrow_rows))
+                    .await?
             {
                 self.claim_window(narrow).await?;
             }
@@ -187,7 +195,11 @@ impl<Store: ClaimOperations> Run<'_, Store> {
     }
 
     /// Moves the cursor until it finds a message, the end or its time limit.
-    async fn advance_cursor(&mut self, start: Position, window_rows: i64) -> Result<(), StoreError> {
+    async fn advance_cursor(
+        &mut self,
+        start: Position,
+        window_rows: i64,
+    ) -> Result<(), StoreError> {
         let started_at = Instant::now();
         let store = self.store;
         let topic = &self.lane.topic;
@@ -196,7 +208,8 @@ impl<Store: ClaimOperations> Run<'_, Store> {
         }
         if self.cursor.position.is_none() {
             // A new pass begins after the oldest window, which every claim reads anyway.
-            self.cursor.position = store.window_start(topic, start, Edge::After(window_rows)).await?;
+            self.cursor.position =
+                store.window_start(topic, start, Edge::After(window_rows)).await?;
         }
         while let Some(position) = self.cursor.position {
             // Find the next window first. Claiming may hold messages, which removes them from this
@@ -217,8 +230,11 @@ impl<Store: ClaimOperations> Run<'_, Store> {
         let is_pass_over = cursor.position.is_none();
         self.more |= !is_pass_over || cursor.has_claimed;
         if is_pass_over {
-            let pause =
-                if cursor.has_claimed { Duration::ZERO } else { (INTERVAL_FACTOR * cursor.took).min(CURSOR_PAUSE_MAX) };
+            let pause = if cursor.has_claimed {
+                Duration::ZERO
+            } else {
+                (INTERVAL_FACTOR * cursor.took).min(CURSOR_PAUSE_MAX)
+            };
             *cursor = Cursor {
                 paused_until: Some(Instant::now() + pause),
                 goes_first: cursor.goes_first,

@@ -30,7 +30,8 @@ use crate::{HistoryEntry, Intervention, OnDelivered, StoredSchedule, TallySheet}
 /// The time at which the memory store's clock starts, 2026-01-01. Milliseconds since the epoch.
 const EPOCH_MS: i64 = 1_767_225_600_000;
 
-/// An outbox that is not persisted. It is deterministic, and uses Tokio's clock so that tests can control time.
+/// An outbox that is not persisted. It is deterministic, and uses Tokio's clock so that tests can
+/// control time.
 pub struct MemoryStore {
     table: Mutex<Table>,
     payload_max: u64,
@@ -145,8 +146,8 @@ impl MemoryStore {
         }
     }
 
-    /// Publishes a message and wakes a waiting relay. If a message with the same topic and dedup key exists, this only
-    /// returns its ID.
+    /// Publishes a message and wakes a waiting relay. If a message with the same topic and dedup
+    /// key exists, this only returns its ID.
     pub fn put(&self, message: MemoryMessage) -> MessageId {
         let mut table = self.table();
         if message.dedup_key.is_some() {
@@ -230,7 +231,9 @@ impl Table {
 
     /// Returns the row if it is currently leased with `lease_id`.
     fn leased_row(&mut self, id: MessageId, lease_id: LeaseId) -> Option<&mut Row> {
-        self.rows.get_mut(&id).filter(|row| row.state == State::Processing && row.lease_id == Some(lease_id))
+        self.rows
+            .get_mut(&id)
+            .filter(|row| row.state == State::Processing && row.lease_id == Some(lease_id))
     }
 
     fn is_due_and_not_paused(&self, row: &Row, now: i64) -> bool {
@@ -244,8 +247,10 @@ impl Row {
     fn is_first_attempt(&self) -> bool {
         // A claim counts its attempt at once, so a message in flight already has one.
         let current_attempts = u32::from(self.state == State::Processing);
-        // A released attempt isn't counted, but it leaves a reason, which shows whether it made a call.
-        let implies_no_call = |reason: &String| NOT_CALLED_REASONS.iter().any(|known| known.as_str() == reason);
+        // A released attempt isn't counted, but it leaves a reason, which shows whether it made a
+        // call.
+        let implies_no_call =
+            |reason: &String| NOT_CALLED_REASONS.iter().any(|known| known.as_str() == reason);
         self.attempts <= current_attempts && self.reason.as_ref().is_none_or(implies_no_call)
     }
 

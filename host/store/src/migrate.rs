@@ -6,8 +6,9 @@ use tokio::time::timeout;
 use crate::schema::{Migrated, VERSION_MIN};
 use crate::{StoreError, StoreOptions, connect, mysql, postgres, sqlite};
 
-/// Migrates the schema to this binary's version. An interrupted migration can be run again, and concurrent ones wait
-/// for each other. It gives up after a minute if another session holds a lock. An incomplete outbox needs [`repair`] first.
+/// Migrates the schema to this binary's version. An interrupted migration can be run again, and
+/// concurrent ones wait for each other. It gives up after a minute if another session holds a lock.
+/// An incomplete outbox needs [`repair`] first.
 pub async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
     within_a_minute(async {
         match connect::kind(&options.url)? {
@@ -31,17 +32,25 @@ fn with_advice(error: StoreError) -> StoreError {
 
 /// Migrates for the command `outboxd migrate`. Unlike [`migrate`], it also replaces outdated
 /// procedures on MySQL, where replacing one requires dropping it first.
-pub async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
+pub async fn migrate_explicitly(
+    options: &StoreOptions,
+) -> Result<(Migrated, Procedures), StoreError> {
     match connect::kind(&options.url)? {
-        DatabaseKind::MySql => within_a_minute(mysql::migrate_explicitly(options)).await.map_err(with_advice),
-        DatabaseKind::Postgres | DatabaseKind::Sqlite => Ok((migrate(options).await?, Procedures::default())),
+        DatabaseKind::MySql => {
+            within_a_minute(mysql::migrate_explicitly(options)).await.map_err(with_advice)
+        }
+        DatabaseKind::Postgres | DatabaseKind::Sqlite => {
+            Ok((migrate(options).await?, Procedures::default()))
+        }
     }
 }
 
-/// Recreates what is missing from an outbox or was changed in it, and returns a description of that. It keeps rows and grants,
-/// and leaves other objects alone. Relays never do this, since a restore may be in progress.
+/// Recreates what is missing from an outbox or was changed in it, and returns a description of
+/// that. It keeps rows and grants, and leaves other objects alone. Relays never do this, since a
+/// restore may be in progress.
 ///
-/// Building an index reads the whole table, and has no time limit. After an upgrade, there may be more to repair.
+/// Building an index reads the whole table, and has no time limit. After an upgrade, there may be
+/// more to repair.
 pub async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
     let repaired = match connect::kind(&options.url)? {
         DatabaseKind::Postgres => postgres::repair(options).await,
@@ -60,10 +69,12 @@ pub async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError
     })
 }
 
-/// Enables cancel, replace, binary payloads, endpoints and stable IDs on a migrated outbox. Older relays would mishandle them
-/// and cannot be detected, so the operator stops them first. Those before schema 7 refuse to start afterwards.
+/// Enables cancel, replace, binary payloads, endpoints and stable IDs on a migrated outbox. Older
+/// relays would mishandle them and cannot be detected, so the operator stops them first. Those
+/// before schema 7 refuse to start afterwards.
 ///
-/// It first builds the index of endpoint copies if that is missing, which reads the whole table and has no time limit.
+/// It first builds the index of endpoint copies if that is missing, which reads the whole table and
+/// has no time limit.
 pub async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
     // Endpoints were added last, so an outbox that has them has the earlier features too.
     let is_enabled = within_a_minute(connect::schema(options)).await?.has_endpoints;
@@ -79,7 +90,9 @@ pub async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
 /// The part of [`enable_features`] that also applies to Citus, through its coordinator.
 pub async fn enable_stable_ids(options: &StoreOptions) -> Result<(), StoreError> {
     match connect::admin(options).await?.stable_ids() {
-        Some(outbox) if !outbox.copies_have_stable_ids().await? => outbox.give_copies_stable_ids().await,
+        Some(outbox) if !outbox.copies_have_stable_ids().await? => {
+            outbox.give_copies_stable_ids().await
+        }
         _ => Ok(()),
     }
 }
@@ -92,8 +105,8 @@ pub async fn has_stable_ids(options: &StoreOptions) -> Result<bool, StoreError> 
     }
 }
 
-/// Builds the optional index that finds delivered messages by key. That reads the whole table and has no time limit. Only on
-/// SQLite do producers wait meanwhile.
+/// Builds the optional index that finds delivered messages by key. That reads the whole table and
+/// has no time limit. Only on SQLite do producers wait meanwhile.
 pub async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
     match connect::kind(&options.url)? {
         DatabaseKind::Postgres => postgres::index_keys(options).await,
@@ -125,14 +138,16 @@ pub(crate) async fn within_a_minute<T>(
     migration: impl Future<Output = Result<T, StoreError>>,
 ) -> Result<T, StoreError> {
     const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
-    match timeout(TIMEOUT, migration).await.unwrap_or_else(|_| Err(StoreError::timed_out(TIMEOUT))) {
+    match timeout(TIMEOUT, migration).await.unwrap_or_else(|_| Err(StoreError::timed_out(TIMEOUT)))
+    {
         // A table that cannot be adopted is a permanent error, so it must not be retried.
         Err(StoreError::Refused(error)) => Err(StoreError::Broken(error)),
         migrated => migrated,
     }
 }
 
-/// Returns the schema's version without changing it. Fails if it is too old or too new for this binary.
+/// Returns the schema's version without changing it. Fails if it is too old or too new for this
+/// binary.
 pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
     const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
     let work = async {
@@ -142,12 +157,16 @@ pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreErro
             DatabaseKind::Sqlite => sqlite::check_version(options).await,
         }
     };
-    let versions = timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(StoreError::timed_out(TIMEOUT)))?;
+    let versions =
+        timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(StoreError::timed_out(TIMEOUT)))?;
     require_version_min(versions, options)
 }
 
 /// Fails if the database's version, `versions.from`, is too old for this binary.
-pub(crate) fn require_version_min(versions: Migrated, options: &StoreOptions) -> Result<Migrated, StoreError> {
+pub(crate) fn require_version_min(
+    versions: Migrated,
+    options: &StoreOptions,
+) -> Result<Migrated, StoreError> {
     if versions.from < VERSION_MIN {
         return Err(StoreError::Broken(format!(
             "table {} has schema version {}, this binary needs {}; run \"outboxd migrate\"",
@@ -160,19 +179,21 @@ pub(crate) fn require_version_min(versions: Migrated, options: &StoreOptions) ->
 /// Whether printed migrations include their own transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Printed {
-    /// They start with `begin` and end with `commit`. MySQL has no transactional DDL, and gets a script for its
-    /// command-line client.
+    /// They start with `begin` and end with `commit`. MySQL has no transactional DDL, and gets a
+    /// script for its command-line client.
     Transaction,
     /// Whoever runs them provides the transaction.
     Statements,
 }
 
-/// Returns the SQL of all migrations, for running them by other means. It needs no database connection.
+/// Returns the SQL of all migrations, for running them by other means. It needs no database
+/// connection.
 pub fn print_migrations(options: &StoreOptions, printed: Printed) -> Result<String, StoreError> {
     let (statements, settings) = match connect::kind(&options.url)? {
-        DatabaseKind::Postgres => {
-            (postgres::print(&options.table), format!("set local lock_timeout = '{}';\n\n", postgres::LOCK_TIMEOUT))
-        }
+        DatabaseKind::Postgres => (
+            postgres::print(&options.table),
+            format!("set local lock_timeout = '{}';\n\n", postgres::LOCK_TIMEOUT),
+        ),
         DatabaseKind::MySql => return Ok(mysql::print(&options.table, printed)),
         DatabaseKind::Sqlite => (sqlite::print(&options.table)?, String::new()),
     };

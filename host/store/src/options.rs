@@ -15,7 +15,8 @@ use crate::error::StoreError;
 /// server has cancelled the statement by then.
 const CLIENT_TIMEOUT_MARGIN: Duration = Duration::from_secs(2);
 
-/// Returns the current URL of a database, for example from a file whose password is rotated. It may block.
+/// Returns the current URL of a database, for example from a file whose password is rotated. It may
+/// block.
 pub type UrlReader = Arc<dyn Fn() -> String + Send + Sync>;
 
 /// Supplies a short-lived password for each new connection, such as an RDS IAM token.
@@ -35,7 +36,8 @@ pub struct StoreOptions {
     pub password_source: Option<Arc<dyn PasswordSource>>,
     /// Default `outbox`.
     pub table: TableName,
-    /// Limits the outbox to one shard of `table`, on the Citus node that `url` leads to. Default: none.
+    /// Limits the outbox to one shard of `table`, on the Citus node that `url` leads to. Default:
+    /// none.
     pub shard: Option<Shard>,
     /// Whether a migration may take over a table that the application created. Default: yes.
     pub adopts: bool,
@@ -109,13 +111,14 @@ pub enum Pooler {
     Transaction,
 }
 
-/// The durability of our commits on SQLite. Producers' commits follow the settings of their own connections.
+/// The durability of our commits on SQLite. Producers' commits follow the settings of their own
+/// connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SqliteSynchronous {
     /// A commit waits for the disk: a settled message stays settled.
     Full,
-    /// A commit does not wait. A power cut may undo the latest settles, so that messages are delivered again; none is
-    /// lost.
+    /// A commit does not wait. A power cut may undo the latest settles, so that messages are
+    /// delivered again; none is lost.
     Normal,
 }
 
@@ -123,7 +126,8 @@ impl StoreOptions {
     /// Returns the options for the single connection that runs long sweeps. Those are polls that
     /// read past all old row versions that await a vacuum, and need more than the usual timeout.
     pub(crate) fn for_long_sweeps(&self) -> StoreOptions {
-        let statement_timeout = self.statement_timeout.saturating_mul(outboxd_core::due_bounds::LONG_SWEEP_FACTOR);
+        let statement_timeout =
+            self.statement_timeout.saturating_mul(outboxd_core::due_bounds::LONG_SWEEP_FACTOR);
         StoreOptions { statement_timeout, connections_max: 1, ..self.clone() }
     }
 

@@ -59,12 +59,18 @@ pub(crate) async fn run(
         let Some(topic) = topic else { continue };
         if let Ok(name) = str::from_utf8(&topic) {
             let position = match due_us {
-                Some(due_us) if due_us > 0 => Position { due_us, id: MessageId(id.unwrap_or_default()) },
+                Some(due_us) if due_us > 0 => {
+                    Position { due_us, id: MessageId(id.unwrap_or_default()) }
+                }
                 // The time is unknown, or before 1970. Any bound would skip such a row, so the
                 // topic must be read from its start.
                 _ => Starts::FIRST,
             };
-            oldest.0.entry(name.into()).and_modify(|first| *first = position.min(*first)).or_insert(position);
+            oldest
+                .0
+                .entry(name.into())
+                .and_modify(|first| *first = position.min(*first))
+                .or_insert(position);
         }
         if !is_paused {
             let overdue_us = now_us - due_us.unwrap_or(now_us);
@@ -91,7 +97,11 @@ pub(crate) async fn plan(state: &ClaimState, records: &impl OutboxRecords) -> Po
 
 /// Returns the poll for [`crate::delivery::DeliveryStore::live_topics`], which lists topics without
 /// claiming from them. A full scan is a sweep, and a quick one uses the bounds.
-pub(crate) async fn prepare_scan(state: &ClaimState, records: &impl OutboxRecords, scan: Scan) -> Poll {
+pub(crate) async fn prepare_scan(
+    state: &ClaimState,
+    records: &impl OutboxRecords,
+    scan: Scan,
+) -> Poll {
     match scan {
         Scan::Full => {
             read_rollups_once(state, records).await;
@@ -112,7 +122,10 @@ async fn read_rollups_once(state: &ClaimState, records: &impl OutboxRecords) {
 /// Tells `bounds` which topics were busy before this relay started. Polls cannot discover a topic
 /// that has only dead index entries, because they return no row for it, yet each poll would read
 /// through those entries.
-async fn count_earlier_claims(bounds: &Mutex<DueBounds>, records: &impl OutboxRecords) -> Result<(), StoreError> {
+async fn count_earlier_claims(
+    bounds: &Mutex<DueBounds>,
+    records: &impl OutboxRecords,
+) -> Result<(), StoreError> {
     let rollups = match records.tallies(Period::Day).await {
         // The schema is too old for rollups, or the role may not read them.
         Err(StoreError::Broken(_)) => return Ok(()),
@@ -120,7 +133,8 @@ async fn count_earlier_claims(bounds: &Mutex<DueBounds>, records: &impl OutboxRe
     };
     let mut bounds = bounds.lock();
     for (_, rollup) in rollups.rows.into_iter().filter(|(_, rollup)| !rollup.topic.is_empty()) {
-        let claims = u32::try_from(rollup.delivered.saturating_add(rollup.failed)).unwrap_or(u32::MAX);
+        let claims =
+            u32::try_from(rollup.delivered.saturating_add(rollup.failed)).unwrap_or(u32::MAX);
         // After a claim that could take any due message, a bound moves past a message that it left
         // behind. The rollups don't say whether these claims could.
         let could_take_any_message = false;

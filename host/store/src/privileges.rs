@@ -1,5 +1,5 @@
-//! The one list of the privileges that each feature needs. `outboxd privileges` prints it, and `doctor` and the errors compare a
-//! role with it.
+//! The one list of the privileges that each feature needs. `outboxd privileges` prints it, and
+//! `doctor` and the errors compare a role with it.
 
 use outboxd_core::{DatabaseKind, TableName, backquoted};
 use sqlx::MySqlConnection;
@@ -94,7 +94,12 @@ const AUDIT_LOG: Object = Table { name: "interventions", column: "changed" };
 const REPLACEMENTS: Object = Table { name: "replacements", column: "topic" };
 const ENDPOINTS: Object = Table { name: "endpoints", column: "state" };
 
-const fn need(feature: Feature, dialects: &'static [Dialect], privileges: &'static str, object: Object) -> Need {
+const fn need(
+    feature: Feature,
+    dialects: &'static [Dialect],
+    privileges: &'static str,
+    object: Object,
+) -> Need {
     Need { feature, dialects, privileges, object }
 }
 
@@ -165,26 +170,42 @@ impl Privileges {
 
     pub(crate) fn postgres(options: &StoreOptions, is_citus: bool) -> Privileges {
         let dialect = if is_citus { Citus } else { Postgres };
-        Privileges { dialect, table: options.table.clone(), schema: options.table.schema().map(Into::into) }
+        Privileges {
+            dialect,
+            table: options.table.clone(),
+            schema: options.table.schema().map(Into::into),
+        }
     }
 
     pub(crate) fn mysql(options: &StoreOptions) -> Privileges {
-        let database_of_url =
-            || Some(MySqlConnection::servers(&options.url).ok()?.first()?.options.get_database()?.to_owned());
+        let database_of_url = || {
+            Some(
+                MySqlConnection::servers(&options.url)
+                    .ok()?
+                    .first()?
+                    .options
+                    .get_database()?
+                    .to_owned(),
+            )
+        };
         let schema = options.table.schema().map(Into::into).or_else(database_of_url);
         Privileges { dialect: MySql, table: options.table.clone(), schema }
     }
 
-    /// Returns the statements that let `role` use a feature. On MySQL, the role may end with `@HOST`.
+    /// Returns the statements that let `role` use a feature. On MySQL, the role may end with
+    /// `@HOST`.
     pub fn grants(&self, feature: Feature, role: &str) -> Vec<String> {
         self.needs(feature).map(|need| self.grant(need, role)).collect()
     }
 
     fn needs(&self, feature: Feature) -> impl Iterator<Item = &'static Need> {
         // The default schema needs no grant, since everyone may use it unless that was revoked.
-        let is_on_default_schema = |need: &Need| matches!(need.object, Schema) && self.schema.is_none();
+        let is_on_default_schema =
+            |need: &Need| matches!(need.object, Schema) && self.schema.is_none();
         NEEDS.iter().filter(move |need| {
-            need.feature == feature && need.dialects.contains(&self.dialect) && !is_on_default_schema(need)
+            need.feature == feature
+                && need.dialects.contains(&self.dialect)
+                && !is_on_default_schema(need)
         })
     }
 
@@ -219,8 +240,12 @@ impl Privileges {
     }
 }
 
-/// Returns the statements that this connection's role still needs for a relay's feature, or `None` if it lacks nothing.
-pub(crate) async fn missing(database: &impl Database, feature: Feature) -> Result<Option<String>, StoreError> {
+/// Returns the statements that this connection's role still needs for a relay's feature, or `None`
+/// if it lacks nothing.
+pub(crate) async fn missing(
+    database: &impl Database,
+    feature: Feature,
+) -> Result<Option<String>, StoreError> {
     let Some(privileges) = database.privileges() else { return Ok(None) };
     let mut grants = Vec::new();
     for need in privileges.needs(feature) {

@@ -8,7 +8,8 @@ use tracing::warn;
 
 use crate::StoreError;
 
-/// The minimum interval between log lines. Otherwise a table that rejects every result would flood the log.
+/// The minimum interval between log lines. Otherwise a table that rejects every result would flood
+/// the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Logs a rejection and what was done about it, at most once a minute.
@@ -26,10 +27,16 @@ impl RefusalLog {
 
     /// Logs and ignores a rejection that occurred while assigning per-key slots. The message stays
     /// as it is, and others can still be claimed.
-    pub(crate) fn ignore_refusal(&self, arranged: Result<u64, StoreError>) -> Result<u64, StoreError> {
+    pub(crate) fn ignore_refusal(
+        &self,
+        arranged: Result<u64, StoreError>,
+    ) -> Result<u64, StoreError> {
         match arranged {
             Err(StoreError::Refused(error)) => {
-                self.log("the database rejects holding or releasing messages for their keys", &error);
+                self.log(
+                    "the database rejects holding or releasing messages for their keys",
+                    &error,
+                );
                 Ok(0)
             }
             arranged => arranged,
@@ -38,7 +45,8 @@ impl RefusalLog {
 
     fn should_log(&self, now: Instant) -> bool {
         let mut logged_at = self.logged_at.lock();
-        let should_log = logged_at.is_none_or(|logged_at| now.saturating_duration_since(logged_at) >= LOG_INTERVAL);
+        let should_log = logged_at
+            .is_none_or(|logged_at| now.saturating_duration_since(logged_at) >= LOG_INTERVAL);
         if should_log {
             *logged_at = Some(now);
         }

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
-use outboxd_core::failure::{Carryover, DelayedMessage, LastAttempt, Past, Pick, Position, Previous, Wait};
+use outboxd_core::failure::{
+    Carryover, DelayedMessage, LastAttempt, Past, Pick, Position, Previous, Wait,
+};
 use outboxd_core::{MessageId, Reason};
 use serde::Deserialize;
 
@@ -16,7 +18,8 @@ use crate::row::RowId;
 use crate::text::Text;
 
 /// If the relay released a message for one of these reasons, no plugin was called with it.
-pub(crate) const NOT_CALLED_REASONS: [Reason; 3] = [Reason::Interrupted, Reason::Overload, Reason::Unrouted];
+pub(crate) const NOT_CALLED_REASONS: [Reason; 3] =
+    [Reason::Interrupted, Reason::Overload, Reason::Unrouted];
 
 /// The parameters of a claim that all of its lanes share.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +35,8 @@ pub struct ClaimTerms {
 pub struct SleeperPage<'a> {
     pub topic: &'a str,
     pub after: Option<Position>,
-    /// Messages that are due later than this are not read. A topic may have millions that were published with a delay.
+    /// Messages that are due later than this are not read. A topic may have millions that were
+    /// published with a delay.
     pub within: Duration,
     pub limit: u32,
 }
@@ -108,7 +112,11 @@ pub(crate) struct MessageTimes {
 
 /// Decodes what a claimed row says about the message's earlier attempts. `is_first` says whether
 /// this is its first attempt, and `last_entry` is JSON.
-pub(crate) fn decode_previous(is_first: bool, last_entry: Option<&str>, times: MessageTimes) -> Previous {
+pub(crate) fn decode_previous(
+    is_first: bool,
+    last_entry: Option<&str>,
+    times: MessageTimes,
+) -> Previous {
     let MessageTimes { created_at_ms, expires_at_ms, now_ms } = times;
     let entry = StoredEntry::parse(last_entry);
     let carryover = entry.as_ref().map(|entry| entry.carryover).unwrap_or_default();
@@ -144,7 +152,11 @@ impl Waiting {
 
     /// Converts the rows of `delayed_messages.sql` to a page of the messages of this kind: all that
     /// wait after a retry or a release (`Failed`), or only those that are held back.
-    pub(crate) fn page(self, rows: Vec<DelayedMessageRow>, limit: u32) -> Result<WaitingPage, StoreError> {
+    pub(crate) fn page(
+        self,
+        rows: Vec<DelayedMessageRow>,
+        limit: u32,
+    ) -> Result<WaitingPage, StoreError> {
         let is_full = rows.len() >= limit as usize;
         let mut page = WaitingPage::default();
         for row in rows {
@@ -160,8 +172,10 @@ impl Waiting {
                 Waiting::HeldBack => entry.as_ref().is_some_and(|entry| entry.carryover.held_back),
             };
             if row.is_wanted && is_of_this_kind {
-                page.messages
-                    .push(DelayedMessage { position, last: entry.map(|entry| entry.into_last_attempt(row.now_ms)) });
+                page.messages.push(DelayedMessage {
+                    position,
+                    last: entry.map(|entry| entry.into_last_attempt(row.now_ms)),
+                });
             }
         }
         Ok(page)

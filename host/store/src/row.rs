@@ -9,7 +9,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::str::FromStr;
 use std::time::Duration;
 
-use outboxd_core::{Attempt, Claim, Held, Lane, LeaseId, LeaseStatus, Message, MessageId, Order, Payload, Settlement};
+use outboxd_core::{
+    Attempt, Claim, Held, Lane, LeaseId, LeaseStatus, Message, MessageId, Order, Payload,
+    Settlement,
+};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use uuid::Uuid;
@@ -20,7 +23,8 @@ use crate::retries::{MessageTimes, decode_previous};
 use crate::text::Text;
 use crate::{KeySummary, MessageDetail, MessageSummary, SpacedTopic, StoreError, TopicStats};
 
-/// Longer delays are clamped to this, so that intervals and timestamps don't overflow. Milliseconds.
+/// Longer delays are clamped to this, so that intervals and timestamps don't overflow.
+/// Milliseconds.
 const WAIT_MS_MAX: u64 = 100 * 365 * 24 * 3600 * 1000;
 
 /// Converts a duration to the milliseconds that statements take.
@@ -59,8 +63,9 @@ impl RowId for Uuid {
 
 impl RowId for String {
     fn uuid(self) -> Result<Uuid, StoreError> {
-        Uuid::from_str(&self)
-            .map_err(|_| StoreError::Broken(format!("the table holds the id {self:?}, which is not a UUID")))
+        Uuid::from_str(&self).map_err(|_| {
+            StoreError::Broken(format!("the table holds the id {self:?}, which is not a UUID"))
+        })
     }
 }
 
@@ -102,9 +107,16 @@ impl ClaimRow {
 
     /// Returns the claim, and what is known about the earlier attempts.
     pub(crate) fn read(self) -> Result<ClaimedMessage, StoreError> {
-        let times =
-            MessageTimes { created_at_ms: self.created_at_ms, expires_at_ms: self.expires_at_ms, now_ms: self.now_ms };
-        let previous = decode_previous(self.is_first_attempt(), optional_string(self.last_entry).as_deref(), times);
+        let times = MessageTimes {
+            created_at_ms: self.created_at_ms,
+            expires_at_ms: self.expires_at_ms,
+            now_ms: self.now_ms,
+        };
+        let previous = decode_previous(
+            self.is_first_attempt(),
+            optional_string(self.last_entry).as_deref(),
+            times,
+        );
         let are_headers_too_large = self.headers.is_none();
         let claim = Claim {
             message: Message {
@@ -185,9 +197,14 @@ pub(crate) fn lease_statuses<Id: RowId>(
     }
     let mut found = HashSet::with_capacity(rows.len());
     for row in rows {
-        found.insert(Held { id: MessageId(row.id.uuid()?), lease_id: LeaseId(row.lease_id.uuid()?) });
+        found.insert(Held {
+            id: MessageId(row.id.uuid()?),
+            lease_id: LeaseId(row.lease_id.uuid()?),
+        });
     }
-    Ok(requested.map(|lease| if found.contains(&lease) { LeaseStatus::Held } else { LeaseStatus::Lost }).collect())
+    Ok(requested
+        .map(|lease| if found.contains(&lease) { LeaseStatus::Held } else { LeaseStatus::Lost })
+        .collect())
 }
 
 /// Returns the message ID and the lease ID that fence a settlement.
@@ -359,7 +376,8 @@ pub(crate) fn count(number: i64) -> u32 {
     u32::try_from(number.max(0)).unwrap_or(u32::MAX)
 }
 
-/// Parses headers, sorted by name. Values that are not strings, which a plain insert can write, are returned as JSON.
+/// Parses headers, sorted by name. Values that are not strings, which a plain insert can write, are
+/// returned as JSON.
 pub(crate) fn parse_headers(text: &str) -> Vec<(String, String)> {
     if text == "{}" {
         return Vec::new();
@@ -388,7 +406,9 @@ mod tests {
 
     #[test]
     fn unusual_header_values_are_preserved_and_do_not_affect_other_headers() {
-        let read = parse_headers(r#"{"a": 1e400, "b": 25000000000000000001, "c": [1, 2], "tenant": "acme"}"#);
+        let read = parse_headers(
+            r#"{"a": 1e400, "b": 25000000000000000001, "c": [1, 2], "tenant": "acme"}"#,
+        );
 
         let values: Vec<&str> = read.iter().map(|(_, value)| value.as_str()).collect();
         assert_eq!(values, ["1e400", "25000000000000000001", "[1,2]", "acme"]);

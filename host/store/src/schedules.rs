@@ -1,4 +1,5 @@
-//! The table that remembers each schedule's last tick, so that a tick is published once even if its message is deleted.
+//! The table that remembers each schedule's last tick, so that a tick is published once even if its
+//! message is deleted.
 
 use async_trait::async_trait;
 use outboxd_core::Draft;
@@ -6,17 +7,20 @@ use outboxd_core::Draft;
 use crate::StoreError;
 use crate::text::Text;
 
-/// The operations behind schedules. They need schema 6. Times are milliseconds since the epoch on the database's clock.
+/// The operations behind schedules. They need schema 6. Times are milliseconds since the epoch on
+/// the database's clock.
 #[async_trait]
 pub trait OutboxSchedules: Send + Sync {
     /// Reads all schedules that were ever registered, and the time.
     async fn schedules(&self) -> Result<StoredSchedules, StoreError>;
 
-    /// Adds a schedule, or records that its timetable changes now. Does nothing if the timetable is the stored one.
+    /// Adds a schedule, or records that its timetable changes now. Does nothing if the timetable is
+    /// the stored one.
     async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError>;
 
-    /// Publishes a tick's message and records the tick, in one transaction. Returns false and does nothing if the
-    /// schedule is not registered, or if this tick or a later one is recorded. It is safe to retry.
+    /// Publishes a tick's message and records the tick, in one transaction. Returns false and does
+    /// nothing if the schedule is not registered, or if this tick or a later one is recorded. It is
+    /// safe to retry.
     async fn publish_tick(&self, tick: &Tick) -> Result<bool, StoreError>;
 }
 
@@ -52,14 +56,20 @@ pub(crate) type ScheduleRow = (i64, Option<Text>, Option<Text>, Option<i64>, Opt
 
 impl StoredSchedules {
     pub fn get(&self, name: &str) -> Option<&StoredSchedule> {
-        let index = self.schedules.binary_search_by(|schedule| schedule.name.as_str().cmp(name)).ok()?;
+        let index =
+            self.schedules.binary_search_by(|schedule| schedule.name.as_str().cmp(name)).ok()?;
         self.schedules.get(index)
     }
 
     pub(crate) fn from_rows(rows: Vec<ScheduleRow>) -> Self {
         let now_ms = rows.first().map_or(0, |row| row.0);
         let schedule = |(_, name, timetable, since_ms, last_tick_ms): ScheduleRow| {
-            Some(StoredSchedule { name: name?.into(), timetable: timetable?.into(), since_ms: since_ms?, last_tick_ms })
+            Some(StoredSchedule {
+                name: name?.into(),
+                timetable: timetable?.into(),
+                since_ms: since_ms?,
+                last_tick_ms,
+            })
         };
         let mut schedules: Vec<StoredSchedule> = rows.into_iter().filter_map(schedule).collect();
         // The database's collation may sort differently.

@@ -27,10 +27,12 @@ pub(crate) const VERSION: i64 = 8;
 /// The first schema version that has all objects of the `repeatable*.sql` migrations.
 pub(crate) const REPEATABLE_VERSION: i64 = 7;
 
-/// The revision of the routines and triggers of PostgreSQL and SQLite, which change without a new schema version.
+/// The revision of the routines and triggers of PostgreSQL and SQLite, which change without a new
+/// schema version.
 pub(crate) const REVISION: u32 = 3;
 
-/// The oldest schema version that this binary works on. Checkpoints, the audit log and rollups need a later one.
+/// The oldest schema version that this binary works on. Checkpoints, the audit log and rollups need
+/// a later one.
 pub(crate) const VERSION_MIN: i64 = 4;
 
 /// The value of `works_with` that enables the features which older relays would mishandle.
@@ -43,7 +45,8 @@ const ENDPOINTS_VERSION: i64 = 7;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schema {
     pub version: i64,
-    /// Whether producers may cancel, replace and publish binary payloads. See [`crate::enable_features`].
+    /// Whether producers may cancel, replace and publish binary payloads. See
+    /// [`crate::enable_features`].
     pub has_features: bool,
     /// Whether applications may add endpoints. The same command enables them.
     pub has_endpoints: bool,
@@ -57,19 +60,29 @@ impl Schema {
     /// suites do. Such an outbox has no older relays, so every feature is enabled.
     pub(crate) fn of(applied: Option<VersionRow>) -> Schema {
         let Some(VersionRow { version, works_with }) = applied else { return Schema::NEW };
-        Schema { version, has_features: works_with >= FEATURES_VERSION, has_endpoints: works_with >= ENDPOINTS_VERSION }
+        Schema {
+            version,
+            has_features: works_with >= FEATURES_VERSION,
+            has_endpoints: works_with >= ENDPOINTS_VERSION,
+        }
     }
 }
 
 impl Migration<'_> {
-    /// The `works_with` to record. A new outbox has no older relays, so it starts with every feature enabled.
-    /// For that it records its own version, up to the last one that enables a feature.
+    /// The `works_with` to record. A new outbox has no older relays, so it starts with every
+    /// feature enabled. For that it records its own version, up to the last one that enables a
+    /// feature.
     pub(crate) fn works_with_after(&self, is_new: bool) -> i64 {
-        if is_new && self.version >= FEATURES_VERSION { self.version.min(ENDPOINTS_VERSION) } else { self.works_with }
+        if is_new && self.version >= FEATURES_VERSION {
+            self.version.min(ENDPOINTS_VERSION)
+        } else {
+            self.works_with
+        }
     }
 }
 
-/// The schema versions before and after a migration. They are equal if nothing changed, and 0 means an empty database.
+/// The schema versions before and after a migration. They are equal if nothing changed, and 0 means
+/// an empty database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Migrated {
     pub from: i64,
@@ -104,8 +117,8 @@ pub(crate) fn plan(applied: Option<VersionRow>, table: &TableName) -> Result<Mig
     Ok(Migrated { from: applied.version, to: applied.version.max(VERSION) })
 }
 
-/// Printed migrations also run on existing outboxes, so they have to find out whether the outbox is new.
-/// The 7 is [`ENDPOINTS_VERSION`].
+/// Printed migrations also run on existing outboxes, so they have to find out whether the outbox is
+/// new. The 7 is [`ENDPOINTS_VERSION`].
 const ENABLE_IF_NEW: &str = "
 -- A new outbox has no older relays, so it starts with every feature enabled.
 insert into {versions} (version, works_with)
@@ -127,14 +140,23 @@ pub(crate) fn version_inserts(
     let applied = migrations.iter().filter(|migration| versions.contains(&migration.version));
     applied
         .map(|migration| {
-            format!("{};\n", record_migration(sql, migration.version, migration.works_with_after(is_new)).trim_end())
+            format!(
+                "{};\n",
+                record_migration(sql, migration.version, migration.works_with_after(is_new))
+                    .trim_end()
+            )
         })
         .collect()
 }
 
 /// Returns all migrations as one script, for a database that runs them in one transaction.
 /// `create_versions` is the statement that creates the versions table.
-pub(crate) fn print(names: &Names, create_versions: &str, record_sql: &Statement, migrations: &[Migration]) -> String {
+pub(crate) fn print(
+    names: &Names,
+    create_versions: &str,
+    record_sql: &Statement,
+    migrations: &[Migration],
+) -> String {
     let mut text = format!("{};\n{}", create_versions.trim_end(), names.render(ENABLE_IF_NEW));
     for migration in migrations {
         text += &format!("\n{}", names.render(migration.text));

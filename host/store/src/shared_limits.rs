@@ -19,5 +19,6 @@ pub trait OutboxLimits: Send + Sync {
 
     /// A compare-and-swap: replaces the state and increments the revision, if the stored revision
     /// is still `revision`. Returns whether it did.
-    async fn write_limit(&self, name: &str, revision: i64, state: &str) -> Result<bool, StoreError>;
+    async fn write_limit(&self, name: &str, revision: i64, state: &str)
+    -> Result<bool, StoreError>;
 }

@@ -40,8 +40,15 @@ pub(crate) struct CopySource {
 }
 
 impl CopySource {
-    pub(crate) fn new(row_id: MessageId, created_at_ms: i64, topic: &str, headers: &[(String, String)]) -> Self {
-        let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+    pub(crate) fn new(
+        row_id: MessageId,
+        created_at_ms: i64,
+        topic: &str,
+        headers: &[(String, String)],
+    ) -> Self {
+        let header = |name: &str| {
+            headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        };
         let id = Lineage::stable_id(topic, header).unwrap_or(row_id);
         // A tick that is published again has a later creation time, so use the time in its ID.
         let at_ms = if Lineage::is_from_tick(header) { id.time_ms() } else { created_at_ms };
@@ -86,6 +93,9 @@ mod tests {
         let copy = CopySource::new(ID, 1000, "orders", &[]).id_of_copy("crm/orders");
 
         assert_eq!(copy.to_string(), "00000000-03e8-880e-a3bc-8fb544b3455a");
-        assert_eq!(id_of_tick(&["seed", "eu"], "report", 1000).to_string(), "00000000-03e8-7ca2-99f8-7df245f7e61c");
+        assert_eq!(
+            id_of_tick(&["seed", "eu"], "report", 1000).to_string(),
+            "00000000-03e8-7ca2-99f8-7df245f7e61c"
+        );
     }
 }

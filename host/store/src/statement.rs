@@ -1,5 +1,5 @@
-//! SQL statements as templates. Each `{slot}` is filled with a name or with a fragment that several statements share.
-//! `{slot_literal}` is the name as a string.
+//! SQL statements as templates. Each `{slot}` is filled with a name or with a fragment that several
+//! statements share. `{slot_literal}` is the name as a string.
 //!
 //! A statement's field has the name of its file, which is in the folder of its subject in the
 //! database's `sql/`. `sql/fragments/` has the fragments, which are named after their slots.
@@ -52,14 +52,16 @@ impl Names {
             let (name, rest) = after.split_once('}').unwrap_or_default();
             template = rest;
             // If a slot was set more than once, its last value counts.
-            let find = |name| self.slots.iter().rfind(|(known, _)| *known == name).map(|(_, slot)| slot);
+            let find =
+                |name| self.slots.iter().rfind(|(known, _)| *known == name).map(|(_, slot)| slot);
             let slot = find(name);
             let slot_as_literal = name.strip_suffix("_literal").and_then(find);
             match (slot, slot_as_literal) {
                 (Some(Slot::Text(text)), _) => rendered.push_str(text),
                 (Some(Slot::Fragment(sql)), _) => self.render_to(sql, rendered),
                 (None, Some(Slot::Text(text))) => rendered.push_str(&literal(text)),
-                // This is no slot. The brace belongs to the SQL, as in '{}', so continue right after it.
+                // This is no slot. The brace belongs to the SQL, as in '{}', so continue right
+                // after it.
                 (None, _) => {
                     rendered.push('{');
                     template = after;
@@ -70,8 +72,8 @@ impl Names {
     }
 }
 
-/// A statement whose slots are filled when it is first used. All statements together take about 100 KB per outbox, and an
-/// idle one uses few of them.
+/// A statement whose slots are filled when it is first used. All statements together take about 100
+/// KB per outbox, and an idle one uses few of them.
 pub(crate) struct Statement {
     names: Arc<Names>,
     template: &'static str,

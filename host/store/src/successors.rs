@@ -1,4 +1,5 @@
-//! Lets a settle claim the next message of the ordered keys that it frees, so that a busy key needs one round trip per message.
+//! Lets a settle claim the next message of the ordered keys that it frees, so that a busy key needs
+//! one round trip per message.
 //!
 //! A message that is claimed in this way is a *successor*. It must be due for its first attempt,
 //! and must never have lost a lease. If a key's next message doesn't qualify, it only gets the
@@ -49,10 +50,15 @@ impl Successors {
     pub fn possible(settlements: &[Settlement]) -> Vec<Lane> {
         let is_success = |settlement: &Settlement| {
             let key_pause = &settlement.rest;
-            settlement.transition == Transition::Delivered && key_pause.time.is_zero() && key_pause.failures == Some(0)
+            settlement.transition == Transition::Delivered
+                && key_pause.time.is_zero()
+                && key_pause.failures == Some(0)
         };
         let mut lanes = lanes_with_freed_slots(settlements);
-        for unsuccessful in settlements.iter().filter(|settlement| frees_slot(settlement) && !is_success(settlement)) {
+        for unsuccessful in settlements
+            .iter()
+            .filter(|settlement| frees_slot(settlement) && !is_success(settlement))
+        {
             lanes.retain(|lane| lane.topic != unsuccessful.topic);
         }
         lanes
@@ -68,9 +74,11 @@ impl Successors {
 }
 
 impl Settled {
-    /// Returns whether a key's slot was freed that no successor has taken, so that a claim may find something.
+    /// Returns whether a key's slot was freed that no successor has taken, so that a claim may find
+    /// something.
     pub(crate) fn leaves_free_slots(&self, settlements: &[Settlement]) -> bool {
-        settlements.iter().filter(|settlement| frees_slot(settlement)).count() > self.successors.len()
+        settlements.iter().filter(|settlement| frees_slot(settlement)).count()
+            > self.successors.len()
     }
 }
 
@@ -82,8 +90,12 @@ impl From<Vec<LeaseStatus>> for Settled {
 
 /// Releases the successors of a settle whose response was lost. It implements
 /// [`crate::delivery::DeliveryStore::release_successors`].
-pub(crate) async fn release(database: &impl Database, successors: &Successors) -> Result<u64, StoreError> {
+pub(crate) async fn release(
+    database: &impl Database,
+    successors: &Successors,
+) -> Result<u64, StoreError> {
     let lease_id = Parameter::Id(Some(successors.lease_id.0));
-    let release = query!(database.sql().release_successors, successors.topics(), lease_id, successors.lease);
+    let release =
+        query!(database.sql().release_successors, successors.topics(), lease_id, successors.lease);
     database.wake_relay_after(database.execute_for_attempt(release).await)
 }

@@ -44,9 +44,15 @@ const MYSQL_LINEAGE: [(&str, &str); 9] = [
         "own_id",
         "cast(lower(insert(insert(insert(insert(hex(m.id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-')) as binary)",
     ),
-    ("original_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-original"')) as binary)"#),
+    (
+        "original_id",
+        r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-original"')) as binary)"#,
+    ),
     ("via_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-via"')) as binary)"#),
-    ("stable_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-stable-id"')) as binary)"#),
+    (
+        "stable_id",
+        r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-stable-id"')) as binary)"#,
+    ),
     ("series_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-series"')) as binary)"#),
     (
         "original_topic",
@@ -69,8 +75,7 @@ const POSTGRES_KEYWORDS: &str = include_str!("postgres/keywords.txt");
 
 /// An SQLite expression for one random base64 digit. It is fit for secrets, because `random()` is a
 /// stream cipher that is seeded from the operating system's random source.
-const SQLITE_RANDOM_DIGIT: &str =
-    "substr('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/', 1 + (random() & 63), 1)";
+const SQLITE_RANDOM_DIGIT: &str = "substr('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/', 1 + (random() & 63), 1)";
 
 /// Adds each of the named files in a folder as a fragment, whose slot is the file's name.
 macro_rules! fragments {
@@ -126,7 +131,8 @@ impl Names {
         Names::mysql_with(table, |name| table.in_mysql(name))
     }
 
-    /// Names for a procedure on MySQL. They are looked up in the procedure's own database, so a copy of it uses its own outbox.
+    /// Names for a procedure on MySQL. They are looked up in the procedure's own database, so a
+    /// copy of it uses its own outbox.
     pub(crate) fn mysql_procedure(table: &TableName, name: &str) -> Self {
         let mut names = Names::mysql_with(table, backquoted);
         names.set("procedure", table.in_mysql(name));
@@ -135,11 +141,20 @@ impl Names {
 
     fn mysql_with(table: &TableName, qualified: impl Fn(&str) -> String) -> Self {
         let mut names = Names::new(table, qualified, backquoted);
-        for check in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
+        for check in [
+            "topic_check",
+            "key_check",
+            "dedup_key_check",
+            "payload_check",
+            "headers_check",
+            "row_check",
+        ] {
             names.set(check, backquoted(&table.derived(check)));
         }
         names.set_fragment("now", "utc_timestamp(6)");
-        PARAMETERS.into_iter().for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
+        PARAMETERS
+            .into_iter()
+            .for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
         fragments!(names, "mysql/sql/fragments":
             summary_columns endpoint_columns not_cancelled last_history_entry failing_since
             descends_from_ids);
@@ -156,7 +171,9 @@ impl Names {
     /// Names for SQLite, whose only schema is `main`.
     pub(crate) fn sqlite(table: &TableName) -> Result<Self, String> {
         if let Some(schema) = table.schema().filter(|schema| *schema != "main") {
-            return Err(format!("table {table}: SQLite has no schema {schema:?}; write the table's name alone"));
+            return Err(format!(
+                "table {table}: SQLite has no schema {schema:?}; write the table's name alone"
+            ));
         }
         let qualified = |name: &str| format!("main.{}", quoted(name));
         let mut names = Names::new(table, qualified, qualified);
@@ -175,11 +192,13 @@ impl Names {
             names.set(slot, quoted(&table.derived(suffix)));
         }
         // Both slots are the milliseconds since the epoch. `{now_ms}` is for triggers, which run in
-        // the application's SQLite. That may be too old for `unixepoch`, so it subtracts the epoch's
-        // Julian day instead.
+        // the application's SQLite. That may be too old for `unixepoch`, so it subtracts the
+        // epoch's Julian day instead.
         names.set("now_ms", "cast(round((julianday('now') - 2440587.5) * 86400000) as integer)");
         names.set("now", "cast(round(unixepoch('now', 'subsec') * 1000) as integer)");
-        PARAMETERS.into_iter().for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
+        PARAMETERS
+            .into_iter()
+            .for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
         // It differs from `{control}` only on Citus.
         names.set_fragment("control_everywhere", "{control}");
         names.set_fragment(
@@ -203,7 +222,11 @@ impl Names {
 
     /// Sets the slots that all databases have. `qualified` formats the name of a table or routine,
     /// and `index` the name of an index or trigger.
-    fn new(table: &TableName, qualified: impl Fn(&str) -> String, index: impl Fn(&str) -> String) -> Self {
+    fn new(
+        table: &TableName,
+        qualified: impl Fn(&str) -> String,
+        index: impl Fn(&str) -> String,
+    ) -> Self {
         let mut names = Names::default();
         names.set("table", qualified(table.table()));
         names.set("table_unqualified", quoted(table.table()));
@@ -219,7 +242,10 @@ impl Names {
         // Whether the running migrations create a new outbox. Versions are recorded after all
         // migrations have run, so a new outbox has none yet. The exception is the SQL that outboxd
         // prints for other migration tools. It records version 7 first, so only 1 to 6 are checked.
-        names.set_fragment("is_new", "not exists (select 1 from {versions} where version between 1 and 6)");
+        names.set_fragment(
+            "is_new",
+            "not exists (select 1 from {versions} where version between 1 and 6)",
+        );
         names.set("is_cancellation", IS_CANCELLATION);
         names.set("is_first_attempt", is_first_attempt());
         names.set("headers_bytes_max", HEADERS_BYTES_MAX.to_string());

@@ -6,8 +6,9 @@ use sqlx::postgres::{PgTypeInfo, PgValueRef};
 use sqlx::sqlite::{SqliteTypeInfo, SqliteValueRef};
 use sqlx::{Decode, MySql, Postgres, Sqlite, Type};
 
-/// Text of a database column, with invalid UTF-8 replaced. SQLite stores any bytes that a producer's driver calls text,
-/// and so does a PostgreSQL whose encoding is SQL_ASCII; one such row must not keep others from being read.
+/// Text of a database column, with invalid UTF-8 replaced. SQLite stores any bytes that a
+/// producer's driver calls text, and so does a PostgreSQL whose encoding is SQL_ASCII; one such row
+/// must not keep others from being read.
 pub(crate) struct Text(pub(crate) String);
 
 impl From<Text> for String {

@@ -20,7 +20,8 @@ const INCOMPATIBLE: [(&str, &str); 4] = [
     ("alert: HandshakeFailure", NO_COMMON_PROTOCOL),
 ];
 
-const NO_CLIENT_CERTIFICATE: &str = "the server rejects the client certificate; check sslcert and sslkey in the URL";
+const NO_CLIENT_CERTIFICATE: &str =
+    "the server rejects the client certificate; check sslcert and sslkey in the URL";
 
 /// Errors that the operator can fix by changing a certificate or the URL.
 const CERTIFICATE_ERRORS: [(&str, &str); 8] = [
@@ -33,7 +34,10 @@ const CERTIFICATE_ERRORS: [(&str, &str); 8] = [
         "CaUsedAsEndEntity",
         "the server's certificate is marked as an authority (CA:TRUE), so outboxd cannot verify it; issue one with CA:FALSE",
     ),
-    ("BadSignature", "the server's certificate is not signed by the configured authority, or its key is too weak"),
+    (
+        "BadSignature",
+        "the server's certificate is not signed by the configured authority, or its key is too weak",
+    ),
     (
         "must be given together",
         "a client certificate needs both sslcert and sslkey; if the file is the server's authority, as in a Prisma URL, \
@@ -56,11 +60,13 @@ fn lookup(error: &sqlx::Error, table: &[(&str, &'static str)]) -> Option<&'stati
 
 /// Explains an error if it means that TLS cannot work with this server.
 pub(crate) fn incompatibility(error: &sqlx::Error) -> Option<&'static str> {
-    // A failed handshake is an I/O error. `Error::Tls` is about our own files, not about the server.
+    // A failed handshake is an I/O error. `Error::Tls` is about our own files, not about the
+    // server.
     if matches!(error, sqlx::Error::Io(_)) { lookup(error, &INCOMPATIBLE) } else { None }
 }
 
-/// Explains an error if it is about TLS. Most count as temporary, since a certificate can be replaced while a relay waits.
+/// Explains an error if it is about TLS. Most count as temporary, since a certificate can be
+/// replaced while a relay waits.
 pub(crate) fn explain(error: &sqlx::Error, url: &str) -> Option<StoreError> {
     let explanation = match error {
         sqlx::Error::Io(io) if matches!(io.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
@@ -80,11 +86,13 @@ pub(crate) fn explain(error: &sqlx::Error, url: &str) -> Option<StoreError> {
 /// Names the first certificate or key of the URL that cannot be read.
 fn unreadable_file(url: &str) -> Option<String> {
     let parameters = url.split_once('?')?.1.split('&').filter_map(|pair| pair.split_once('='));
-    let mut files = parameters.filter(|(name, _)| name.starts_with("ssl") && !name.ends_with("mode"));
+    let mut files =
+        parameters.filter(|(name, _)| name.starts_with("ssl") && !name.ends_with("mode"));
     files.find_map(|(name, path)| {
         let path = path.replace("%2F", "/").replace("%2f", "/");
         let error = std::fs::File::open(&path).err()?;
-        // Other values may be the PEM text itself, or need more decoding, so the error proves nothing.
+        // Other values may be the PEM text itself, or need more decoding, so the error proves
+        // nothing.
         let is_plain_path = !path.contains(['%', '+', ' ']);
         is_plain_path.then(|| format!("cannot read {name} {path:?}: {error}"))
     })

@@ -8,7 +8,9 @@ use rquickjs::{Ctx, Module, Result, WriteOptions};
 
 /// Concatenates the parts, each preceded by its length.
 pub fn join<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    parts.flat_map(|part| part.len().to_le_bytes().into_iter().chain(part.iter().copied())).collect()
+    parts
+        .flat_map(|part| part.len().to_le_bytes().into_iter().chain(part.iter().copied()))
+        .collect()
 }
 
 /// The inverse of [`join`].
@@ -22,13 +24,16 @@ pub fn split(mut code: &[u8]) -> Vec<&[u8]> {
     std::iter::from_fn(next).collect()
 }
 
-/// Compiles a module without running it. Fails if it imports a module that the runtime has not declared.
+/// Compiles a module without running it. Fails if it imports a module that the runtime has not
+/// declared.
 pub fn bytecode(ctx: &Ctx<'_>, name: &str, source: &str) -> Result<Vec<u8>> {
-    Module::declare(ctx.clone(), name, source)?.write(WriteOptions { strip_source: true, ..WriteOptions::default() })
+    Module::declare(ctx.clone(), name, source)?
+        .write(WriteOptions { strip_source: true, ..WriteOptions::default() })
 }
 
 /// Loads a module from its bytecode, without running it.
 pub fn module<'js>(ctx: &Ctx<'js>, bytecode: &[u8]) -> Result<Module<'js>> {
-    // SAFETY: QuickJS copies the bytes. It trusts them, but damaged ones can only harm this instance's own memory.
+    // SAFETY: QuickJS copies the bytes. It trusts them, but damaged ones can only harm this
+    // instance's own memory.
     unsafe { Module::load(ctx.clone(), bytecode) }
 }

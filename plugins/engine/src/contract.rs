@@ -30,10 +30,16 @@ pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "sendAllToBroker", send_all_to_broker)?;
     values::define(host, "protocolOf", protocol_of)?;
     values::define(host, "publish", publish)?;
-    values::define(host, "setting", |name: Text| store::get(&name.0).ok().flatten().map(with_marker))?;
+    values::define(host, "setting", |name: Text| {
+        store::get(&name.0).ok().flatten().map(with_marker)
+    })?;
     values::define(host, "settings", || {
         Pairs(
-            store::get_all().unwrap_or_default().into_iter().map(|(name, value)| (name, with_marker(value))).collect(),
+            store::get_all()
+                .unwrap_or_default()
+                .into_iter()
+                .map(|(name, value)| (name, with_marker(value)))
+                .collect(),
         )
     })?;
     values::define(host, "log", log)
@@ -85,13 +91,20 @@ fn send_to_broker<'js>(ctx: Ctx<'js>, broker: Text, message: Object<'js>) -> Res
 }
 
 /// Returns for each message the error that `send_to_broker` would throw, if any.
-fn send_all_to_broker<'js>(ctx: Ctx<'js>, broker: Text, messages: Vec<Object<'js>>) -> Result<Vec<Option<Value<'js>>>> {
+fn send_all_to_broker<'js>(
+    ctx: Ctx<'js>,
+    broker: Text,
+    messages: Vec<Object<'js>>,
+) -> Result<Vec<Option<Value<'js>>>> {
     let messages = messages.iter().map(outgoing).collect::<Result<Vec<_>>>()?;
     let caught = |error| {
         throw_send_error(&ctx, error);
         ctx.catch()
     };
-    Ok(brokers::send_all(&broker.0, &messages).into_iter().map(|sent| sent.err().map(caught)).collect())
+    Ok(brokers::send_all(&broker.0, &messages)
+        .into_iter()
+        .map(|sent| sent.err().map(caught))
+        .collect())
 }
 
 fn outgoing(message: &Object<'_>) -> Result<brokers::Outgoing> {
@@ -145,11 +158,18 @@ fn log(level: Text, context: Text, message: Text) {
     logging::log(level, &context.0, &message.0);
 }
 
-fn signature(ctx: &Ctx<'_>, signed: std::result::Result<Vec<u8>, secrets::SignError>) -> Result<Bytes> {
+fn signature(
+    ctx: &Ctx<'_>,
+    signed: std::result::Result<Vec<u8>, secrets::SignError>,
+) -> Result<Bytes> {
     signed.map(Bytes).map_err(|error| {
         let (case, message) = match error {
-            secrets::SignError::Unavailable => ("unavailable", "the secret is not granted or does not exist"),
-            secrets::SignError::WrongKind => ("wrong-kind", "the secret is not a valid key for this algorithm"),
+            secrets::SignError::Unavailable => {
+                ("unavailable", "the secret is not granted or does not exist")
+            }
+            secrets::SignError::WrongKind => {
+                ("wrong-kind", "the secret is not a valid key for this algorithm")
+            }
         };
         throw(ctx, &format!("{case}: {message}"), case)
     })
@@ -157,7 +177,8 @@ fn signature(ctx: &Ctx<'_>, signed: std::result::Result<Vec<u8>, secrets::SignEr
 
 /// Throws an error whose `payload` is a case of a WIT variant, as `{ tag, val }`.
 fn throw_case(ctx: &Ctx<'_>, tag: &str, reason: Option<String>) -> Error {
-    let message = reason.as_ref().map_or_else(|| tag.to_owned(), |reason| format!("{tag}: {reason}"));
+    let message =
+        reason.as_ref().map_or_else(|| tag.to_owned(), |reason| format!("{tag}: {reason}"));
     let payload = Object::new(ctx.clone()).and_then(|payload| {
         payload.set("tag", tag)?;
         payload.set("val", reason)?;
@@ -166,7 +187,8 @@ fn throw_case(ctx: &Ctx<'_>, tag: &str, reason: Option<String>) -> Error {
     throw(ctx, &message, payload)
 }
 
-/// Throws an `Error` that has the contract's error as its `payload`, as the bindings of other JavaScript toolchains do.
+/// Throws an `Error` that has the contract's error as its `payload`, as the bindings of other
+/// JavaScript toolchains do.
 fn throw<'js>(ctx: &Ctx<'js>, message: &str, payload: impl IntoJs<'js>) -> Error {
     let error = Exception::from_message(ctx.clone(), message);
     match error.and_then(|error| error.set("payload", payload).map(|()| error)) {

@@ -25,7 +25,10 @@ pub fn close_gaps(ctx: &Ctx<'_>) {
         for _ in 0..FILLED_BYTES_MAX / size {
             // SAFETY: the context is alive, and nothing reads or writes the block.
             let block = unsafe { qjs::js_malloc(ctx, size as _) };
-            if run.last().is_some_and(|last| block.addr().abs_diff(last.addr()) > size + OVERHEAD_BYTES_MAX) {
+            if run
+                .last()
+                .is_some_and(|last| block.addr().abs_diff(last.addr()) > size + OVERHEAD_BYTES_MAX)
+            {
                 run.clear();
             }
             run.push(block);

@@ -47,7 +47,8 @@ pub fn next(method: &str, url: &str, body: &[u8]) -> String {
     let key = context::idempotency_key();
     STEP.with_borrow_mut(|step| {
         if step.key != key {
-            *step = Step { key: key.clone(), is_overlapping: step.is_overlapping, ..Step::default() };
+            *step =
+                Step { key: key.clone(), is_overlapping: step.is_overlapping, ..Step::default() };
         }
         if step.is_overlapping || !step.unordered.is_empty() {
             let request_line = format!("{method} {}\n", secrets::without_marker(url));
@@ -55,13 +56,19 @@ pub fn next(method: &str, url: &str, body: &[u8]) -> String {
             // lines out.
             let lines = body.split(|byte| matches!(byte, b'\r' | b'\n'));
             let boundary = lines.clone().next().filter(|first| first.starts_with(b"--"));
-            let lines = lines.filter(|line| boundary.is_none_or(|boundary| !line.starts_with(boundary)));
+            let lines =
+                lines.filter(|line| boundary.is_none_or(|boundary| !line.starts_with(boundary)));
             let hash = lines
-                .fold(Sha1::new().chain_update(request_line), |hash, line| hash.chain_update(line).chain_update("\n"))
+                .fold(Sha1::new().chain_update(request_line), |hash, line| {
+                    hash.chain_update(line).chain_update("\n")
+                })
                 .finalize();
             let hash: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
             step.unordered.push(hash.clone());
-            return format!("{key}-{hash}-{}", step.unordered.iter().filter(|other| **other == hash).count());
+            return format!(
+                "{key}-{hash}-{}",
+                step.unordered.iter().filter(|other| **other == hash).count()
+            );
         }
         step.requests += 1;
         if step.requests == 1 { key } else { format!("{key}-{}", step.requests) }

@@ -1,7 +1,7 @@
 //! The JavaScript engine of outboxd: QuickJS, the SDK and the web globals in one component.
 //!
-//! This crate connects QuickJS to the host. The SDK, the event loop and the globals are in `runtime/`, which
-//! `initialize` evaluates once, before the build takes a snapshot of the memory.
+//! This crate connects QuickJS to the host. The SDK, the event loop and the globals are in
+//! `runtime/`, which `initialize` evaluates once, before the build takes a snapshot of the memory.
 
 mod code;
 mod contract;
@@ -36,9 +36,11 @@ mod bindings {
 
 /// `runtime/main.ts`, bundled by `build`.
 const RUNTIME: &str = include_str!(env!("OUTBOXD_RUNTIME_JS"));
-/// QuickJS throws a `RangeError` when it has used this much of the stack in linear memory, whose size `build` sets.
+/// QuickJS throws a `RangeError` when it has used this much of the stack in linear memory, whose
+/// size `build` sets.
 const STACK_BYTES_MAX: usize = 320 << 10;
-/// A call can allocate this much before the first garbage collection, which would touch every page of the snapshot.
+/// A call can allocate this much before the first garbage collection, which would touch every page
+/// of the snapshot.
 const UNCOLLECTED_BYTES_MAX: usize = 2 << 20;
 /// How much free memory a snapshot includes, because growing the memory during a call costs two
 /// system calls.
@@ -62,9 +64,11 @@ extern "C" fn initialize() {
         let exports = start_runtime(&ctx, &bytecode).expect("the runtime starts");
         EXPORTS.with(|cell| cell.set(Persistent::save(&ctx, exports)).ok());
     });
-    runtime.set_host_promise_rejection_tracker(Some(Box::new(|ctx, promise, reason, is_handled| {
-        call::<_, ()>(&ctx, "trackRejection", (promise, reason, is_handled));
-    })));
+    runtime.set_host_promise_rejection_tracker(Some(Box::new(
+        |ctx, promise, reason, is_handled| {
+            call::<_, ()>(&ctx, "trackRejection", (promise, reason, is_handled));
+        },
+    )));
     runtime.set_interrupt_handler(Some(Box::new(must_interrupt)));
     CONTEXT.with(|cell| cell.set(context).ok());
     prepare_snapshot();
@@ -135,13 +139,19 @@ fn load(ctx: &Ctx<'_>, is_for_snapshot: bool) -> Result<(), Rejection> {
     let mut bytes = bindings::outboxd::script::code::get();
     let parts = code::split(&bytes);
     let [source_table, findings, imports @ .., main] = &parts[..] else {
-        return Err(invalid("the JavaScript engine has no code to run; it is not a plugin by itself".into()));
+        return Err(invalid(
+            "the JavaScript engine has no code to run; it is not a plugin by itself".into(),
+        ));
     };
     secrets::choose_form(parts[2..].iter().copied());
     imports.iter().for_each(|import| drop(or_exit(ctx, code::module(ctx, import))));
     let module = or_exit(ctx, code::module(ctx, main));
     let non_empty = |part: &[u8]| (!part.is_empty()).then(|| Bytes(part.to_vec()));
-    call::<_, ()>(ctx, "beginLoad", (non_empty(source_table), non_empty(findings), is_for_snapshot));
+    call::<_, ()>(
+        ctx,
+        "beginLoad",
+        (non_empty(source_table), non_empty(findings), is_for_snapshot),
+    );
     if is_for_snapshot {
         // Zeroing the buffer keeps it out of the snapshot, which doesn't store zeros.
         bytes.fill(0);
@@ -184,7 +194,9 @@ fn invalid(message: String) -> Rejection {
 
 /// Converts the runtime's `Rejection`.
 fn rejection<'js>(ctx: &Ctx<'js>, object: Object<'js>) -> Rejection {
-    let Some(Text(message)) = or_exit(ctx, object.get("message")) else { return Rejection::NoHandler };
+    let Some(Text(message)) = or_exit(ctx, object.get("message")) else {
+        return Rejection::NoHandler;
+    };
     let number = |name| or_exit(ctx, object.get::<_, Option<u32>>(name)).unwrap_or(0);
     Rejection::Invalid(Problem { line: number("line"), column: number("column"), message })
 }
@@ -199,7 +211,10 @@ fn failure(object: &Object<'_>) -> rquickjs::Result<Failure> {
         return Ok(Failure::Cancel(object.get::<_, Text>("val")?.0));
     }
     let retry: Object = object.get("val")?;
-    Ok(Failure::Retry(Retry { reason: retry.get::<_, Text>("reason")?.0, after_ms: retry.get("afterMs")? }))
+    Ok(Failure::Retry(Retry {
+        reason: retry.get::<_, Text>("reason")?.0,
+        after_ms: retry.get("afterMs")?,
+    }))
 }
 
 struct Engine;
@@ -228,18 +243,25 @@ impl batch_handler::Guest for Engine {
         context().with(|ctx| {
             require_loaded(&ctx);
             begin_call();
-            let messages = messages.into_iter().map(|message| or_exit(&ctx, contract::message(&ctx, message)));
-            let failures: Vec<Option<Object>> = call(&ctx, "handleBatch", (messages.collect::<Vec<_>>(),));
+            let messages =
+                messages.into_iter().map(|message| or_exit(&ctx, contract::message(&ctx, message)));
+            let failures: Vec<Option<Object>> =
+                call(&ctx, "handleBatch", (messages.collect::<Vec<_>>(),));
             failures.into_iter().map(|failure| outcome(&ctx, failure)).collect()
         })
     }
 }
 
 impl engine::Guest for Engine {
-    fn compile(name: String, source: Vec<u8>, source_map: Option<String>) -> Result<Vec<u8>, Rejection> {
+    fn compile(
+        name: String,
+        source: Vec<u8>,
+        source_map: Option<String>,
+    ) -> Result<Vec<u8>, Rejection> {
         context().with(|ctx| {
             let imports = Bytes(bindings::outboxd::script::code::get());
-            let compiled: Object = call(&ctx, "compile", (name, Bytes(source), imports, source_map));
+            let compiled: Object =
+                call(&ctx, "compile", (name, Bytes(source), imports, source_map));
             let Some(parts) = or_exit(&ctx, compiled.get::<_, Option<Vec<Bytes>>>("parts")) else {
                 return Err(rejection(&ctx, compiled));
             };

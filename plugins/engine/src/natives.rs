@@ -7,7 +7,8 @@ use url::{Url, form_urlencoded, quirks};
 use crate::values::{self, Bytes, Pairs, Text};
 use crate::{code, source_map};
 
-/// `runtime/typescript.ts`, bundled by `build`. It is parsed only in an instance that compiles TypeScript.
+/// `runtime/typescript.ts`, bundled by `build`. It is parsed only in an instance that compiles
+/// TypeScript.
 const TYPESCRIPT: &str = include_str!(env!("OUTBOXD_TYPESCRIPT_JS"));
 
 pub fn define(host: &Object<'_>) -> Result<()> {
@@ -40,7 +41,12 @@ fn run_jobs(ctx: Ctx<'_>) -> Result<()> {
 }
 
 /// Makes a module importable. Its source finds `exports` in `import.meta`.
-fn declare_module<'js>(ctx: Ctx<'js>, name: Text, source: Text, exports: Object<'js>) -> Result<()> {
+fn declare_module<'js>(
+    ctx: Ctx<'js>,
+    name: Text,
+    source: Text,
+    exports: Object<'js>,
+) -> Result<()> {
     let module = Module::declare(ctx, name.0, source.0)?;
     module.meta()?.set("exports", exports)?;
     module.eval()?.1.finish()
@@ -63,7 +69,9 @@ fn may_lack_content(json: rquickjs::String<'_>) -> Result<bool> {
 fn decode_utf8(ctx: Ctx<'_>, bytes: Bytes, is_fatal: bool) -> Result<Value<'_>> {
     let text = match String::from_utf8(bytes.0) {
         Ok(text) => text,
-        Err(_) if is_fatal => return Err(Exception::throw_type(&ctx, "the bytes are not valid UTF-8")),
+        Err(_) if is_fatal => {
+            return Err(Exception::throw_type(&ctx, "the bytes are not valid UTF-8"));
+        }
         Err(error) => String::from_utf8_lossy(error.as_bytes()).into_owned(),
     };
     rquickjs::String::from_str(ctx, &text).map(rquickjs::String::into_value)
@@ -87,7 +95,8 @@ fn parse_url(ctx: Ctx<'_>, url: Text, base: Option<Text>) -> Result<Option<Objec
     url.ok().map(|url| url_parts(ctx, &url)).transpose()
 }
 
-/// Sets one part of a URL. As the standard requires, a value that is invalid for the part changes nothing.
+/// Sets one part of a URL. As the standard requires, a value that is invalid for the part changes
+/// nothing.
 fn change_url(ctx: Ctx<'_>, href: Text, part: Text, value: Text) -> Result<Option<Object<'_>>> {
     let Ok(mut url) = Url::parse(&href.0) else { return Ok(None) };
     let value = &value.0;

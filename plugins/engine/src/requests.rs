@@ -33,7 +33,9 @@ pub fn define(host: &Object<'_>) -> Result<()> {
         http::abort(id);
         end_request();
     })?;
-    values::define(host, "nextKey", |method: Text, url: Text, body: Bytes| keys::next(&method.0, &url.0, &body.0))?;
+    values::define(host, "nextKey", |method: Text, url: Text, body: Bytes| {
+        keys::next(&method.0, &url.0, &body.0)
+    })?;
     values::define(host, "setOverlapping", || keys::set_overlapping(true))?;
     values::define(host, "packHeaders", pack_headers)?;
     values::define(host, "unpackHeaders", |packed: Text| Pairs(unpack(&packed.0)))
@@ -49,19 +51,35 @@ fn request<'js>(
     body: Value<'js>,
     key: Option<Text>,
 ) -> Result<http::Request> {
-    let mut headers =
-        if headers.is_string() { unpack(&Text::from_js(ctx, headers)?.0) } else { Pairs::from_js(ctx, headers)?.0 };
-    let body = if body.is_string() { Text::from_js(ctx, body)?.0.into_bytes() } else { Bytes::from_js(ctx, body)?.0 };
+    let mut headers = if headers.is_string() {
+        unpack(&Text::from_js(ctx, headers)?.0)
+    } else {
+        Pairs::from_js(ctx, headers)?.0
+    };
+    let body = if body.is_string() {
+        Text::from_js(ctx, body)?.0.into_bytes()
+    } else {
+        Bytes::from_js(ctx, body)?.0
+    };
     let key = key.map_or_else(|| keys::next(&method.0, &url.0, &body), |key| key.0);
-    for (name, default) in [("idempotency-key", Some(key)), ("traceparent", context::traceparent())] {
+    for (name, default) in [("idempotency-key", Some(key)), ("traceparent", context::traceparent())]
+    {
         let is_set = headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
-        headers.extend(default.filter(|value| !is_set && !value.is_empty()).map(|value| (name.into(), value)));
+        headers.extend(
+            default.filter(|value| !is_set && !value.is_empty()).map(|value| (name.into(), value)),
+        );
     }
     Ok(http::Request { method: method.0, url: url.0, headers, body, timeout_ms: None })
 }
 
 /// Sends one request, and waits for its response.
-fn exchange<'js>(ctx: Ctx<'js>, method: Text, url: Text, headers: Value<'js>, body: Value<'js>) -> Result<Exchanged> {
+fn exchange<'js>(
+    ctx: Ctx<'js>,
+    method: Text,
+    url: Text,
+    headers: Value<'js>,
+    body: Value<'js>,
+) -> Result<Exchanged> {
     let request = request(&ctx, method, url, headers, body, None)?;
     http::send(&request).map(to_exchanged).map_err(|error| throw_http_error(&ctx, error))
 }
@@ -81,9 +99,12 @@ fn start<'js>(
     Ok(http::start(&http::Request { timeout_ms: timeout_ms.map(|ms| ms as u64), ..request }))
 }
 
-/// Returns the ID of a request that has finished, and its response or the error that `exchange` would throw.
+/// Returns the ID of a request that has finished, and its response or the error that `exchange`
+/// would throw.
 fn wait(ctx: Ctx<'_>, timeout_ms: Option<f64>) -> Result<Option<List<(u32, Value<'_>)>>> {
-    let Some((id, sent)) = http::wait(timeout_ms.map(|ms| ms.ceil() as u64)) else { return Ok(None) };
+    let Some((id, sent)) = http::wait(timeout_ms.map(|ms| ms.ceil() as u64)) else {
+        return Ok(None);
+    };
     end_request();
     let result = match sent {
         Ok(response) => to_exchanged(response).into_js(&ctx)?,
@@ -103,7 +124,9 @@ fn end_request() {
 /// Converts a response, and decompresses its body. It then removes `content-encoding`, or a library
 /// would decompress the body again.
 fn to_exchanged(http::Response { status, mut headers, mut body }: http::Response) -> Exchanged {
-    let header = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.trim());
+    let header = |wanted: &str| {
+        headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.trim())
+    };
     let mut problem = header("outboxd-cut").map(|why| match body.len() {
         0 => format!("the response is incomplete, with an empty body: {why}"),
         _ => format!("the response is incomplete: {why}"),
@@ -120,7 +143,8 @@ fn to_exchanged(http::Response { status, mut headers, mut body }: http::Response
     List((status, pack(&headers), Bytes(body), problem))
 }
 
-/// Returns `None` if the encoding is not a compression, as with the character sets that some servers name there.
+/// Returns `None` if the encoding is not a compression, as with the character sets that some
+/// servers name there.
 fn decompressed(encoding: &str, body: &[u8]) -> Option<std::result::Result<Vec<u8>, String>> {
     let mut content = Vec::new();
     let read = match encoding {
@@ -129,7 +153,9 @@ fn decompressed(encoding: &str, body: &[u8]) -> Option<std::result::Result<Vec<u
         "deflate" if body[0] & 0x0f == 8 => ZlibDecoder::new(body).read_to_end(&mut content),
         "deflate" => DeflateDecoder::new(body).read_to_end(&mut content),
         _ if ["br", "zstd", "gzip", "deflate"].iter().any(|name| encoding.contains(name)) => {
-            return Some(Err(format!("its encoding is {encoding:?}, and only gzip and deflate are supported")));
+            return Some(Err(format!(
+                "its encoding is {encoding:?}, and only gzip and deflate are supported"
+            )));
         }
         _ => return None,
     };
@@ -150,7 +176,11 @@ fn gunzip(mut body: &[u8], content: &mut Vec<u8>) -> std::io::Result<usize> {
 /// Validates and packs an object of headers, as a fast path for `fetch`. Returns `None` if a header
 /// is invalid, repeated, or neither a string nor a number. `fetch` then falls back to the class
 /// `Headers`.
-fn pack_headers<'js>(ctx: Ctx<'js>, object: Object<'js>, default_type: Option<Text>) -> Result<Option<String>> {
+fn pack_headers<'js>(
+    ctx: Ctx<'js>,
+    object: Object<'js>,
+    default_type: Option<Text>,
+) -> Result<Option<String>> {
     let mut headers: Vec<(String, String)> = Vec::new();
     for property in object.props::<rquickjs::String, Value>() {
         let (name, value) = property?;
@@ -158,10 +188,12 @@ fn pack_headers<'js>(ctx: Ctx<'js>, object: Object<'js>, default_type: Option<Te
         if !value.is_string() && !value.is_number() {
             return Ok(None);
         }
-        let Text(value) = Text::from_js(&ctx, value.get::<Coerced<rquickjs::String>>()?.0.into_value())?;
+        let Text(value) =
+            Text::from_js(&ctx, value.get::<Coerced<rquickjs::String>>()?.0.into_value())?;
         let value = value.trim_matches(['\t', '\n', '\r', ' ']);
         name.make_ascii_lowercase();
-        let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_!#$%&'*+.^`|~".contains(&byte);
+        let is_token =
+            |byte: u8| byte.is_ascii_alphanumeric() || b"-_!#$%&'*+.^`|~".contains(&byte);
         let is_valid = !name.is_empty()
             && name.bytes().all(is_token)
             && !value.bytes().any(|byte| matches!(byte, 0 | b'\r' | b'\n'));
@@ -180,7 +212,9 @@ fn pack_headers<'js>(ctx: Ctx<'js>, object: Object<'js>, default_type: Option<Te
 }
 
 fn pack(headers: &[(String, String)]) -> String {
-    let mut packed = String::with_capacity(headers.iter().map(|(name, value)| name.len() + value.len() + 2).sum());
+    let mut packed = String::with_capacity(
+        headers.iter().map(|(name, value)| name.len() + value.len() + 2).sum(),
+    );
     for (name, value) in headers {
         packed.extend([name, "\0", value, "\0"]);
     }

@@ -29,14 +29,17 @@ pub fn define(host: &Object<'_>) -> Result<()> {
         MARKER.with_borrow(|marker| find(marker.as_deref(), &text.0))
     })?;
     values::define(host, "hasMarker", |bytes: Bytes| {
-        let contains = |marker: &str| !marker.is_empty() && String::from_utf8_lossy(&bytes.0).contains(marker);
+        let contains =
+            |marker: &str| !marker.is_empty() && String::from_utf8_lossy(&bytes.0).contains(marker);
         MARKER.with_borrow(|marker| marker.as_deref().is_some_and(contains))
     })?;
     values::define(host, "readSecret", |ctx: Ctx<'_>, name: Text| {
         secrets::read(&name.0).map_err(|why| Exception::throw_message(&ctx, &why))
     })?;
     values::define(host, "sign", |ctx: Ctx<'_>, name: Text, algorithm: Text, data: Bytes| {
-        secrets::sign(&name.0, &algorithm.0, &data.0).map(Bytes).map_err(|why| Exception::throw_message(&ctx, &why))
+        secrets::sign(&name.0, &algorithm.0, &data.0)
+            .map(Bytes)
+            .map_err(|why| Exception::throw_message(&ctx, &why))
     })
 }
 
@@ -46,7 +49,8 @@ pub fn choose_form<'a>(mut modules: impl Iterator<Item = &'a [u8]>) {
     let wide: Vec<u8> = OPEN.bytes().flat_map(|byte| [byte, 0]).collect();
     let has_literal = |code: &[u8]| {
         let mut braces = code.iter().enumerate().filter(|(_, byte)| **byte == b'{');
-        braces.any(|(at, _)| code[at..].starts_with(OPEN.as_bytes()) || code[at..].starts_with(&wide))
+        braces
+            .any(|(at, _)| code[at..].starts_with(OPEN.as_bytes()) || code[at..].starts_with(&wide))
     };
     MARKER.set((!modules.any(has_literal)).then(String::new));
 }
@@ -71,7 +75,11 @@ fn placeholder(name: &str) -> String {
     MARKER.with_borrow_mut(|marker| {
         let Some(marker) = marker else { return [OPEN, name, CLOSE].concat() };
         if marker.is_empty() {
-            *marker = format!("secret{:016x}{:08x}", random::get_random_u64(), random::get_random_u64() as u32);
+            *marker = format!(
+                "secret{:016x}{:08x}",
+                random::get_random_u64(),
+                random::get_random_u64() as u32
+            );
             secrets::set_marker(marker);
         }
         [marker, name, marker].concat()

@@ -3,9 +3,9 @@
 /// The source index of generated code that has no source.
 const NO_SOURCE: i64 = -1;
 
-/// Returns rows of four little-endian `i32`, all counted from zero: line and column in the bundle, source, and line
-/// in the source. `libraries` has a nonzero byte for each source whose lines are left out, which keeps the table
-/// small. Returns `None` if the mappings are invalid.
+/// Returns rows of four little-endian `i32`, all counted from zero: line and column in the bundle,
+/// source, and line in the source. `libraries` has a nonzero byte for each source whose lines are
+/// left out, which keeps the table small. Returns `None` if the mappings are invalid.
 pub fn table(mappings: &str, libraries: &[u8]) -> Option<Vec<u8>> {
     let mut table = Vec::new();
     let mut source = 0;

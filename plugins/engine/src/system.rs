@@ -1,4 +1,5 @@
-//! Clocks, randomness and stderr. Nothing here keeps a seed or a WASI handle, since a snapshot would freeze it.
+//! Clocks, randomness and stderr. Nothing here keeps a seed or a WASI handle, since a snapshot
+//! would freeze it.
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
@@ -34,10 +35,16 @@ pub fn has_just_run_out_of_cpu() -> bool {
 
 pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "monotonicMs", || monotonic_clock::now() as f64 / 1e6)?;
-    values::define(host, "sleep", |ms: f64| monotonic_clock::subscribe_duration((ms * 1e6) as u64).block())?;
-    values::define(host, "randomBytes", |count: u32| Bytes(random::get_random_bytes(count.into())))?;
+    values::define(host, "sleep", |ms: f64| {
+        monotonic_clock::subscribe_duration((ms * 1e6) as u64).block()
+    })?;
+    values::define(host, "randomBytes", |count: u32| {
+        Bytes(random::get_random_bytes(count.into()))
+    })?;
     // 53 random bits, scaled to a number from 0 to below 1.
-    values::define(host, "random", || (random::get_random_u64() >> 11) as f64 / (1_u64 << 53) as f64)?;
+    values::define(host, "random", || {
+        (random::get_random_u64() >> 11) as f64 / (1_u64 << 53) as f64
+    })?;
     values::define(host, "exit", |text: Text| -> () { exit(&text.0) })
 }
 
@@ -63,7 +70,10 @@ struct Time {
 
 #[unsafe(no_mangle)]
 extern "C" fn engine_gettimeofday(time: &mut Time, _zone: *mut c_void) -> c_int {
-    let now = IS_CONNECTED.get().then(wall_clock::now).unwrap_or(wall_clock::Datetime { seconds: 0, nanoseconds: 0 });
+    let now = IS_CONNECTED
+        .get()
+        .then(wall_clock::now)
+        .unwrap_or(wall_clock::Datetime { seconds: 0, nanoseconds: 0 });
     *time = Time { seconds: now.seconds.cast_signed(), fraction: (now.nanoseconds / 1000).into() };
     0
 }
@@ -75,8 +85,9 @@ extern "C" fn engine_clock_gettime(_clock: *const c_void, time: &mut Time) -> c_
     0
 }
 
-/// QuickJS seeds its hash functions with this, once. The snapshot is public, so a random seed would protect nothing. The bytes
-/// must still look random: the functions multiply by them, and with zeros whole families of keys get the same hash.
+/// QuickJS seeds its hash functions with this, once. The snapshot is public, so a random seed would
+/// protect nothing. The bytes must still look random: the functions multiply by them, and with
+/// zeros whole families of keys get the same hash.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn engine_getentropy(buffer: *mut u8, length: usize) -> c_int {
     for (at, byte) in (0..length).zip((0_u8..).flat_map(|block| Sha256::digest([block]))) {

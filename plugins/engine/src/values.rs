@@ -11,7 +11,10 @@ impl<'js> FromJs<'js> for Text {
         let text = rquickjs::String::from_js(ctx, value)?.to_cstring()?;
         // Checking is several times faster than a lossy conversion that finds nothing to replace.
         let valid = str::from_utf8(text.as_bytes());
-        Ok(Self(valid.map_or_else(|_| String::from_utf8_lossy(text.as_bytes()).into_owned(), Into::into)))
+        Ok(Self(
+            valid
+                .map_or_else(|_| String::from_utf8_lossy(text.as_bytes()).into_owned(), Into::into),
+        ))
     }
 }
 

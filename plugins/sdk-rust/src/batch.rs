@@ -52,7 +52,10 @@ fn deliver_checked(messages: &[Message], deliver: Deliver) -> Result<Outcomes, F
     let outcomes = deliver(messages)?;
     let returned = outcomes.len();
     let count = messages.len();
-    assert!(returned == count, "the batch handler returned {returned} outcomes for a batch of {count}");
+    assert!(
+        returned == count,
+        "the batch handler returned {returned} outcomes for a batch of {count}"
+    );
     Ok(outcomes)
 }
 

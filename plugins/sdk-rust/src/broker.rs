@@ -5,7 +5,9 @@ use serde::Serialize;
 
 use crate::bindings::outboxd::plugin::brokers::{self, SendError};
 pub use crate::bindings::outboxd::plugin::brokers::{Outgoing, Protocol, protocol_of};
-use crate::{Failure, Outcomes, add_default_header, cancel, context, optional_setting, retry, to_json};
+use crate::{
+    Failure, Outcomes, add_default_header, cancel, context, optional_setting, retry, to_json,
+};
 
 /// The released WIT record can't get new fields, so a Kafka record's options are passed as headers
 /// with this prefix.
@@ -22,7 +24,13 @@ pub struct Draft<'a> {
 /// Starts a message to a Kafka topic, a NATS subject, a Redis stream, or a RabbitMQ queue or
 /// `exchange/routing-key`.
 pub fn to(broker: &str, destination: impl Into<String>) -> Draft<'_> {
-    let message = Outgoing { destination: destination.into(), key: None, id: None, headers: vec![], body: None };
+    let message = Outgoing {
+        destination: destination.into(),
+        key: None,
+        id: None,
+        headers: vec![],
+        body: None,
+    };
     Draft { broker, message }
 }
 
@@ -49,7 +57,8 @@ impl Draft<'_> {
         self.kafka("timestamp-ms", timestamp_ms)
     }
 
-    /// Writes the key as Kafka Connect's `JsonConverter` writes a string, with the JSON text of its schema if there is one.
+    /// Writes the key as Kafka Connect's `JsonConverter` writes a string, with the JSON text of its
+    /// schema if there is one.
     pub fn key_json_converter(self, schema: Option<&str>) -> Self {
         self.kafka("key-converter", "json").kafka("key-schema", schema.unwrap_or_default())
     }
@@ -89,9 +98,13 @@ impl Draft<'_> {
 
     /// Sends the message with the trace context, and fails as [`send`] does.
     pub fn send(mut self) -> Result<(), Failure> {
-        let has_options = self.message.headers.iter().any(|(name, _)| name.starts_with(KAFKA_PREFIX));
+        let has_options =
+            self.message.headers.iter().any(|(name, _)| name.starts_with(KAFKA_PREFIX));
         if has_options && optional_setting("outboxd:kafka-options").is_none() {
-            return Err(retry("this relay would ignore the options of a Kafka record; upgrade it", None));
+            return Err(retry(
+                "this relay would ignore the options of a Kafka record; upgrade it",
+                None,
+            ));
         }
         if let Some(parent) = context::traceparent() {
             add_default_header(&mut self.message.headers, "traceparent", parent);
@@ -106,7 +119,8 @@ pub fn send(broker: &str, message: &Outgoing) -> Result<(), Failure> {
     brokers::send(broker, message).map_err(failure)
 }
 
-/// Sends up to 1,000 messages without waiting in between, and returns what [`send`] would for each. Each message needs an ID.
+/// Sends up to 1,000 messages without waiting in between, and returns what [`send`] would for each.
+/// Each message needs an ID.
 #[must_use = "unless you return the failure, the message counts as delivered"]
 pub fn send_all(broker: &str, messages: &[Outgoing]) -> Outcomes {
     brokers::send_all(broker, messages).into_iter().map(|sent| sent.map_err(failure)).collect()

@@ -40,11 +40,14 @@ pub(crate) fn next_request_key(key: String) -> String {
     })
 }
 
-/// Returns the UUID of version 5 for `name`, in the namespace of the message's ID. The key of each step starts with that ID.
+/// Returns the UUID of version 5 for `name`, in the namespace of the message's ID. The key of each
+/// step starts with that ID.
 pub(crate) fn named_key(step_key: &str, name: &str) -> String {
     assert!(!name.is_empty(), "idempotency_key needs a name, such as \"charge\"");
-    let id =
-        step_key.get(..Hyphenated::LENGTH).and_then(|id| Uuid::try_parse(id).ok()).expect("a message's ID is a UUID");
+    let id = step_key
+        .get(..Hyphenated::LENGTH)
+        .and_then(|id| Uuid::try_parse(id).ok())
+        .expect("a message's ID is a UUID");
     Uuid::new_v5(&id, name.as_bytes()).to_string()
 }
 
@@ -70,7 +73,9 @@ mod tests {
 
     #[test]
     fn a_named_key_is_the_same_in_every_step() {
-        for step in ["01890a5d-ac96-774b-bcce-b302099a8057", "01890a5d-ac96-774b-bcce-b302099a8057-s1"] {
+        for step in
+            ["01890a5d-ac96-774b-bcce-b302099a8057", "01890a5d-ac96-774b-bcce-b302099a8057-s1"]
+        {
             assert_eq!(named_key(step, "charge"), "4ce72e36-7680-5297-9bb7-2c7085056e85");
         }
     }

@@ -7,7 +7,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::bindings::outboxd::plugin::http::{self, HttpError};
-use crate::{Failure, add_default_header, call, context, milliseconds, retry, retry_after, to_json};
+use crate::{
+    Failure, add_default_header, call, context, milliseconds, retry, retry_after, to_json,
+};
 
 /// An HTTP request that is being built.
 ///
@@ -38,11 +40,18 @@ pub fn post(url: &str) -> Request {
 
 /// Starts a request with any method to an absolute URL.
 pub fn request(method: &str, url: &str) -> Request {
-    Request(http::Request { method: method.into(), url: url.into(), headers: vec![], body: vec![], timeout_ms: None })
+    Request(http::Request {
+        method: method.into(),
+        url: url.into(),
+        headers: vec![],
+        body: vec![],
+        timeout_ms: None,
+    })
 }
 
 impl Request {
-    /// Adds a header. `{{secret:NAME}}` in `value` is filled in by the host if the manifest grants it: see [`crate::secret`].
+    /// Adds a header. `{{secret:NAME}}` in `value` is filled in by the host if the manifest grants
+    /// it: see [`crate::secret`].
     pub fn header(mut self, name: &str, value: impl Into<String>) -> Self {
         self.0.headers.push((name.into(), value.into()));
         self
@@ -69,7 +78,11 @@ impl Request {
     /// Sends the request and waits for the complete response. If there is none, the failure is a
     /// retry.
     pub fn send(mut self) -> Result<Answer, Failure> {
-        add_default_header(&mut self.0.headers, "idempotency-key", call::next_request_key(context::idempotency_key()));
+        add_default_header(
+            &mut self.0.headers,
+            "idempotency-key",
+            call::next_request_key(context::idempotency_key()),
+        );
         if let Some(parent) = context::traceparent() {
             add_default_header(&mut self.0.headers, "traceparent", parent);
         }
@@ -106,8 +119,9 @@ impl Answer {
 
     /// Parses the body as JSON. If it is not a `T`, the failure is a retry.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        serde_json::from_slice(&self.body)
-            .map_err(|error| retry(format!("the response has an unexpected format: {error}: {}", self.text()), None))
+        serde_json::from_slice(&self.body).map_err(|error| {
+            retry(format!("the response has an unexpected format: {error}: {}", self.text()), None)
+        })
     }
 }
 
@@ -128,14 +142,16 @@ mod tests {
     use super::*;
 
     fn response(status: u16, headers: &[(&str, &str)]) -> Answer {
-        let headers = headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let headers =
+            headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         Answer { status, headers, body: b"no such order".to_vec() }
     }
 
     #[test]
     fn only_2xx_is_accepted_and_a_retry_respects_retry_after() {
         assert!(response(204, &[]).accepted().is_ok());
-        let Err(Failure::Retry(retry)) = response(503, &[("retry-after", " 30 ")]).accepted() else {
+        let Err(Failure::Retry(retry)) = response(503, &[("retry-after", " 30 ")]).accepted()
+        else {
             panic!("accepted")
         };
         assert_eq!((&*retry.reason, retry.after_ms), ("HTTP 503: no such order", Some(30_000)));
@@ -158,9 +174,15 @@ mod tests {
 
     #[test]
     fn an_explicit_header_replaces_the_default_in_any_letter_case() {
-        let request =
-            post("https://a.example").header("Content-Type", "application/vnd.api+json").json(&7).ok().unwrap();
+        let request = post("https://a.example")
+            .header("Content-Type", "application/vnd.api+json")
+            .json(&7)
+            .ok()
+            .unwrap();
 
-        assert_eq!(request.0.headers, [("Content-Type".to_owned(), "application/vnd.api+json".to_owned())]);
+        assert_eq!(
+            request.0.headers,
+            [("Content-Type".to_owned(), "application/vnd.api+json".to_owned())]
+        );
     }
 }

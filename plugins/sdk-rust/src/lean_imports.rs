@@ -1,7 +1,7 @@
 //! Replaces the C library's `write`, so that a plugin imports less.
 //!
-//! Rust's panics use it, and the library's version brings 17 imports for streams and terminals. The relay links each import
-//! again for each fresh instance, even one that is never called.
+//! Rust's panics use it, and the library's version brings 17 imports for streams and terminals. The
+//! relay links each import again for each fresh instance, even one that is never called.
 
 use std::ffi::c_int;
 
@@ -16,7 +16,9 @@ unsafe extern "C" fn write(file: c_int, bytes: *const u8, length: usize) -> isiz
     let stream = match file {
         1 => get_stdout(),
         2 => get_stderr(),
-        _ => panic!("write() was called on a socket: remove the feature \"lean-imports\" from Cargo.toml"),
+        _ => panic!(
+            "write() was called on a socket: remove the feature \"lean-imports\" from Cargo.toml"
+        ),
     };
     if length == 0 {
         return 0;

@@ -65,7 +65,10 @@ impl Message {
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_slice(&self.payload).map_err(|error| {
             if self.is_binary() {
-                cancel(format!("the payload is {}, but this plugin reads JSON: {error}", self.content_type()))
+                cancel(format!(
+                    "the payload is {}, but this plugin reads JSON: {error}",
+                    self.content_type()
+                ))
             } else {
                 cancel(format!("the payload is in an unexpected format: {error}"))
             }
@@ -83,7 +86,8 @@ impl Message {
         header.map(|(_, value)| value.as_str()).filter(|value| value.len() <= TRACEPARENT_BYTES_MAX)
     }
 
-    /// Whether the payload was published as bytes with a content type. Read those with [`raw_handler!`].
+    /// Whether the payload was published as bytes with a content type. Read those with
+    /// [`raw_handler!`].
     pub fn is_binary(&self) -> bool {
         self.headers.iter().any(|(name, _)| name == CONTENT_TYPE_HEADER)
     }
@@ -95,7 +99,8 @@ impl Message {
     }
 }
 
-/// Makes a function the plugin's handler: `fn(T, &Message) -> Result<(), Failure>`. The payload is read as a `T`.
+/// Makes a function the plugin's handler: `fn(T, &Message) -> Result<(), Failure>`. The payload is
+/// read as a `T`.
 #[macro_export]
 macro_rules! handler {
     ($deliver:path) => {
@@ -124,12 +129,13 @@ macro_rules! raw_handler {
     };
 }
 
-/// Makes a function the plugin's batch handler: `fn(&[Message]) -> Result<Outcomes, Failure>`. It receives the messages if the manifest
-/// has `[batch]`.
+/// Makes a function the plugin's batch handler: `fn(&[Message]) -> Result<Outcomes, Failure>`. It
+/// receives the messages if the manifest has `[batch]`.
 ///
-/// An `Err` with a retry applies to all messages. A cancel or a panic splits the batch, until the message that causes it is alone.
-/// Without `[batch]`, the function gets one message at a time, unless you write `batch_handler!(deliver_all, single = deliver)` with a
-/// function for [`raw_handler!`].
+/// An `Err` with a retry applies to all messages. A cancel or a panic splits the batch, until the
+/// message that causes it is alone. Without `[batch]`, the function gets one message at a time,
+/// unless you write `batch_handler!(deliver_all, single = deliver)` with a function for
+/// [`raw_handler!`].
 #[macro_export]
 macro_rules! batch_handler {
     ($deliver_all:path) => {
@@ -187,21 +193,22 @@ pub fn secret(name: &str) -> String {
     format!("{{{{secret:{name}}}}}")
 }
 
-/// Returns a secret's value, for a body or a library that signs. The manifest and outboxd.toml must both list it in
-/// `read_secrets`. Otherwise the message is retried.
+/// Returns a secret's value, for a body or a library that signs. The manifest and outboxd.toml must
+/// both list it in `read_secrets`. Otherwise the message is retried.
 pub fn read_secret(name: &str) -> Result<String, Failure> {
     secrets::read(name).map_err(|why| retry(why, None))
 }
 
-/// Returns a UUID that depends only on the message's ID and `name`, so it is the same on every attempt. Pass it to an API as the
-/// idempotency key, with a different name for each operation. Panics if `name` is empty, and in a batch, where you use
-/// [`Message::idempotency_key`].
+/// Returns a UUID that depends only on the message's ID and `name`, so it is the same on every
+/// attempt. Pass it to an API as the idempotency key, with a different name for each operation.
+/// Panics if `name` is empty, and in a batch, where you use [`Message::idempotency_key`].
 pub fn idempotency_key(name: &str) -> String {
     assert!(!batch::is_running(), "in a batch, write message.idempotency_key({name:?})");
     call::named_key(&context::idempotency_key(), name)
 }
 
-/// Returns the name of the message's outbox, such as `tenants/acme`, or `None` if the relay has a single `database`.
+/// Returns the name of the message's outbox, such as `tenants/acme`, or `None` if the relay has a
+/// single `database`.
 pub fn outbox_name() -> Option<String> {
     context::outbox()
 }
@@ -223,11 +230,14 @@ pub fn cancel(reason: impl Into<String>) -> Failure {
 #[must_use = "unless you return the failure, the message counts as delivered"]
 pub fn retry(reason: impl Into<String>, after: Option<Duration>) -> Failure {
     let after_ms = after.map(milliseconds);
-    Failure::Retry(bindings::outboxd::plugin::messages::Retry { reason: truncated(reason.into()), after_ms })
+    Failure::Retry(bindings::outboxd::plugin::messages::Retry {
+        reason: truncated(reason.into()),
+        after_ms,
+    })
 }
 
-/// Like [`retry`], and tells the relay that the target throttled the latest request, which had no effect. Call it before the next
-/// request. The relay recognizes HTTP 429 by itself.
+/// Like [`retry`], and tells the relay that the target throttled the latest request, which had no
+/// effect. Call it before the next request. The relay recognizes HTTP 429 by itself.
 #[must_use = "unless you return the failure, the message counts as delivered"]
 pub fn throttled(reason: impl Into<String>, after: Option<Duration>) -> Failure {
     report_throttled(after);
@@ -268,11 +278,13 @@ pub fn setting(name: &str) -> Result<String, Failure> {
 
 /// All of `[settings]` in the manifest, as names and values.
 pub fn settings() -> Result<Vec<(String, String)>, Failure> {
-    bindings::wasi::config::store::get_all().map_err(|error| retry(format!("settings cannot be read: {error:?}"), None))
+    bindings::wasi::config::store::get_all()
+        .map_err(|error| retry(format!("settings cannot be read: {error:?}"), None))
 }
 
 fn to_json(what: &str, value: &impl Serialize) -> Result<Vec<u8>, Failure> {
-    serde_json::to_vec(value).map_err(|error| cancel(format!("the {what} is not valid JSON: {error}")))
+    serde_json::to_vec(value)
+        .map_err(|error| cancel(format!("the {what} is not valid JSON: {error}")))
 }
 
 fn milliseconds(time: Duration) -> u64 {
@@ -300,11 +312,21 @@ mod tests {
         let headers = vec![(CONTENT_TYPE_HEADER.into(), "image/png".into())];
         let id = "m-1".into();
         let topic = "a".into();
-        let message = Message { id, topic, key: None, payload: vec![0x89], headers, attempt: 1, created_at_ms: 0 };
+        let message = Message {
+            id,
+            topic,
+            key: None,
+            payload: vec![0x89],
+            headers,
+            attempt: 1,
+            created_at_ms: 0,
+        };
 
         let failure = handle(&message, |_: u32, _| Ok(())).unwrap_err();
 
-        assert!(matches!(failure, Failure::Cancel(reason) if reason.starts_with("the payload is image/png, but")));
+        assert!(
+            matches!(failure, Failure::Cancel(reason) if reason.starts_with("the payload is image/png, but"))
+        );
         assert_eq!(Message { headers: vec![], ..message }.content_type(), "application/json");
     }
 }

@@ -19,10 +19,17 @@ pub fn message(topic: &str, payload: &impl Serialize) -> Result<NewMessage, Fail
 /// Starts a message whose payload is already encoded as JSON.
 pub fn raw_message(topic: &str, payload: impl Into<Vec<u8>>) -> NewMessage {
     let payload = payload.into();
-    NewMessage(outbox::NewMessage { topic: topic.into(), key: None, payload, headers: vec![], delay_ms: 0 })
+    NewMessage(outbox::NewMessage {
+        topic: topic.into(),
+        key: None,
+        payload,
+        headers: vec![],
+        delay_ms: 0,
+    })
 }
 
-/// Starts a message with a binary payload, such as Protobuf with the content type `application/x-protobuf`.
+/// Starts a message with a binary payload, such as Protobuf with the content type
+/// `application/x-protobuf`.
 pub fn binary_message(topic: &str, payload: impl Into<Vec<u8>>, content_type: &str) -> NewMessage {
     let mut message = raw_message(topic, payload);
     message.0.headers.push((CONTENT_TYPE_HEADER.into(), content_type.into()));
@@ -36,7 +43,8 @@ impl NewMessage {
         self
     }
 
-    /// Adds a header. [`CONTENT_TYPE_HEADER`] is skipped, so that you can forward the headers of a binary message.
+    /// Adds a header. [`CONTENT_TYPE_HEADER`] is skipped, so that you can forward the headers of a
+    /// binary message.
     pub fn header(mut self, name: &str, value: impl Into<String>) -> Self {
         if name != CONTENT_TYPE_HEADER {
             self.0.headers.push((name.into(), value.into()));

@@ -39,7 +39,11 @@ mod tests {
             ("1.5", None, None),
             ("99999999999999999999999", None, None),
         ] {
-            assert_eq!(wait(retry_after, date, now), seconds.map(Duration::from_secs), "{retry_after} at {date:?}");
+            assert_eq!(
+                wait(retry_after, date, now),
+                seconds.map(Duration::from_secs),
+                "{retry_after} at {date:?}"
+            );
         }
     }
 }

@@ -23,14 +23,22 @@ impl RelayProcess {
         let plugins = folder.path().join("plugins");
         fs::create_dir(&plugins).expect("a folder");
         plugins::install(&plugins);
-        let budget =
-            if outboxes.starts_with('[') { format!("connections_per_server = {BUDGET}") } else { String::new() };
-        fs::write(folder.path().join("outboxd.toml"), format!("{outboxes}[relay]\n{budget}\n")).expect("written");
+        let budget = if outboxes.starts_with('[') {
+            format!("connections_per_server = {BUDGET}")
+        } else {
+            String::new()
+        };
+        fs::write(folder.path().join("outboxd.toml"), format!("{outboxes}[relay]\n{budget}\n"))
+            .expect("written");
         let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
         command.args(["run", "--admin", "127.0.0.1:0"]).current_dir(folder.path());
         command.env("OUTBOXD_CACHE", folder.path().join("cache")).env("OUTBOXD_LOG", "warn");
         let starter = Starter::new();
-        RelayProcess { child: starter.start(command).expect("outboxd starts"), _starter: starter, _folder: folder }
+        RelayProcess {
+            child: starter.start(command).expect("outboxd starts"),
+            _starter: starter,
+            _folder: folder,
+        }
     }
 
     pub fn id(&self) -> u32 {

@@ -12,7 +12,8 @@ use crate::stage::PAYLOAD;
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// The application name of the benchmark's own connections is empty.
-const RELAYS_CONNECTIONS: &str = "select count(*) from pg_stat_activity where application_name like 'outboxd%'";
+const RELAYS_CONNECTIONS: &str =
+    "select count(*) from pg_stat_activity where application_name like 'outboxd%'";
 
 pub struct Tenants {
     /// The URL of each database, and the tables in it.
@@ -26,13 +27,21 @@ impl Tenants {
     }
 
     pub async fn databases(server: &TestPostgres, count: usize) -> Self {
-        Self::migrated((0..count).map(|_| (server.database(), vec!["public.outbox".to_owned()])).collect()).await
+        Self::migrated(
+            (0..count).map(|_| (server.database(), vec!["public.outbox".to_owned()])).collect(),
+        )
+        .await
     }
 
     pub async fn schemas(server: &TestPostgres, count: usize) -> Self {
         let url = server.database();
-        execute(&mut connect(&url).await, (0..count).map(|number| format!("create schema t{number};")).collect()).await;
-        Self::migrated(vec![(url, (0..count).map(|number| format!("t{number}.outbox")).collect())]).await
+        execute(
+            &mut connect(&url).await,
+            (0..count).map(|number| format!("create schema t{number};")).collect(),
+        )
+        .await;
+        Self::migrated(vec![(url, (0..count).map(|number| format!("t{number}.outbox")).collect())])
+            .await
     }
 
     async fn migrated(databases: Vec<(String, Vec<String>)>) -> Self {
@@ -46,7 +55,9 @@ impl Tenants {
     }
 
     fn all(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.databases.iter().flat_map(|(url, tables)| tables.iter().map(move |table| (url.as_str(), table.as_str())))
+        self.databases.iter().flat_map(|(url, tables)| {
+            tables.iter().map(move |table| (url.as_str(), table.as_str()))
+        })
     }
 
     pub fn count(&self) -> usize {
@@ -95,15 +106,21 @@ impl Tenants {
     /// The time from the first delivery to the last.
     pub async fn delivery_seconds(&self) -> f64 {
         let times = self
-            .select_from_all("extract(epoch from unnest(array[min(delivered_at), max(delivered_at)]))", "true")
+            .select_from_all(
+                "extract(epoch from unnest(array[min(delivered_at), max(delivered_at)]))",
+                "true",
+            )
             .await;
-        times.iter().copied().fold(f64::MIN, f64::max) - times.iter().copied().fold(f64::MAX, f64::min)
+        times.iter().copied().fold(f64::MIN, f64::max)
+            - times.iter().copied().fold(f64::MAX, f64::min)
     }
 
-    /// Publishes messages one by one to outboxes at random, and returns the milliseconds until each was settled.
+    /// Publishes messages one by one to outboxes at random, and returns the milliseconds until each
+    /// was settled.
     pub async fn latencies(&self, messages: usize, pause: Duration) -> Vec<f64> {
         let mut open = (0, connect(&self.databases[0].0).await);
-        let since = numbers(&mut open.1, "select extract(epoch from now())::float8".into()).await[0];
+        let since =
+            numbers(&mut open.1, "select extract(epoch from now())::float8".into()).await[0];
         for _ in 0..messages {
             let index = fastrand::usize(..self.databases.len());
             let (url, tables) = &self.databases[index];
@@ -115,7 +132,9 @@ impl Tenants {
         }
         self.wait_until_delivered().await;
         let is_new = format!("created_at >= to_timestamp({since})");
-        let latencies = self.select_from_all("extract(epoch from delivered_at - created_at) * 1000", &is_new).await;
+        let latencies = self
+            .select_from_all("extract(epoch from delivered_at - created_at) * 1000", &is_new)
+            .await;
         assert_eq!(latencies.len(), messages);
         latencies
     }
@@ -127,7 +146,11 @@ impl Tenants {
             let mut connection = connect(url).await;
             for table in tables {
                 all.extend(
-                    numbers(&mut connection, format!("select ({number})::float8 from {table} where {condition}")).await,
+                    numbers(
+                        &mut connection,
+                        format!("select ({number})::float8 from {table} where {condition}"),
+                    )
+                    .await,
                 );
             }
         }
@@ -141,7 +164,10 @@ pub async fn connections_max(server: &TestPostgres, duration: Duration) -> i64 {
     let started = Instant::now();
     let mut most = 0;
     while started.elapsed() < duration {
-        let count: i64 = sqlx::query_scalar(RELAYS_CONNECTIONS).fetch_one(&mut connection).await.expect("counted");
+        let count: i64 = sqlx::query_scalar(RELAYS_CONNECTIONS)
+            .fetch_one(&mut connection)
+            .await
+            .expect("counted");
         most = most.max(count);
         sleep(Duration::from_millis(100)).await;
     }
@@ -149,7 +175,9 @@ pub async fn connections_max(server: &TestPostgres, duration: Duration) -> i64 {
 }
 
 fn insert(table: &str, messages: u64) -> String {
-    format!("insert into {table} (topic, payload) select 't0', '{PAYLOAD}' from generate_series(1, {messages})")
+    format!(
+        "insert into {table} (topic, payload) select 't0', '{PAYLOAD}' from generate_series(1, {messages})"
+    )
 }
 
 async fn connect(url: &str) -> PgConnection {
@@ -161,5 +189,9 @@ async fn execute(connection: &mut PgConnection, statements: String) {
 }
 
 async fn numbers(connection: &mut PgConnection, query: String) -> Vec<f64> {
-    sqlx::query_scalar(AssertSqlSafe(query)).persistent(false).fetch_all(connection).await.expect("queried")
+    sqlx::query_scalar(AssertSqlSafe(query))
+        .persistent(false)
+        .fetch_all(connection)
+        .await
+        .expect("queried")
 }

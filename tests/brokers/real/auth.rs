@@ -20,11 +20,15 @@ pub struct Secured {
 pub fn secured(peer: &TestBroker, certificate: &str) -> Secured {
     let server = match peer.protocol {
         Protocol::Nats => {
-            let tls = format!("cert_file: {certificate:?}, key_file: loopback.key, ca_file: ca.pem, verify: true");
+            let tls = format!(
+                "cert_file: {certificate:?}, key_file: loopback.key, ca_file: ca.pem, verify: true"
+            );
             Some(programs::nats(&format!("{}tls {{ {tls} }}", programs::nats_users())))
         }
         Protocol::Kafka => None,
-        Protocol::Amqp | Protocol::Redis | Protocol::Smtp => Some(programs::tls_proxy(peer.port, certificate)),
+        Protocol::Amqp | Protocol::Redis | Protocol::Smtp => {
+            Some(programs::tls_proxy(peer.port, certificate))
+        }
     };
     let port = match (&server, certificate) {
         (Some(server), _) => server.port,
@@ -32,11 +36,19 @@ pub fn secured(peer: &TestBroker, certificate: &str) -> Secured {
         (None, "elsewhere.pem") => peer.kafka().ports.elsewhere,
         (None, _) => peer.kafka().ports.secured,
     };
-    Secured { port, url: format!("{}://shop:{PASSWORD}@127.0.0.1:{port}", peer.scheme()), _server: server }
+    Secured {
+        port,
+        url: format!("{}://shop:{PASSWORD}@127.0.0.1:{port}", peer.scheme()),
+        _server: server,
+    }
 }
 
 fn identity() -> String {
-    format!("certificate = {:?}\ncertificate_key = {:?}\n", certificate("good.pem"), certificate("loopback.key"))
+    format!(
+        "certificate = {:?}\ncertificate_key = {:?}\n",
+        certificate("good.pem"),
+        certificate("loopback.key")
+    )
 }
 
 pub fn tls_keys() -> String {
@@ -44,7 +56,9 @@ pub fn tls_keys() -> String {
 }
 
 pub fn certificates_and_passwords_are_checked(peer: &TestBroker) {
-    let by_client = |rustls| if peer.protocol == Protocol::Kafka { "certificate verify failed" } else { rustls };
+    let by_client = |rustls| {
+        if peer.protocol == Protocol::Kafka { "certificate verify failed" } else { rustls }
+    };
     for (wrong, words) in [("expired.pem", "expired"), ("elsewhere.pem", "not valid for")] {
         let server = secured(peer, wrong);
         let stage = Stage::sending_to(&server.url, &tls_keys());
@@ -64,9 +78,12 @@ pub fn certificates_and_passwords_are_checked(peer: &TestBroker) {
     stage.broker(url, &identity());
     stage.wait_for_finding("fail", by_client("issuer is not trusted"));
     let authority = certificate("ca.pem");
-    let relay = stage.relay_in(&[("SSL_CERT_FILE", authority.to_str().unwrap()), ("OUTBOXD_LOG", "debug")]);
+    let relay =
+        stage.relay_in(&[("SSL_CERT_FILE", authority.to_str().unwrap()), ("OUTBOXD_LOG", "debug")]);
     match peer.protocol {
-        Protocol::Nats => stage.wait_for_retry(&stage.publish(&topic, "{}"), &["no stream accepts"]),
+        Protocol::Nats => {
+            stage.wait_for_retry(&stage.publish(&topic, "{}"), &["no stream accepts"])
+        }
         _ => drop(stage.deliver(&topic)),
     }
     assert!(!relay.log().contains(PASSWORD));
@@ -78,7 +95,8 @@ pub fn missing_credentials_or_tls_are_reported(peer: &TestBroker, tls_port: u16)
     let ca = format!("ca = {:?}\n", certificate("ca.pem"));
     let without_login = format!("{}://127.0.0.1:{}", peer.scheme(), peer.port);
     // NATS announces TLS, and its client starts it unasked.
-    let without_tls = if peer.protocol == Protocol::Nats { "set ca" } else { "whether it requires TLS" };
+    let without_tls =
+        if peer.protocol == Protocol::Nats { "set ca" } else { "whether it requires TLS" };
     for (url, keys, words) in [
         (without_login, "", "the login is refused"),
         (peer.url_at(tls_port), "", without_tls),

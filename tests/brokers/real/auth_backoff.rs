@@ -22,7 +22,8 @@ pub fn a_rejected_password_is_tried_rarely_and_a_changed_one_at_once(peer: &Test
     let proxy = Proxy::for_port(server.port);
     let mut route = route(&format!("{}://127.0.0.1:{}", peer.scheme(), proxy.port()));
     let identity = (certificate("good.pem"), certificate("loopback.key"));
-    route.options.tls = Some(TlsFiles { ca: Some(certificate("ca.pem")), identity: Some(identity) });
+    route.options.tls =
+        Some(TlsFiles { ca: Some(certificate("ca.pem")), identity: Some(identity) });
 
     logins_back_off(route, &peer.destination(), &proxy);
 }
@@ -47,7 +48,8 @@ async fn logins_back_off(route: Route, destination: &str, proxy: &Proxy) {
         message.body = Some(r#"{"to": "ada@a.test", "text": ""}"#.into());
     }
     let is_denied = async || matches!(broker.send(&message).await, Err(SendError::Denied(_)));
-    // librdkafka's threads stamp its errors with the real time, so they would look old after a jump of the clock.
+    // librdkafka's threads stamp its errors with the real time, so they would look old after a jump
+    // of the clock.
     let rejections = if route.options.protocol == Protocol::Kafka { 1 } else { 4 };
     assert!(is_denied().await, "{:?}", broker.info());
     for _ in 1..rejections {

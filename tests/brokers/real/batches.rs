@@ -14,10 +14,14 @@ pub fn each_message_of_a_batch_gets_its_own_result(peer: &TestBroker) {
     let topic = peer.destination();
     let forbidden = if peer.protocol == Protocol::Amqp { "no-queue" } else { "forbidden" };
     // RabbitMQ and NATS enforce a limit of their own, below the relay's.
-    let too_large = if matches!(peer.protocol, Protocol::Amqp | Protocol::Nats) { 200_000 } else { 9 << 20 };
+    let too_large =
+        if matches!(peer.protocol, Protocol::Amqp | Protocol::Nats) { 200_000 } else { 9 << 20 };
     let (messages, expected): (Vec<_>, Vec<_>) = (0..60)
         .map(|n| match n {
-            20 => (Outgoing { body: Some(vec![b'x'; too_large].into()), ..message(&topic, n) }, Some("refused")),
+            20 => (
+                Outgoing { body: Some(vec![b'x'; too_large].into()), ..message(&topic, n) },
+                Some("refused"),
+            ),
             _ if n % 7 == 3 => (message(forbidden, n), Some("denied")),
             _ => (message(&topic, n), None),
         })
@@ -28,10 +32,14 @@ pub fn each_message_of_a_batch_gets_its_own_result(peer: &TestBroker) {
         brokers.get("events").unwrap().send_all(&messages.iter().collect::<Vec<_>>()).await
     });
 
-    let kinds: Vec<_> = results.iter().map(|result| result.as_ref().err().map(|error| error.kind())).collect();
+    let kinds: Vec<_> =
+        results.iter().map(|result| result.as_ref().err().map(|error| error.kind())).collect();
     assert_eq!(kinds, expected, "{results:?}");
     let confirmed = messages.iter().zip(&results).filter(|(_, result)| result.is_ok());
-    assert_eq!(BTreeSet::from_iter(peer.ids(&topic)), confirmed.map(|(message, _)| message.id.clone()).collect());
+    assert_eq!(
+        BTreeSet::from_iter(peer.ids(&topic)),
+        confirmed.map(|(message, _)| message.id.clone()).collect()
+    );
 }
 
 pub fn a_batch_whose_confirmations_are_lost_is_sent_again(peer: &TestBroker) {

@@ -1,5 +1,5 @@
-//! Two relays deliver from PostgreSQL while their broker is cut off and killed. `OUTBOXD_CHAOS_MINUTES` repeats the
-//! faults for that long.
+//! Two relays deliver from PostgreSQL while their broker is cut off and killed.
+//! `OUTBOXD_CHAOS_MINUTES` repeats the faults for that long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 const MESSAGES: usize = 400;
 /// Confirmations are delayed by this long before a fault, so that it hits sends in flight.
 const DELAY: Duration = Duration::from_millis(150);
-const NETWORK_AND_RELAY: [Fault; 4] = [Fault::Cut, Fault::SwallowedConfirmations, Fault::Silence, Fault::KilledRelay];
+const NETWORK_AND_RELAY: [Fault; 4] =
+    [Fault::Cut, Fault::SwallowedConfirmations, Fault::Silence, Fault::KilledRelay];
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -39,7 +40,10 @@ pub fn on_one_broker(protocol: Protocol) {
 }
 
 pub fn with_kills(protocol: Protocol) {
-    with_faults(&TestBroker::start(protocol), &[&NETWORK_AND_RELAY[..], &[Fault::KilledBroker]].concat());
+    with_faults(
+        &TestBroker::start(protocol),
+        &[&NETWORK_AND_RELAY[..], &[Fault::KilledBroker]].concat(),
+    );
 }
 
 fn with_faults(peer: &TestBroker, faults: &[Fault]) {
@@ -62,18 +66,35 @@ fn with_faults(peer: &TestBroker, faults: &[Fault]) {
         proxy.behave(Behavior::Delay(DELAY));
         let payloads = numbered(before..before + MESSAGES);
         published.extend(stage.publish_lines(&topic, &payloads).into_iter().zip(payloads));
-        assert!(wait_for(PATIENCE, || delivered(&stage) > before), "nothing is delivered before {fault:?}");
+        assert!(
+            wait_for(PATIENCE, || delivered(&stage) > before),
+            "nothing is delivered before {fault:?}"
+        );
         inject(*fault, peer, &proxy, &stage, &mut relays[0]);
         proxy.behave(Behavior::Forward);
         stage.wait_until_delivered(published.len());
     }
 
-    let listed =
-        stage.outboxd(&["messages", "list", "--json", "--limit", &published.len().min(10_000).to_string()]).ok();
-    let was_hit = serde_json::from_str::<Vec<Value>>(&listed).expect("JSON").iter().any(|one| one["attempts"] != 1);
+    let listed = stage
+        .outboxd(&[
+            "messages",
+            "list",
+            "--json",
+            "--limit",
+            &published.len().min(10_000).to_string(),
+        ])
+        .ok();
+    let was_hit = serde_json::from_str::<Vec<Value>>(&listed)
+        .expect("JSON")
+        .iter()
+        .any(|one| one["attempts"] != 1);
     let stored = peer.read(&topic);
     for copy in &stored {
-        assert_eq!(copy.body.as_ref(), published.get(&copy.id), "a copy has another id than its message");
+        assert_eq!(
+            copy.body.as_ref(),
+            published.get(&copy.id),
+            "a copy has another id than its message"
+        );
     }
     let distinct = stored.iter().map(|copy| &copy.id).collect::<BTreeSet<_>>().len();
     let protocol = peer.protocol;
@@ -89,7 +110,9 @@ fn with_faults(peer: &TestBroker, faults: &[Fault]) {
 
 fn inject(fault: Fault, peer: &TestBroker, proxy: &Proxy, stage: &Stage, relay: &mut RelayProcess) {
     let opened = proxy.opened();
-    let until_noticed = || assert!(wait_for(PATIENCE, || proxy.opened() > opened + 1), "no relay notices {fault:?}");
+    let until_noticed = || {
+        assert!(wait_for(PATIENCE, || proxy.opened() > opened + 1), "no relay notices {fault:?}")
+    };
     match fault {
         Fault::Cut => proxy.cut(),
         Fault::SwallowedConfirmations => {
@@ -107,6 +130,7 @@ fn inject(fault: Fault, peer: &TestBroker, proxy: &Proxy, stage: &Stage, relay: 
 }
 
 fn delivered(stage: &Stage) -> usize {
-    let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+    let stats: Value =
+        serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
     stats[0]["delivered"].as_u64().unwrap_or(0) as usize
 }

@@ -24,12 +24,20 @@ pub fn a_cloudevent_arrives_as_the_binding_says(peer: &TestBroker) {
     let binary = sent(peer, "cloudevents-binary");
     let structured = sent(peer, "cloudevents-structured");
 
-    let attributes = ["specversion", "id", "subject"].map(|name| binary.headers[&format!("{prefix}{name}")].as_str());
+    let attributes = ["specversion", "id", "subject"]
+        .map(|name| binary.headers[&format!("{prefix}{name}")].as_str());
     assert_eq!((attributes, binary.body.as_deref()), (["1.0", &binary.id, subject], Some(PAYLOAD)));
     assert_eq!(content_type(&binary, binary_type), "application/json");
-    let event: Value = serde_json::from_str(structured.body.as_deref().expect("a body")).expect("JSON");
-    assert_eq!(json!([event["id"], event["subject"], event["data"]]), json!([structured.id, "Zoë 7", { "order": 7 }]));
-    assert_eq!(content_type(&structured, structured_type), "application/cloudevents+json; charset=UTF-8");
+    let event: Value =
+        serde_json::from_str(structured.body.as_deref().expect("a body")).expect("JSON");
+    assert_eq!(
+        json!([event["id"], event["subject"], event["data"]]),
+        json!([structured.id, "Zoë 7", { "order": 7 }])
+    );
+    assert_eq!(
+        content_type(&structured, structured_type),
+        "application/cloudevents+json; charset=UTF-8"
+    );
 }
 
 fn sent(peer: &TestBroker, format: &str) -> Stored {

@@ -12,13 +12,27 @@ pub fn a_message_arrives_with_its_id_key_and_headers(peer: &TestBroker) {
     let stage = Stage::sending_to(&peer.url(), "");
     let topic = peer.destination();
     let payload = r#"{"name": "Zoë",  "n": 1.0}"#;
-    let id = stage.outboxd(&["publish", &topic, "--key", "c-7", "--header", "tenant=a b", "--payload", payload]).ok();
+    let id = stage
+        .outboxd(&[
+            "publish",
+            &topic,
+            "--key",
+            "c-7",
+            "--header",
+            "tenant=a b",
+            "--payload",
+            payload,
+        ])
+        .ok();
     let relay = stage.relay();
 
     stage.wait_until(id.trim(), "delivered");
 
     let stored = peer.read(&topic).remove(0);
-    assert_eq!((&*stored.id, stored.key.as_deref(), stored.body.as_deref()), (id.trim(), Some("c-7"), Some(payload)));
+    assert_eq!(
+        (&*stored.id, stored.key.as_deref(), stored.body.as_deref()),
+        (id.trim(), Some("c-7"), Some(payload))
+    );
     assert_eq!(stored.headers["tenant"], "a b");
     assert!(relay.terminate().0.success());
 }
@@ -28,7 +42,8 @@ pub fn a_binary_payload_arrives_with_its_content_type(peer: &TestBroker) {
     let topic = peer.destination();
     // The reader escapes bytes that are not UTF-8.
     let payloads = [(&b"\0\r\n\x08\x96\xff"[..], "\0\r\n\x08\\x96\\xff"), (b"", "")];
-    let ids = payloads.map(|(payload, _)| stage.publish_binary(&topic, payload, "application/x-protobuf"));
+    let ids = payloads
+        .map(|(payload, _)| stage.publish_binary(&topic, payload, "application/x-protobuf"));
     let _relay = stage.relay();
 
     stage.wait_until_delivered(2);
@@ -42,7 +57,9 @@ pub fn a_binary_payload_arrives_with_its_content_type(peer: &TestBroker) {
     }
 }
 
-pub fn a_cut_between_send_and_confirmation_causes_at_most_duplicates_with_the_same_id(peer: &TestBroker) {
+pub fn a_cut_between_send_and_confirmation_causes_at_most_duplicates_with_the_same_id(
+    peer: &TestBroker,
+) {
     let topic = peer.destination();
     let proxy = peer.proxy();
     let stage = Stage::sending_to(&peer.url_at(proxy.port()), "");
@@ -57,9 +74,13 @@ pub fn a_cut_between_send_and_confirmation_causes_at_most_duplicates_with_the_sa
     proxy.behave(Behavior::Forward);
     stage.wait_until(&id, "delivered");
 
-    let copies: Vec<String> = peer.ids(&topic).into_iter().filter(|stored| *stored != first).collect();
+    let copies: Vec<String> =
+        peer.ids(&topic).into_iter().filter(|stored| *stored != first).collect();
     assert!(!copies.is_empty() && copies.iter().all(|copy| *copy == id), "{copies:?}");
-    assert!(copies.len() == 1 || matches!(peer.protocol, Protocol::Kafka | Protocol::Amqp), "{copies:?}");
+    assert!(
+        copies.len() == 1 || matches!(peer.protocol, Protocol::Kafka | Protocol::Amqp),
+        "{copies:?}"
+    );
 }
 
 pub fn a_recreated_destination_gets_its_messages(peer: &TestBroker) {
@@ -102,12 +123,19 @@ pub fn a_private_address_is_not_dialled_unless_it_is_allowed(peer: &TestBroker) 
 
     let id = stage.publish("orders", "{}");
 
-    stage.wait_for_retry(&id, &["denied", "add \"127.0.0.1\" to private_networks of brokers.events"]);
+    stage.wait_for_retry(
+        &id,
+        &["denied", "add \"127.0.0.1\" to private_networks of brokers.events"],
+    );
     assert_eq!(proxy.opened(), 0);
 }
 
 /// `create` makes the destination `orders-later`.
-pub fn a_message_waits_for_its_destination(peer: &TestBroker, words: &str, create: impl FnOnce(&str)) {
+pub fn a_message_waits_for_its_destination(
+    peer: &TestBroker,
+    words: &str,
+    create: impl FnOnce(&str),
+) {
     let stage = Stage::sending_to(&peer.url(), "");
     let _relay = stage.relay();
     let id = stage.publish("orders-later", "{}");
@@ -121,10 +149,15 @@ pub fn a_message_waits_for_its_destination(peer: &TestBroker, words: &str, creat
 
 /// The broker must refuse a message of 200 kB, by itself or because of the configuration `keys`.
 /// The error must contain `words`.
-pub fn only_the_message_that_is_too_large_is_dead_lettered(peer: &TestBroker, keys: &str, words: &str) {
+pub fn only_the_message_that_is_too_large_is_dead_lettered(
+    peer: &TestBroker,
+    keys: &str,
+    words: &str,
+) {
     let stage = Stage::sending_to(&peer.url(), keys);
     let topic = peer.destination();
-    let ids = stage.publish_lines(&topic, &["1".into(), format!("{:?}", "x".repeat(200_000)), "3".into()]);
+    let ids = stage
+        .publish_lines(&topic, &["1".into(), format!("{:?}", "x".repeat(200_000)), "3".into()]);
     let _relay = stage.relay();
 
     let dead = stage.wait_until(&ids[1], "dead");

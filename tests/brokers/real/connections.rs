@@ -1,4 +1,5 @@
-//! Connections that die, age or get new credentials. The tests move tokio's clock instead of waiting.
+//! Connections that die, age or get new credentials. The tests move tokio's clock instead of
+//! waiting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,12 @@ pub fn brokers(route: &Route) -> Brokers {
 }
 
 pub async fn deliver(brokers: &Brokers, destination: &str) {
-    brokers.get("events").expect("a broker").send(&message(destination, fastrand::u64(..))).await.expect("confirmed");
+    brokers
+        .get("events")
+        .expect("a broker")
+        .send(&message(destination, fastrand::u64(..)))
+        .await
+        .expect("confirmed");
 }
 
 /// Delivers messages until `condition` holds. None of them may fail.
@@ -40,7 +46,8 @@ pub async fn deliver_until(brokers: &Brokers, destination: &str, condition: impl
 }
 
 pub fn set_password(route: &Route, password: &str) {
-    let login = Login { user: Some("shop".into()), password: Some(password.into()), ..Login::default() };
+    let login =
+        Login { user: Some("shop".into()), password: Some(password.into()), ..Login::default() };
     route.options.login.store(Arc::new(login));
 }
 
@@ -79,7 +86,14 @@ async fn a_new_password_replaces_the_connection_once_the_broker_accepts_it() {
     let brokers = brokers(&route);
     let clients = || redis_cli(peer.port, "CLIENT LIST");
     deliver(&brokers, "orders").await;
-    let old = clients().lines().find(|line| line.contains("user=shop")).unwrap().split(' ').next().unwrap().to_owned();
+    let old = clients()
+        .lines()
+        .find(|line| line.contains("user=shop"))
+        .unwrap()
+        .split(' ')
+        .next()
+        .unwrap()
+        .to_owned();
 
     set_password(&route, "rotated");
     advance(NOTICED_WITHIN).await;
@@ -87,5 +101,8 @@ async fn a_new_password_replaces_the_connection_once_the_broker_accepts_it() {
     redis_cli(peer.port, "ACL SETUSER shop resetpass >rotated");
     advance(NOTICED_WITHIN).await;
 
-    deliver_until(&brokers, "orders", || !clients().lines().any(|line| line.starts_with(&format!("{old} ")))).await;
+    deliver_until(&brokers, "orders", || {
+        !clients().lines().any(|line| line.starts_with(&format!("{old} ")))
+    })
+    .await;
 }

@@ -1,4 +1,5 @@
-//! Runs docs/guides/debezium.md. The expected bytes are Debezium's, which `switch.rs` compares with a real one.
+//! Runs docs/guides/debezium.md. The expected bytes are Debezium's, which `switch.rs` compares with
+//! a real one.
 
 mod switch;
 
@@ -32,7 +33,8 @@ impl Migration {
         let peer = TestBroker::shared(Kafka);
         let prefix = format!("outbox{}.event.", fastrand::u32(..));
         stage.broker(&peer.url(), "");
-        let migration = Migration { is_postgres: stage.database.starts_with("postgres"), stage, peer, prefix };
+        let migration =
+            Migration { is_postgres: stage.database.starts_with("postgres"), stage, peer, prefix };
         migration.peer.create(&migration.topic());
         migration.configure("");
         migration
@@ -88,17 +90,21 @@ impl Migration {
 
     /// Inserts rows and deletes them in the same transaction.
     fn produce(&self, rows: &str) {
-        let insert = format!("insert into outboxevent (id, aggregateid, payload, tracingspancontext) values {rows}");
+        let insert = format!(
+            "insert into outboxevent (id, aggregateid, payload, tracingspancontext) values {rows}"
+        );
         execute(&self.stage.database, &format!("begin; {insert}; delete from outboxevent; commit"));
     }
 
     fn produce_numbered(&self, events: usize, keys: usize) {
-        let rows: Vec<_> = (0..events).map(|n| format!("({n}, 'order-{}', '{n}', null)", n % keys)).collect();
+        let rows: Vec<_> =
+            (0..events).map(|n| format!("({n}, 'order-{}', '{n}', null)", n % keys)).collect();
         rows.chunks(250).for_each(|rows| self.produce(&rows.join(",")));
     }
 
     fn delivered(&self) -> usize {
-        number(&self.stage.database, "select count(*) from outbox where state = 'delivered'") as usize
+        number(&self.stage.database, "select count(*) from outbox where state = 'delivered'")
+            as usize
     }
 
     fn deliver(&self) {
@@ -106,17 +112,25 @@ impl Migration {
     }
 
     fn records(&self) -> BTreeMap<String, Stored> {
-        self.peer.read(&self.topic()).into_iter().map(|record| (record.headers["id"].clone(), record)).collect()
+        self.peer
+            .read(&self.topic())
+            .into_iter()
+            .map(|record| (record.headers["id"].clone(), record))
+            .collect()
     }
 }
 
 fn each_converter_writes_debeziums_bytes(migration: Migration) {
     let json = block(GUIDE, "JsonConverter");
     migration.run("5. Resume the topics");
-    for (n, settings) in ["", json, &[json, block(GUIDE, "Schemas")].concat()].into_iter().enumerate() {
+    for (n, settings) in
+        ["", json, &[json, block(GUIDE, "Schemas")].concat()].into_iter().enumerate()
+    {
         migration.configure(settings);
         let context = format!("#Wed Dec 30\ntraceparent={TRACEPARENT}\n");
-        migration.produce(&format!(r#"({n}, 'é7', '{{"a": "😀"}}', '{context}'), (1{n}, 'é7', null, null)"#));
+        migration.produce(&format!(
+            r#"({n}, 'é7', '{{"a": "😀"}}', '{context}'), (1{n}, 'é7', null, null)"#
+        ));
         migration.deliver();
     }
 
@@ -142,14 +156,23 @@ fn each_converter_writes_debeziums_bytes(migration: Migration) {
             record.more["java_hash"].as_i64().expect("a hash") % i64::from(PARTITIONS)
         );
         let tombstone = &records[&format!("1{n}")];
-        assert_eq!((tombstone.key.as_deref(), &tombstone.body, tombstone.headers.len()), (Some(key), &None, 2));
+        assert_eq!(
+            (tombstone.key.as_deref(), &tombstone.body, tombstone.headers.len()),
+            (Some(key), &None, 2)
+        );
     }
 }
 
 fn binary_columns_arrive_unchanged(migration: Migration) {
     let expression = |column: &str| {
-        let row = GUIDE.lines().find(|line| line.starts_with(&format!("| A binary {column} "))).expect("a row");
-        format!("{},", row.split('`').nth(if migration.is_postgres { 1 } else { 3 }).expect("an expression"))
+        let row = GUIDE
+            .lines()
+            .find(|line| line.starts_with(&format!("| A binary {column} ")))
+            .expect("a row");
+        format!(
+            "{},",
+            row.split('`').nth(if migration.is_postgres { 1 } else { 3 }).expect("an expression")
+        )
     };
     let lines = migration.trigger().lines().map(|line| match line {
         _ if line.contains("new.id") => format!("'id', {}", expression("ID")),
@@ -157,7 +180,8 @@ fn binary_columns_arrive_unchanged(migration: Migration) {
         _ if line.contains("new.payload") => expression("payload"),
         _ => line.replace("'type', new.type", "'outboxd-content-type', 'application/avro'"),
     });
-    let (kind, bytes) = if migration.is_postgres { ("bytea", r"'\x00ff'") } else { ("varbinary(16)", "x'00ff'") };
+    let (kind, bytes) =
+        if migration.is_postgres { ("bytea", r"'\x00ff'") } else { ("varbinary(16)", "x'00ff'") };
     migration.create_table([kind; 3], &lines.collect::<Vec<_>>().join("\n"));
     migration.configure("key_converter = \"hex\"");
     migration.run("5. Resume the topics");
@@ -170,7 +194,9 @@ fn binary_columns_arrive_unchanged(migration: Migration) {
 }
 
 fn nothing_is_sent_before_the_cutover_or_after_a_rollback(migration: Migration) {
-    for (step, delivered) in [("2. Pause the topics", 0), ("5. Resume the topics", 2), ("Go back", 2)] {
+    for (step, delivered) in
+        [("2. Pause the topics", 0), ("5. Resume the topics", 2), ("Go back", 2)]
+    {
         migration.run(step);
         migration.produce("(1, '7', '{}', null)");
         migration.deliver();
@@ -197,7 +223,11 @@ fn kills_lose_and_reorder_nothing(migration: Migration) {
         scope.spawn(|| migration.produce_numbered(EVENTS, KEYS));
         for kill in 1..=KILLS {
             let relay = migration.stage.relay();
-            assert!(wait_for(PATIENCE, || migration.delivered() >= kill * EVENTS / (KILLS + 1)), "{}", relay.log());
+            assert!(
+                wait_for(PATIENCE, || migration.delivered() >= kill * EVENTS / (KILLS + 1)),
+                "{}",
+                relay.log()
+            );
             relay.kill();
         }
     });
@@ -208,7 +238,10 @@ fn kills_lose_and_reorder_nothing(migration: Migration) {
     let mut seen = BTreeSet::new();
     let mut arrivals = BTreeMap::<_, Vec<usize>>::new();
     for record in records.iter().filter(|record| seen.insert(&record.headers["id"])) {
-        arrivals.entry(&record.key).or_default().push(record.headers["id"].parse().expect("a number"));
+        arrivals
+            .entry(&record.key)
+            .or_default()
+            .push(record.headers["id"].parse().expect("a number"));
     }
     println!("{} duplicates after {KILLS} kills", records.len() - seen.len());
     assert_eq!((seen.len(), arrivals.len()), (EVENTS, KEYS));
@@ -227,7 +260,11 @@ fn one_busy_key_stays_in_order(migration: Migration) {
     migration.run("5. Resume the topics");
     migration.stage.wait_until_delivered(EVENTS);
 
-    let ids = migration.peer.read(&migration.topic()).into_iter().map(|record| record.headers["id"].clone());
+    let ids = migration
+        .peer
+        .read(&migration.topic())
+        .into_iter()
+        .map(|record| record.headers["id"].clone());
     assert!(ids.eq((0..EVENTS).map(|n| n.to_string())));
 }
 

@@ -20,14 +20,18 @@ fn start(keys: &str) -> (Daemon, Stage) {
     let owner = exim.folder().metadata().expect("its folder");
     let macros = format!("USER = {}\nGROUP = {}\n", owner.uid(), owner.gid());
     let exim = exim.file("exim.conf", &(macros + include_str!("../mail/exim.conf"))).started();
-    let stage = Stage::sending_to(&format!("smtp://127.0.0.1:{}", exim.port), &format!("tls = false\n{keys}"));
+    let stage = Stage::sending_to(
+        &format!("smtp://127.0.0.1:{}", exim.port),
+        &format!("tls = false\n{keys}"),
+    );
     stage.manifest(MANIFEST);
     (exim, stage)
 }
 
 fn wait_for_emails(exim: &Daemon, count: usize) -> Vec<String> {
     let files = || fs::read_dir(exim.folder().join("mail/new")).into_iter().flatten().flatten();
-    let log = || fs::read_to_string(exim.folder().join("mainlog")).unwrap_or_default() + &exim.output();
+    let log =
+        || fs::read_to_string(exim.folder().join("mainlog")).unwrap_or_default() + &exim.output();
     assert!(wait_for(PATIENCE, || files().count() == count), "{}", log());
     files().map(|file| fs::read_to_string(file.path()).expect("an email")).collect()
 }
@@ -45,7 +49,10 @@ fn no_email_waits_for_a_queue_run() {
     let _relay = stage.relay();
 
     let emails = wait_for_emails(&exim, ids.len()).concat();
-    assert!(ids.iter().all(|id| emails.contains(&format!("Message-ID: <{id}@shop.test>"))), "{emails}");
+    assert!(
+        ids.iter().all(|id| emails.contains(&format!("Message-ID: <{id}@shop.test>"))),
+        "{emails}"
+    );
 }
 
 #[test]

@@ -12,11 +12,19 @@ use crate::servers::programs::redis_cli;
 use crate::servers::{Server, TestBroker, programs};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-/// Writes over the file without emptying it, so that no lookup misses the name and asks a name server.
+/// Writes over the file without emptying it, so that no lookup misses the name and asks a name
+/// server.
 fn point_name_at(stage: &Stage, addresses: &[&str]) {
-    let lines: String = addresses.iter().map(|address| format!("{address} broker.test\n")).collect();
-    let hosts = std::fs::File::options().write(true).create(true).truncate(false).open(stage.path().join("hosts"));
-    hosts.and_then(|mut hosts| hosts.write_all(lines.as_bytes())).expect("the hosts file is written");
+    let lines: String =
+        addresses.iter().map(|address| format!("{address} broker.test\n")).collect();
+    let hosts = std::fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(stage.path().join("hosts"));
+    hosts
+        .and_then(|mut hosts| hosts.write_all(lines.as_bytes()))
+        .expect("the hosts file is written");
 }
 
 /// An outboxd command that reads the stage's hosts file.
@@ -30,11 +38,13 @@ fn with_hosts(stage: &Stage, command: &str) -> Command {
     shell
 }
 
-/// librdkafka tries the addresses in a random order, and reports that all brokers are down after the first.
+/// librdkafka tries the addresses in a random order, and reports that all brokers are down after
+/// the first.
 #[test]
 fn kafka_is_found_at_one_of_several_addresses() {
     let peer = TestBroker::shared(Kafka);
-    let stage = Stage::sending_to(&format!("kafka://broker.test:{}", peer.port), "timeout = \"20s\"");
+    let stage =
+        Stage::sending_to(&format!("kafka://broker.test:{}", peer.port), "timeout = \"20s\"");
     point_name_at(&stage, &["127.0.0.1", "127.0.0.2", "127.0.0.3"]);
     let mut doctor = with_hosts(&stage, "doctor");
 

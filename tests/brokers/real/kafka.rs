@@ -22,10 +22,11 @@ fn the_first_example_of_the_guide_delivers_a_message_to_kafka() {
     tool("kcat");
     let peer = TestBroker::shared(Kafka);
     peer.create("orders.created");
-    let page =
-        include_str!("../../../docs/guides/brokers.md").replace("127.0.0.1:9092", &format!("127.0.0.1:{}", peer.port));
+    let page = include_str!("../../../docs/guides/brokers.md")
+        .replace("127.0.0.1:9092", &format!("127.0.0.1:{}", peer.port));
     let script = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-    let script = format!("outboxd() {{ {:?} \"$@\"; }}\numask 022\n{script}", env!("CARGO_BIN_EXE_outboxd"));
+    let script =
+        format!("outboxd() {{ {:?} \"$@\"; }}\numask 022\n{script}", env!("CARGO_BIN_EXE_outboxd"));
     let folder = tempfile::tempdir().unwrap();
     let mut shell = std::process::Command::new("sh");
     shell.current_dir(&folder).env("OUTBOXD_CACHE", outboxd_test_support::stage::cache());
@@ -49,7 +50,10 @@ fn keys_land_in_the_partitions_that_javas_client_chooses() {
     let stored = peer.read(&topic);
     assert!(stored.len() >= 200);
     for record in stored {
-        assert_eq!(record.more["partition"], record.more["java_hash"].as_i64().unwrap() % i64::from(PARTITIONS));
+        assert_eq!(
+            record.more["partition"],
+            record.more["java_hash"].as_i64().unwrap() % i64::from(PARTITIONS)
+        );
     }
 }
 
@@ -70,7 +74,9 @@ fn a_message_without_a_body_is_a_tombstone() {
 #[test]
 fn a_message_waits_for_its_topic() {
     let peer = TestBroker::shared(Kafka);
-    common::a_message_waits_for_its_destination(&peer, "create the topic", |topic| peer.create(topic));
+    common::a_message_waits_for_its_destination(&peer, "create the topic", |topic| {
+        peer.create(topic)
+    });
 }
 
 #[test]
@@ -78,9 +84,10 @@ fn only_the_record_that_kafka_refuses_is_dead_lettered() {
     let peer = TestBroker::shared(Kafka);
     let large = format!("{:?}", "x".repeat(5000));
     // A compacted topic refuses a record without a key.
-    for (setting, payload, words) in
-        [(("max.message.bytes", "2000"), &*large, "too large"), (("cleanup.policy", "compact"), "2", "validate record")]
-    {
+    for (setting, payload, words) in [
+        (("max.message.bytes", "2000"), &*large, "too large"),
+        (("cleanup.policy", "compact"), "2", "validate record"),
+    ] {
         let topic = peer.kafka().topic(&[&[1]], &[setting]);
         // The records wait for each other, so that they share one of Kafka's batches.
         let stage = Stage::sending_to(&peer.url(), "properties = { 'linger.ms' = 500 }");
@@ -154,7 +161,9 @@ fn the_producer_keeps_its_id_through_a_timeout_and_an_outage() {
     assert_eq!(peer.kafka().admin(&["count_producers", &topic]), 1);
     let log = relay.log();
     assert!(
-        log.contains("the server does not respond") && !log.contains("Local:") && !log.contains("in state"),
+        log.contains("the server does not respond")
+            && !log.contains("Local:")
+            && !log.contains("in state"),
         "{log}"
     );
 }
@@ -177,7 +186,10 @@ async fn only_a_message_creates_a_topic() {
 #[test]
 fn no_message_goes_to_a_cluster_that_names_a_forbidden_address() {
     let peer = TestBroker::shared(Kafka);
-    let stage = Stage::sending_to(&peer.url_at(peer.kafka().ports.redirecting), "private_networks = [\"127.0.0.1\"]");
+    let stage = Stage::sending_to(
+        &peer.url_at(peer.kafka().ports.redirecting),
+        "private_networks = [\"127.0.0.1\"]",
+    );
     let topic = peer.destination();
     let _relay = stage.relay();
 

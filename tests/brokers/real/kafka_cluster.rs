@@ -27,11 +27,15 @@ struct Cluster {
 
 impl Cluster {
     fn lock() -> Cluster {
-        static BROKERS: LazyLock<Mutex<Vec<Arc<Kafka>>>> =
-            LazyLock::new(|| Mutex::new(Kafka::cluster(3).into_iter().inspect(remove_at_exit).collect()));
+        static BROKERS: LazyLock<Mutex<Vec<Arc<Kafka>>>> = LazyLock::new(|| {
+            Mutex::new(Kafka::cluster(3).into_iter().inspect(remove_at_exit).collect())
+        });
         let brokers = BROKERS.lock();
         start_together(&brokers);
-        Cluster { peer: TestBroker::of(Protocol::Kafka, Server::Kafka(brokers[0].clone())), brokers }
+        Cluster {
+            peer: TestBroker::of(Protocol::Kafka, Server::Kafka(brokers[0].clone())),
+            brokers,
+        }
     }
 
     fn broker(&self, id: usize) -> &Kafka {
@@ -49,8 +53,12 @@ fn failovers_lose_and_reorder_nothing_with_tls_and_a_login() {
     const KEYS: usize = 12;
     const EVENTS_PER_ROUND: usize = 150;
     let cluster = Cluster::lock();
-    let topic = cluster.broker(1).topic(&[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[("min.insync.replicas", "2")]);
-    let servers = Vec::from_iter(cluster.brokers.iter().map(|broker| format!("127.0.0.1:{}", broker.ports.secured)));
+    let topic = cluster
+        .broker(1)
+        .topic(&[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[("min.insync.replicas", "2")]);
+    let servers = Vec::from_iter(
+        cluster.brokers.iter().map(|broker| format!("127.0.0.1:{}", broker.ports.secured)),
+    );
     let stage = Stage::postgres();
     let keys = format!("{}mechanism = 'scram-sha-512'", auth::tls_keys());
     stage.broker(&format!("kafka://shop:{PASSWORD}@{}", servers.join(",")), &keys);
@@ -61,14 +69,17 @@ fn failovers_lose_and_reorder_nothing_with_tls_and_a_login() {
         let numbers = numbered(round * EVENTS_PER_ROUND..(round + 1) * EVENTS_PER_ROUND);
         let total = (round + 1) * EVENTS_PER_ROUND * KEYS;
         stage.outboxd(&["pause", &topic]).ok();
-        (0..KEYS).for_each(|key| drop(stage.publish_lines_of_key(&topic, &format!("k{key}"), &numbers)));
+        (0..KEYS)
+            .for_each(|key| drop(stage.publish_lines_of_key(&topic, &format!("k{key}"), &numbers)));
         stage.outboxd(&["resume", &topic]).ok();
         assert!(wait_for(PATIENCE, || delivered(&stage) > round * EVENTS_PER_ROUND * KEYS));
         broker.server.kill();
         assert!(delivered(&stage) < total, "the kill met no send");
         stage.wait_until_delivered(total);
         broker.start();
-        (0..3).for_each(|number| broker.wait_for_partition(&topic, number, |partition| partition.in_sync == 3));
+        (0..3).for_each(|number| {
+            broker.wait_for_partition(&topic, number, |partition| partition.in_sync == 3)
+        });
     }
 
     let mut arrivals = BTreeMap::<_, Vec<String>>::new();
@@ -159,18 +170,27 @@ async fn partitions_without_a_leader_hold_up_one_send_and_no_other_partition() {
     let mut route = route(&cluster.peer.url());
     route.options.timeout = Duration::from_secs(300);
     let connection = connect(&route).await.unwrap();
-    let keyed =
-        |length: usize| Outgoing { key: Some("ük".chars().cycle().take(length).collect()), ..message(&topic, length) };
+    let keyed = |length: usize| Outgoing {
+        key: Some("ük".chars().cycle().take(length).collect()),
+        ..message(&topic, length)
+    };
     let send_all = |messages: Vec<Outgoing>| {
         let connection = &connection;
-        join_all(messages.into_iter().map(move |message| async move { connection.send(&message).await }))
+        join_all(
+            messages.into_iter().map(move |message| async move { connection.send(&message).await }),
+        )
     };
     assert!(send_all((0..40).map(keyed).collect()).await.iter().all(Result::is_ok));
     let stored = cluster.peer.read(&topic);
-    let partition_of = |n: usize| stored.iter().find(|one| one.id == n.to_string()).unwrap().more["partition"].clone();
-    let (failing, healthy): (Vec<_>, Vec<_>) = (0..40).partition(|n| partition_of(*n) == 1 || partition_of(*n) == 4);
+    let partition_of = |n: usize| {
+        stored.iter().find(|one| one.id == n.to_string()).unwrap().more["partition"].clone()
+    };
+    let (failing, healthy): (Vec<_>, Vec<_>) =
+        (0..40).partition(|n| partition_of(*n) == 1 || partition_of(*n) == 4);
     let wait_for_leader = |leader| {
-        [1, 2].map(|id| cluster.broker(id).wait_for_partition(&topic, 4, |partition| partition.leader == leader))
+        [1, 2].map(|id| {
+            cluster.broker(id).wait_for_partition(&topic, 4, |partition| partition.leader == leader)
+        })
     };
 
     cluster.broker(3).server.kill();
@@ -210,7 +230,12 @@ fn a_quota_causes_no_timeouts_or_duplicates() {
     assert!(wait_for(4 * PATIENCE, || delivered(&stage) == COUNT), "{}", relay.log());
 
     assert!(started.elapsed() > Duration::from_secs(20), "the quota had no effect");
-    assert_eq!(number(&stage.database, "select count(*) from outbox where attempts > 1"), 0, "{}", relay.log());
+    assert_eq!(
+        number(&stage.database, "select count(*) from outbox where attempts > 1"),
+        0,
+        "{}",
+        relay.log()
+    );
     let stored = cluster.peer.ids(&topic);
     assert_eq!(stored.len(), COUNT);
     assert_eq!(BTreeSet::from_iter(stored), BTreeSet::from_iter(ids));

@@ -1,4 +1,5 @@
-//! Errors that a real broker can't be made to return at a chosen request. librdkafka's mock cluster returns them.
+//! Errors that a real broker can't be made to return at a chosen request. librdkafka's mock cluster
+//! returns them.
 
 use std::time::Duration;
 
@@ -29,7 +30,8 @@ impl Mock {
     }
 
     fn ids(&self) -> Vec<String> {
-        let port = self.url().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
+        let port =
+            self.url().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
         servers::client(Kafka, port, "read", TOPIC).into_iter().map(|stored| stored.id).collect()
     }
 }
@@ -40,7 +42,9 @@ fn an_error_that_does_not_blame_the_record_is_not_final() {
     let stage = Stage::sending_to(&mock.url(), "");
     let _relay = stage.relay();
 
-    for error in [RD_KAFKA_RESP_ERR_TOPIC_EXCEPTION, RD_KAFKA_RESP_ERR_UNSUPPORTED_FOR_MESSAGE_FORMAT] {
+    for error in
+        [RD_KAFKA_RESP_ERR_TOPIC_EXCEPTION, RD_KAFKA_RESP_ERR_UNSUPPORTED_FOR_MESSAGE_FORMAT]
+    {
         mock.0.request_errors(Produce, &[error, error]);
 
         stage.deliver(TOPIC);
@@ -49,7 +53,8 @@ fn an_error_that_does_not_blame_the_record_is_not_final() {
 
 #[test]
 fn a_producer_that_is_fenced_or_out_of_sequence_is_replaced() {
-    for error in [RD_KAFKA_RESP_ERR_PRODUCER_FENCED, RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER] {
+    for error in [RD_KAFKA_RESP_ERR_PRODUCER_FENCED, RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER]
+    {
         let mock = Mock::start();
         let stage = Stage::sending_to(&mock.url(), "");
         let relay = stage.relay();
@@ -69,7 +74,8 @@ async fn a_rejected_record_is_not_delivered_by_the_success_of_the_next() {
     route.options.timeout = Duration::from_secs(120);
     let connection = connect(&route).await.unwrap();
     connection.send(&message(TOPIC, "first")).await.unwrap();
-    // Both batches are in flight at once. Like a new partition, the mock accepts the second without the first.
+    // Both batches are in flight at once. Like a new partition, the mock accepts the second without
+    // the first.
     mock.0.broker_round_trip_time(1, Duration::from_millis(800)).unwrap();
     mock.0.request_errors(Produce, &[RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS]);
     let rejected = message(TOPIC, "rejected");
@@ -82,5 +88,8 @@ async fn a_rejected_record_is_not_delivered_by_the_success_of_the_next() {
 
     mock.0.broker_round_trip_time(1, Duration::ZERO).unwrap();
     let stored = mock.ids();
-    assert_eq!((results.0.is_ok(), results.1.is_ok()), (stored.contains(&rejected.id), stored.contains(&next.id)));
+    assert_eq!(
+        (results.0.is_ok(), results.1.is_ok()),
+        (stored.contains(&rejected.id), stored.contains(&next.id))
+    );
 }

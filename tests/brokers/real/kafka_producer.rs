@@ -27,7 +27,10 @@ fn each_codec_compresses_a_record() {
         let keys = format!("compression = {codec:?}\nproperties = {{ \"linger.ms\" = 5 }}");
         let stage = Stage::sending_to(&peer.url_at(proxy.port()), &keys);
         // The reader has only gzip.
-        let id = stage.publish_lines(if codec == "gzip" { &topic } else { &unread }, std::slice::from_ref(&payload));
+        let id = stage.publish_lines(
+            if codec == "gzip" { &topic } else { &unread },
+            std::slice::from_ref(&payload),
+        );
         let _relay = stage.relay();
         stage.wait_until(&id[0], "delivered");
     }
@@ -38,7 +41,10 @@ fn each_codec_compresses_a_record() {
 #[test]
 fn requests_carry_the_client_id() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let stage = Stage::sending_to(&format!("kafka://{}", listener.local_addr().unwrap()), "client_id = \"shop-eu\"");
+    let stage = Stage::sending_to(
+        &format!("kafka://{}", listener.local_addr().unwrap()),
+        "client_id = \"shop-eu\"",
+    );
     let _relay = stage.relay();
     let mut head = [0; 21];
 
@@ -97,7 +103,11 @@ async fn a_new_password_replaces_the_producer() {
 /// Changes a password in Kafka and in the route, and waits until Kafka accepts it.
 async fn rotate_password(peer: &TestBroker, route: &Route, password: &str) {
     peer.kafka().admin(&["set_password", "rotating", password]);
-    let login = Login { user: Some("rotating".into()), password: Some(password.into()), ..Login::default() };
+    let login = Login {
+        user: Some("rotating".into()),
+        password: Some(password.into()),
+        ..Login::default()
+    };
     route.options.login.store(Arc::new(login));
     let accepted = async { while connect(route).await.is_err() {} };
     tokio::time::timeout(PATIENCE, accepted).await.expect("Kafka accepts the password");

@@ -14,7 +14,18 @@ fn headers_choose_the_partition_and_the_timestamp() {
     stage.manifest(&format!("{MANIFEST}partition = '{{header.p}}'\ntimestamp_ms = '{{header.t}}'"));
     let _relay = stage.relay();
     let publish_at = |partition, time| {
-        let args = ["publish", &topic, "--key", "k", "--payload", "{}", "--header", partition, "--header", time];
+        let args = [
+            "publish",
+            &topic,
+            "--key",
+            "k",
+            "--payload",
+            "{}",
+            "--header",
+            partition,
+            "--header",
+            time,
+        ];
         stage.outboxd(&args).ok().trim().to_owned()
     };
     let publish = |partition| publish_at(partition, "t=1500");
@@ -91,7 +102,8 @@ fn each_copy_of_a_batch_records_its_own_send_and_counts_for_the_order() {
     let subscriber = MANIFEST.replace("topics =", "subscribe =");
     let keys = "ordered = true\nbatch = { count = 2, wait = '5s' }";
     stage.manifest(&format!("{keys}\n{subscriber}destination = 'all'"));
-    let ids = ["created", "paid"].map(|topic| stage.publish_lines_of_key(topic, "7", &numbered(0..1)).remove(0));
+    let ids = ["created", "paid"]
+        .map(|topic| stage.publish_lines_of_key(topic, "7", &numbered(0..1)).remove(0));
 
     let log = stage.outboxd(&["run", "--once"]).stderr;
 

@@ -19,7 +19,8 @@ fn reload(peer: &TestBroker, old: &str, new: &str) {
     assert!(wait_for(PATIENCE, || server.output().contains("Server is ready")));
     let read = |name| std::fs::read_to_string(server.folder().join(name)).expect("a file");
     let before = reloads();
-    std::fs::write(server.folder().join("nats.conf"), read("nats.conf").replace(old, new)).expect("written");
+    std::fs::write(server.folder().join("nats.conf"), read("nats.conf").replace(old, new))
+        .expect("written");
     send_signal(read("pid").trim().parse().expect("a process ID"), SIGHUP);
     assert!(wait_for(PATIENCE, || reloads() > before), "{}", server.output());
 }
@@ -68,7 +69,9 @@ fn a_message_waits_while_a_permission_is_revoked() {
 #[test]
 fn a_message_waits_for_its_stream() {
     let peer = TestBroker::start(Nats);
-    common::a_message_waits_for_its_destination(&peer, "no stream accepts", |stream| peer.create(stream));
+    common::a_message_waits_for_its_destination(&peer, "no stream accepts", |stream| {
+        peer.create(stream)
+    });
 }
 
 #[test]
@@ -86,13 +89,20 @@ async fn a_duplicate_is_dropped_although_other_headers_mention_the_ids_name() {
     let headers = Vec::from(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
 
     for id in (0..20).chain(0..20) {
-        let message = Outgoing { headers: headers.clone(), key: Some("Nats-Msg-Id".into()), ..message(&stream, id) };
+        let message = Outgoing {
+            headers: headers.clone(),
+            key: Some("Nats-Msg-Id".into()),
+            ..message(&stream, id)
+        };
         connection.send(&message).await.unwrap();
     }
 
     let stored = peer.read(&stream);
     assert_eq!(stored.len(), 20);
-    assert_eq!([&stored[0].headers["header-Nats-Msg-Id"], &stored[0].headers["note"]], ["own", "see Nats-Msg-Id"]);
+    assert_eq!(
+        [&stored[0].headers["header-Nats-Msg-Id"], &stored[0].headers["note"]],
+        ["own", "see Nats-Msg-Id"]
+    );
 }
 
 #[tokio::test]

@@ -31,11 +31,19 @@ fn an_outage_shows_everywhere_and_its_messages_arrive_afterwards() {
     stage.wait_until(&id, "delivered");
     let [metrics, page, api] = ["/metrics", "/", "/api/brokers"].map(|path| get(&admin, path));
     assert!(metrics.contains("outboxd_broker_up{broker=\"events\"} 1"));
-    assert!(metrics.contains("outboxd_broker_sends_total{broker=\"events\",result=\"confirmed\"} 1"));
-    assert!(metrics.contains("outboxd_broker_sends_total{broker=\"events\",result=\"unavailable\"}"));
+    assert!(
+        metrics.contains("outboxd_broker_sends_total{broker=\"events\",result=\"confirmed\"} 1")
+    );
+    assert!(
+        metrics.contains("outboxd_broker_sends_total{broker=\"events\",result=\"unavailable\"}")
+    );
     assert!(page.contains("1 confirmed") && api.contains("\"state\":\"up\""));
     assert!(get(&admin, "/plugins/events").contains("events/*"));
-    assert!([metrics, page, api, relay.log(), stage.show(&id).to_string()].iter().all(|text| !text.contains(PASSWORD)));
+    assert!(
+        [metrics, page, api, relay.log(), stage.show(&id).to_string()]
+            .iter()
+            .all(|text| !text.contains(PASSWORD))
+    );
 }
 
 #[test]
@@ -45,11 +53,20 @@ fn a_destination_must_be_allowed_by_the_manifest_and_the_configuration() {
     stage.manifest(&MANIFEST.replace("events = [\"*\"]", "events = [\"orders.*\"]"));
     let _relay = stage.relay();
 
-    stage.wait_for_retry(&stage.publish("orders-b", "{}"), &["add it to events in [grants.brokers] of events.toml"]);
-    stage.wait_for_retry(&stage.publish("orders.c", "{}"), &["not allowed by brokers.events.destinations"]);
+    stage.wait_for_retry(
+        &stage.publish("orders-b", "{}"),
+        &["add it to events in [grants.brokers] of events.toml"],
+    );
+    stage.wait_for_retry(
+        &stage.publish("orders.c", "{}"),
+        &["not allowed by brokers.events.destinations"],
+    );
     stage.deliver("orders.a");
 
-    assert_eq!(["orders.a", "orders-b", "orders.c"].map(|stream| peer.read(stream).len()), [1, 0, 0]);
+    assert_eq!(
+        ["orders.a", "orders-b", "orders.c"].map(|stream| peer.read(stream).len()),
+        [1, 0, 0]
+    );
 }
 
 #[test]
@@ -73,9 +90,10 @@ fn a_new_connection_reads_the_file_with_the_password_or_url_again() {
     let peer = TestBroker::start(Redis);
     let url = peer.url();
     let file = "{ file = \"secret\" }";
-    for (keys, secret) in
-        [(format!("url = {url:?}\npassword = {file}"), PASSWORD), (format!("url = {file}"), url.as_str())]
-    {
+    for (keys, secret) in [
+        (format!("url = {url:?}\npassword = {file}"), PASSWORD),
+        (format!("url = {file}"), url.as_str()),
+    ] {
         let stage = Stage::sending_to(&url, "");
         stage.configure(&format!("[brokers.events]\n{keys}"));
         std::fs::write(stage.path().join("secret"), secret.replace(PASSWORD, "old")).unwrap();
@@ -93,15 +111,32 @@ fn a_new_connection_reads_the_file_with_the_password_or_url_again() {
 fn invoke_sends_and_prints_the_message() {
     let peer = TestBroker::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "");
-    let invoke = ["plugin", "invoke", "plugins/events.toml", "--topic", "orders", "--key", "k", "--payload", "[1]"];
+    let invoke = [
+        "plugin",
+        "invoke",
+        "plugins/events.toml",
+        "--topic",
+        "orders",
+        "--key",
+        "k",
+        "--payload",
+        "[1]",
+    ];
 
     let text = stage.outboxd(&invoke).ok();
-    let json: Value = serde_json::from_str(&stage.outboxd(&[&invoke[..], &["--json"]].concat()).ok()).unwrap();
+    let json: Value =
+        serde_json::from_str(&stage.outboxd(&[&invoke[..], &["--json"]].concat()).ok()).unwrap();
 
     let ids = peer.ids("orders");
     let send = &json["sends"][0];
-    assert!(text.contains(&format!("send      events orders, key \"k\", id {} -> confirmed", ids[0])), "{text}");
-    assert_eq!(json!([send["id"], send["body"], send["answer"]]), json!([ids[1], "[1]", "confirmed"]));
+    assert!(
+        text.contains(&format!("send      events orders, key \"k\", id {} -> confirmed", ids[0])),
+        "{text}"
+    );
+    assert_eq!(
+        json!([send["id"], send["body"], send["answer"]]),
+        json!([ids[1], "[1]", "confirmed"])
+    );
 }
 
 #[test]

@@ -14,8 +14,9 @@ const PASSWORD: &str = "s3cretCanary";
 
 fn tinyproxy(settings: &str) -> Daemon {
     let program = tool("tinyproxy").join("tinyproxy");
-    let settings =
-        format!("Listen 127.0.0.1\nPort {{port}}\nLogLevel Connect\nBasicAuth shop {PASSWORD}\n{settings}\n");
+    let settings = format!(
+        "Listen 127.0.0.1\nPort {{port}}\nLogLevel Connect\nBasicAuth shop {PASSWORD}\n{settings}\n"
+    );
     Daemon::new(program, "-d -c proxy.conf").file("proxy.conf", &settings).started()
 }
 
@@ -27,7 +28,10 @@ fn login(proxy: &Daemon) -> String {
 fn posting_to(url: &str, networks: &str, settings: &str) -> Stage {
     let stage = Stage::sqlite();
     stage.configure(settings);
-    let grants = format!("[grants]\nhosts = [{:?}]\nprivate_networks = [{networks}]", url.trim_end_matches("/hook"));
+    let grants = format!(
+        "[grants]\nhosts = [{:?}]\nprivate_networks = [{networks}]",
+        url.trim_end_matches("/hook")
+    );
     stage.manifest(&format!(
         "component = 'builtin:webhook'\ntopics = ['*']\n{grants}\n[retry]\nmax_attempts = 10000\n[settings]\nurl = {url:?}"
     ));
@@ -51,9 +55,17 @@ fn a_name_is_checked_and_the_proxy_gets_its_address() {
     allowed.deliver("orders");
     allowed.deliver("orders");
 
-    assert_eq!(proxy.output().matches(&format!("CONNECT {}", target.address())).count(), 1, "{}", proxy.output());
+    assert_eq!(
+        proxy.output().matches(&format!("CONNECT {}", target.address())).count(),
+        1,
+        "{}",
+        proxy.output()
+    );
     let request = &target.received()[0];
-    assert_eq!(request.header("host"), Some(format!("localhost:{}", target.address().port()).as_str()));
+    assert_eq!(
+        request.header("host"),
+        Some(format!("localhost:{}", target.address().port()).as_str())
+    );
     assert_eq!(request.header("proxy-authorization"), None);
     allowed.wait_for_finding_of("proxy", "ok", "is reachable with proxy");
     assert!(!allowed.outboxd(&["run", "--check"]).ok().contains(PASSWORD));
@@ -67,16 +79,24 @@ fn tls_runs_through_the_tunnel_and_the_certificate_is_verified() {
         let arguments = format!("front.py {{port}} {} {name}", target.address().port());
         let script = include_str!("../servers/front.py").replace("CERT_REQUIRED", "CERT_NONE");
         let front = Daemon::new("/usr/bin/python3", &arguments).file("front.py", &script).started();
-        let settings = format!("extra_ca = [{:?}]\n[proxy]\nfrom_environment = true", certificate("ca.pem"));
+        let settings =
+            format!("extra_ca = [{:?}]\n[proxy]\nfrom_environment = true", certificate("ca.pem"));
         let stage = posting_to(&format!("https://127.0.0.1:{}/hook", front.port), "", &settings);
 
-        let relay = stage.relay_in(&[("https_proxy", &login(&proxy)), ("no_proxy", "a.test, <local>, 10.0.0.0/8,")]);
+        let relay = stage.relay_in(&[
+            ("https_proxy", &login(&proxy)),
+            ("no_proxy", "a.test, <local>, 10.0.0.0/8,"),
+        ]);
 
         match error {
             None => drop(stage.deliver("orders")),
             Some(error) => stage.wait_for_retry(&stage.publish("orders", "{}"), &[error]),
         }
-        assert!(proxy.output().contains(&format!("CONNECT 127.0.0.1:{}", front.port)), "{}", proxy.output());
+        assert!(
+            proxy.output().contains(&format!("CONNECT 127.0.0.1:{}", front.port)),
+            "{}",
+            proxy.output()
+        );
         assert!(!relay.log().contains("does not use a proxy"));
     }
 }
@@ -91,7 +111,10 @@ fn a_delegated_name_goes_to_the_proxy_unresolved_and_a_refusal_is_retried() {
 
     let id = stage.publish("orders", "{}");
 
-    stage.wait_for_retry(&id, &["refused CONNECT hooks.invalid:443 (status 403); allow that host and port"]);
+    stage.wait_for_retry(
+        &id,
+        &["refused CONNECT hooks.invalid:443 (status 403); allow that host and port"],
+    );
 }
 
 #[test]
@@ -112,16 +135,26 @@ fn a_message_outlasts_missing_credentials_a_wrong_password_and_an_outage() {
     let target = Receiver::start();
     let settings = format!("[proxy]\nurl = '127.0.0.1:{}'", proxy.port);
     let stage = posting_to(&target.url("/hook"), "", &settings);
-    stage.wait_for_finding_of("proxy", "fail", "requires credentials (status 407); set user and password in [proxy]");
+    stage.wait_for_finding_of(
+        "proxy",
+        "fail",
+        "requires credentials (status 407); set user and password in [proxy]",
+    );
     let file = stage.path().join("password");
     std::fs::write(&file, "wrongCanary").unwrap();
     stage.configure(&format!("{settings}\nuser = 'shop'\npassword = {{ file = {file:?} }}"));
     let relay = stage.relay();
     let id = stage.publish("orders", "{}");
 
-    stage.wait_for_retry(&id, &[&format!("proxy http://127.0.0.1:{} rejected the credentials", proxy.port)]);
+    stage.wait_for_retry(
+        &id,
+        &[&format!("proxy http://127.0.0.1:{} rejected the credentials", proxy.port)],
+    );
     proxy.kill();
-    stage.wait_for_retry(&id, &[&format!("proxy http://127.0.0.1:{} cannot be reached", proxy.port)]);
+    stage.wait_for_retry(
+        &id,
+        &[&format!("proxy http://127.0.0.1:{} cannot be reached", proxy.port)],
+    );
     assert_eq!(target.count(), 0, "the relay never falls back to a direct connection");
     std::fs::write(&file, PASSWORD).unwrap();
     proxy.start();
@@ -138,7 +171,8 @@ fn a_proxy_that_accepts_and_closes_uses_no_attempt() {
     proxy.kill();
     let listener = TcpListener::bind(("127.0.0.1", proxy.port)).unwrap();
     listener.set_nonblocking(true).unwrap();
-    let stage = posting_to(&target.url("/hook"), "", &format!("[proxy]\nurl = {:?}", login(&proxy)));
+    let stage =
+        posting_to(&target.url("/hook"), "", &format!("[proxy]\nurl = {:?}", login(&proxy)));
     let _relay = stage.relay();
     let id = stage.publish("orders", "{}");
 
@@ -157,25 +191,39 @@ fn a_proxy_that_accepts_and_closes_uses_no_attempt() {
 fn a_token_is_fetched_through_the_proxy() {
     let proxy = tinyproxy("");
     let issuer = Receiver::start();
-    issuer.answer(|_| Answer::status(200).body(r#"{"access_token": "abc", "token_type": "Bearer"}"#));
-    let credential =
-        format!("oauth2 = {:?}\nclient_id = 'shop'\nclient_secret = {{ env = 'PATH' }}", issuer.url("/token"));
+    issuer
+        .answer(|_| Answer::status(200).body(r#"{"access_token": "abc", "token_type": "Bearer"}"#));
+    let credential = format!(
+        "oauth2 = {:?}\nclient_id = 'shop'\nclient_secret = {{ env = 'PATH' }}",
+        issuer.url("/token")
+    );
     let stage = Stage::sqlite();
-    stage.configure(&format!("[proxy]\nurl = {:?}\n[credentials.crm]\n{credential}", login(&proxy)));
+    stage
+        .configure(&format!("[proxy]\nurl = {:?}\n[credentials.crm]\n{credential}", login(&proxy)));
 
     stage.wait_for_finding_of("credential", "ok", "crm");
 
-    assert!(proxy.output().contains(&format!("CONNECT {}", issuer.address())), "{}", proxy.output());
+    assert!(
+        proxy.output().contains(&format!("CONNECT {}", issuer.address())),
+        "{}",
+        proxy.output()
+    );
 }
 
 #[test]
 fn each_mistake_in_the_settings_gets_one_line() {
     let stage = Stage::sqlite();
     for (keys, words) in [
-        ("url = 'socks5://shop:canary@127.0.0.1:1'", "SOCKS and TLS to the proxy are not supported"),
+        (
+            "url = 'socks5://shop:canary@127.0.0.1:1'",
+            "SOCKS and TLS to the proxy are not supported",
+        ),
         ("url = 'http://shop:canary'", "proxy.url: must look like"),
         ("url = '127.0.0.1:1'\nexcept = ['10.*']", "proxy.except: \"10.*\" is not a domain"),
-        ("url = '127.0.0.1:1'\nfrom_environment = true", "cannot be combined with from_environment"),
+        (
+            "url = '127.0.0.1:1'\nfrom_environment = true",
+            "cannot be combined with from_environment",
+        ),
         ("url = '127.0.0.1:1'\npassword = { env = 'PATH' }", "proxy.user: is required"),
         ("resolve = 'proxy'", "proxy.url: is required"),
     ] {
@@ -183,6 +231,9 @@ fn each_mistake_in_the_settings_gets_one_line() {
 
         let error = stage.outboxd(&["run", "--check"]).fails(2);
 
-        assert!(error.lines().count() == 1 && error.contains(words) && !error.contains("canary"), "{error}");
+        assert!(
+            error.lines().count() == 1 && error.contains(words) && !error.contains("canary"),
+            "{error}"
+        );
     }
 }

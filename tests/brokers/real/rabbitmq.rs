@@ -17,7 +17,9 @@ super::common_broker_tests!(Amqp);
 #[test]
 fn a_message_waits_for_its_queue() {
     let peer = TestBroker::shared(Amqp);
-    common::a_message_waits_for_its_destination(&peer, "no queue accepts", |queue| peer.create(queue));
+    common::a_message_waits_for_its_destination(&peer, "no queue accepts", |queue| {
+        peer.create(queue)
+    });
 }
 
 #[test]
@@ -59,7 +61,18 @@ fn a_message_passes_an_exchange_as_persistent_and_no_header_routes_it() {
     let stage = Stage::sending_to(&peer.url(), "");
     let queue = peer.destination();
     let topic = format!("amq.topic/{queue}.paid");
-    stage.outboxd(&["publish", &topic, "--header", "content-type=a/b", "--header", "CC=x", "--payload", "1"]).ok();
+    stage
+        .outboxd(&[
+            "publish",
+            &topic,
+            "--header",
+            "content-type=a/b",
+            "--header",
+            "CC=x",
+            "--payload",
+            "1",
+        ])
+        .ok();
     let _relay = stage.relay();
 
     stage.wait_until_delivered(1);
@@ -82,7 +95,13 @@ fn properties_come_from_the_manifest_and_a_wrong_value_dead_letters_only_its_mes
         "property.expiration" = 600000
     "#;
     stage.manifest(&format!("{MANIFEST}{properties}"));
-    let publish = |rank| stage.outboxd(&["publish", &queue, "--header", rank, "--payload", "1"]).ok().trim().to_owned();
+    let publish = |rank| {
+        stage
+            .outboxd(&["publish", &queue, "--header", rank, "--payload", "1"])
+            .ok()
+            .trim()
+            .to_owned()
+    };
     let id = publish("rank=7");
     let wrong = publish("rank=256");
     let _relay = stage.relay();
@@ -106,7 +125,8 @@ fn without_mandatory_an_unroutable_message_is_delivered_but_a_missing_exchange_s
     let _relay = stage.relay();
 
     stage.deliver("amq.topic/nobody-listens");
-    stage.wait_for_retry(&stage.publish("orders-no-exchange/key", "{}"), &["denied", "no exchange"]);
+    stage
+        .wait_for_retry(&stage.publish("orders-no-exchange/key", "{}"), &["denied", "no exchange"]);
 }
 
 #[test]
@@ -136,7 +156,11 @@ async fn a_message_gets_its_own_result_among_unroutable_ones_and_missing_exchang
     let answers = join_all(messages.iter().map(|message| connection.send(message))).await;
 
     for (n, answer) in answers.iter().enumerate() {
-        assert_eq!(answer.as_ref().err().map(|error| error.kind()), (n % 3 > 0).then_some("denied"), "{n}: {answer:?}");
+        assert_eq!(
+            answer.as_ref().err().map(|error| error.kind()),
+            (n % 3 > 0).then_some("denied"),
+            "{n}: {answer:?}"
+        );
     }
     assert_eq!(peer.read(&destinations[0]).len(), 200);
 }
@@ -152,7 +176,10 @@ async fn a_missing_exchange_does_not_use_up_the_channels() {
     // The server allows 600 channel numbers.
     for _ in 0..14 {
         let results = join_all((0..50).map(|_| broker.send(&unroutable))).await;
-        assert!(results.iter().all(|result| matches!(result, Err(SendError::Denied(_)))), "{results:?}");
+        assert!(
+            results.iter().all(|result| matches!(result, Err(SendError::Denied(_)))),
+            "{results:?}"
+        );
     }
 
     broker.send(&message(&queue, 1)).await.unwrap();
@@ -163,12 +190,16 @@ async fn headers_of_one_name_all_arrive() {
     let peer = TestBroker::shared(Amqp);
     let queue = peer.destination();
     let connection = connect(&route(&peer.url())).await.unwrap();
-    let headers = [("CC", "1"), ("Content-Type", "a/2"), ("content-type", "a/3"), ("header-CC", "4")];
+    let headers =
+        [("CC", "1"), ("Content-Type", "a/2"), ("content-type", "a/3"), ("header-CC", "4")];
     let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
 
     connection.send(&Outgoing { headers, ..message(&queue, 1) }).await.unwrap();
 
     let stored = peer.read(&queue).remove(0);
-    assert_eq!(json!(stored.headers), json!({"header-header-CC": "1", "Content-Type": "a/2", "header-CC": "4"}));
+    assert_eq!(
+        json!(stored.headers),
+        json!({"header-header-CC": "1", "Content-Type": "a/2", "header-CC": "4"})
+    );
     assert_eq!(stored.more["content_type"], "a/3");
 }

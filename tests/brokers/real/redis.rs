@@ -14,13 +14,18 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 super::common_broker_tests!(Redis);
 
 fn url(servers: &[&Daemon]) -> String {
-    let servers: Vec<String> = servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect();
+    let servers: Vec<String> =
+        servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect();
     format!("redis://shop:{PASSWORD}@{}", servers.join(","))
 }
 
 fn wait_for_reply(server: &Daemon, command: &str, words: &str) {
     let answer = || redis_cli(server.port, command);
-    assert!(wait_for(PATIENCE, || answer().contains(words)), "{command} never said {words:?}: {}", answer());
+    assert!(
+        wait_for(PATIENCE, || answer().contains(words)),
+        "{command} never said {words:?}: {}",
+        answer()
+    );
 }
 
 fn primary_and_replica() -> (Daemon, Daemon) {
@@ -30,11 +35,15 @@ fn primary_and_replica() -> (Daemon, Daemon) {
     (primary, replica)
 }
 
-/// Two primaries with half of the slots each, and a node without slots. `second` holds more settings of the second.
+/// Two primaries with half of the slots each, and a node without slots. `second` holds more
+/// settings of the second.
 fn cluster(second: &str) -> [Daemon; 3] {
     let buses = [reserve_port(), reserve_port(), reserve_port()];
     let node = |n: usize, more: &str| {
-        programs::redis(&format!("cluster-enabled yes\ncluster-port {}\nrepl-diskless-sync-delay 0\n{more}", buses[n]))
+        programs::redis(&format!(
+            "cluster-enabled yes\ncluster-port {}\nrepl-diskless-sync-delay 0\n{more}",
+            buses[n]
+        ))
     };
     let nodes = [node(0, ""), node(1, second), node(2, "")];
     redis_cli(nodes[0].port, "CLUSTER ADDSLOTSRANGE 0 8191");
@@ -43,7 +52,10 @@ fn cluster(second: &str) -> [Daemon; 3] {
         redis_cli(node.port, &format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1));
     }
     for (from, to) in [(1, 0), (2, 0), (1, 2)] {
-        redis_cli(nodes[from].port, &format!("CLUSTER MEET 127.0.0.1 {} {}", nodes[to].port, buses[to]));
+        redis_cli(
+            nodes[from].port,
+            &format!("CLUSTER MEET 127.0.0.1 {} {}", nodes[to].port, buses[to]),
+        );
     }
     nodes.iter().for_each(|node| wait_for_reply(node, "CLUSTER INFO", "cluster_state:ok"));
     nodes
@@ -63,7 +75,10 @@ fn missing_credentials_or_tls_are_reported() {
     let tls_port = reserve_port();
     let files = "tls-cert-file good.pem\ntls-key-file loopback.key\ntls-ca-cert-file ca.pem";
     let server = programs::redis(&format!("user default off\ntls-port {tls_port}\n{files}"));
-    auth::missing_credentials_or_tls_are_reported(&TestBroker::of(Redis, Server::Other(server)), tls_port);
+    auth::missing_credentials_or_tls_are_reported(
+        &TestBroker::of(Redis, Server::Other(server)),
+        tls_port,
+    );
 }
 
 #[test]
@@ -96,7 +111,8 @@ fn only_the_message_that_is_too_large_is_dead_lettered() {
 fn a_stream_is_trimmed_and_ids_are_remembered_only_if_asked() {
     for (remember, keys) in [("1h", "301"), ("0s", "1")] {
         let peer = TestBroker::start(Redis);
-        let stage = Stage::sending_to(&peer.url(), &format!("length = 10\nremember = {remember:?}"));
+        let stage =
+            Stage::sending_to(&peer.url(), &format!("length = 10\nremember = {remember:?}"));
         stage.publish_lines("orders", &numbered(0..300));
         let _relay = stage.relay();
 
@@ -156,7 +172,11 @@ fn sentinels_can_have_a_user_of_their_own() {
 #[test]
 fn a_cluster_takes_streams_of_all_nodes_also_after_a_failover() {
     let [first, second, spare] = cluster("");
-    wait_for_reply(&spare, &format!("CLUSTER REPLICATE {}", redis_cli(second.port, "CLUSTER MYID")), "OK");
+    wait_for_reply(
+        &spare,
+        &format!("CLUSTER REPLICATE {}", redis_cli(second.port, "CLUSTER MYID")),
+        "OK",
+    );
     let streams = ["orders1", "orders2", "orders3", "orders4", "orders{eu}"];
     let stage = Stage::sending_to(&url(&[&first]), "");
     let _relay = stage.relay();
@@ -182,8 +202,11 @@ fn the_addresses_that_a_cluster_announces_are_checked_against_private_networks()
 
 #[test]
 fn a_cluster_whose_primaries_cannot_be_reached_fails_the_doctor() {
-    let settings =
-        format!("cluster-enabled yes\ncluster-port {}\ncluster-announce-port {}", reserve_port(), reserve_port());
+    let settings = format!(
+        "cluster-enabled yes\ncluster-port {}\ncluster-announce-port {}",
+        reserve_port(),
+        reserve_port()
+    );
     let node = programs::redis(&settings);
     let stage = Stage::sending_to(&url(&[&node]), "");
     stage.wait_for_finding("fail", "has assigned no slots");

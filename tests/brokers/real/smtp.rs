@@ -44,7 +44,8 @@ impl MailSetup {
     }
 
     pub fn publish(&self, to: Value, subject: &str) -> String {
-        self.stage.publish("email", &json!({"to": to, "subject": subject, "text": "Hello"}).to_string())
+        self.stage
+            .publish("email", &json!({"to": to, "subject": subject, "text": "Hello"}).to_string())
     }
 
     /// Publishes a payload, and returns its ID and the email that arrives.
@@ -89,18 +90,30 @@ fn an_email_arrives_with_its_parts_and_without_its_bcc_header() {
 
     let headers = &email["headers"];
     assert_eq!(email["sender"], "orders@shop.test");
-    assert_eq!(email["to"], json!(["joerg@xn--bcher-kva.test", "ada@a.test", "cc@a.test", "bcc@a.test"]));
+    assert_eq!(
+        email["to"],
+        json!(["joerg@xn--bcher-kva.test", "ada@a.test", "cc@a.test", "bcc@a.test"])
+    );
     assert_eq!(headers["from"], "Zoë’s Shop <orders@shop.test>");
-    assert_eq!(headers["to"], r#""Doe, Jörg" <joerg@xn--bcher-kva.test>, "A \"B\" <c>" <ada@a.test>"#);
+    assert_eq!(
+        headers["to"],
+        r#""Doe, Jörg" <joerg@xn--bcher-kva.test>, "A \"B\" <c>" <ada@a.test>"#
+    );
     assert_eq!(
         [&headers["cc"], &headers["bcc"], &headers["reply-to"]],
         [&json!("cc@a.test"), &Value::Null, &json!("help@shop.test")]
     );
     assert_eq!(headers["subject"], subject);
     assert_eq!(headers["message-id"], format!("<{id}@shop.test>"));
-    assert_eq!(headers["list-unsubscribe"].as_str().unwrap().trim(), format!("<https://shop.test/u/{id}>"));
+    assert_eq!(
+        headers["list-unsubscribe"].as_str().unwrap().trim(),
+        format!("<https://shop.test/u/{id}>")
+    );
     assert_eq!(email["texts"], json!([text, "<img src=\"cid:logo\">"]));
-    assert_eq!(email["files"], json!([["logo.png", "<logo>", [1]], [name, null, [0, 13, 10, 255]]]));
+    assert_eq!(
+        email["files"],
+        json!([["logo.png", "<logo>", [1]], [name, null, [0, 13, 10, 255]]])
+    );
     assert_eq!(
         email["structure"].as_array().unwrap()[..3],
         ["multipart/mixed", "multipart/related", "multipart/alternative"]
@@ -122,15 +135,24 @@ fn payload_text_adds_no_header_and_no_recipient() {
     let name = "Ada <eve@a.test>,\r\nBcc: eve@a.test";
     let note = "a\r.\rb\n.\r\nRCPT TO:<eve@a.test>";
 
-    let (_, email) = mail.deliver(json!({"name": name, "email": "ada@a.test", "note": note, "bcc": "eve@a.test"}));
+    let (_, email) = mail
+        .deliver(json!({"name": name, "email": "ada@a.test", "note": note, "bcc": "eve@a.test"}));
 
     assert_eq!(email["to"], json!(["ada@a.test"]));
-    let names: Vec<&str> = email["headers"].as_object().unwrap().keys().map(String::as_str).collect();
-    assert!(!names.contains(&"bcc") && !names.contains(&"resent-to") && names.contains(&"x-name"), "{names:?}");
+    let names: Vec<&str> =
+        email["headers"].as_object().unwrap().keys().map(String::as_str).collect();
+    assert!(
+        !names.contains(&"bcc") && !names.contains(&"resent-to") && names.contains(&"x-name"),
+        "{names:?}"
+    );
     assert_eq!(email["headers"]["subject"], "For Ada <eve@a.test>, Bcc: eve@a.test");
     assert_eq!(email["texts"], json!(["a\n.\nb\n.\nRCPT TO:<eve@a.test>"]));
-    for address in ["ada@a.test, eve@a.test", "ada@a.test>\r\nRCPT TO:<eve@a.test", "\"eve@a.test\"@a.test"] {
-        let id = mail.stage.publish("email", &json!({"name": "", "email": address, "note": ""}).to_string());
+    for address in
+        ["ada@a.test, eve@a.test", "ada@a.test>\r\nRCPT TO:<eve@a.test", "\"eve@a.test\"@a.test"]
+    {
+        let id = mail
+            .stage
+            .publish("email", &json!({"name": "", "email": address, "note": ""}).to_string());
         assert!(mail.cancelled(&id).contains("is not a single email address"));
     }
     assert_eq!(mail.emails().len(), 1);
@@ -145,7 +167,10 @@ fn only_a_rejected_recipient_or_content_cancels() {
     let malformed = mail.cancelled(&mail.publish(json!("ada@a.test"), "malformed"));
     let id = mail.publish(json!("foreign@a.test"), "Hi");
 
-    assert!(unknown.ends_with("rejected the recipient unknown@a.test: 550 5.1.1 No such user"), "{unknown}");
+    assert!(
+        unknown.ends_with("rejected the recipient unknown@a.test: 550 5.1.1 No such user"),
+        "{unknown}"
+    );
     assert!(malformed.ends_with("rejected the email: 554 5.6.0 Invalid header"), "{malformed}");
     mail.stage.wait_for_retry(&id, &["denied", "Relay access denied"]);
     relay.terminate();
@@ -175,15 +200,22 @@ fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
 
     let error = mail.cancelled(&mail.publish(to.clone(), "Hi"));
     assert!(
-        error.contains("no recipient got the email") && error.contains("unknown@a.test") && mail.emails().is_empty(),
+        error.contains("no recipient got the email")
+            && error.contains("unknown@a.test")
+            && mail.emails().is_empty(),
         "{error}"
     );
 
     relay.terminate();
     mail.configure("smtp", PASSWORD, "partial_delivery = true");
     let relay = mail.stage.relay();
-    assert_eq!(mail.deliver(json!({"to": to, "text": ""})).1["to"], json!(["ada@a.test", "bob@a.test"]));
-    relay.wait_for_log("was sent without some recipients: the server rejected the recipient unknown@a.test");
+    assert_eq!(
+        mail.deliver(json!({"to": to, "text": ""})).1["to"],
+        json!(["ada@a.test", "bob@a.test"])
+    );
+    relay.wait_for_log(
+        "was sent without some recipients: the server rejected the recipient unknown@a.test",
+    );
 
     let deferred = json!(["ada@a.test", "greylisted@a.test"]);
     assert_eq!(mail.deliver(json!({"to": deferred, "text": ""})).1["to"], deferred);
@@ -200,8 +232,12 @@ fn a_connection_is_kept_after_a_deferral_unless_it_has_reached_the_servers_limit
         email["peer"].to_string()
     };
 
-    let peers =
-        [json!(["ada@a.test"]), json!(["throttled@a.test", "bob@a.test"]), json!(["greylisted@a.test"])].map(peer);
+    let peers = [
+        json!(["ada@a.test"]),
+        json!(["throttled@a.test", "bob@a.test"]),
+        json!(["greylisted@a.test"]),
+    ]
+    .map(peer);
 
     let kept = BTreeSet::from(peers);
     assert_eq!(kept.len(), 1);
@@ -218,8 +254,10 @@ fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
 
     for id in ids {
         let shown = mail.stage.wait_until(&id, "delivered");
-        let copies =
-            mail.emails().into_iter().filter(|email| email["headers"]["message-id"] == format!("<{id}@shop.test>"));
+        let copies = mail
+            .emails()
+            .into_iter()
+            .filter(|email| email["headers"]["message-id"] == format!("<{id}@shop.test>"));
         assert!(copies.count() >= 2 && shown["attempts"].as_u64() >= Some(2), "{shown:#}");
     }
 }
@@ -243,8 +281,14 @@ fn empty_optional_fields_count_as_absent() {
     let payload = json!({"to": ["ada@a.test", ""], "cc": "", "replyTo": "b@a.test", "text": "Hello", "html": "", "attachments": ""});
     let (_, email) = mail.deliver(payload);
 
-    assert_eq!((&email["to"], &email["headers"]["reply-to"]), (&json!(["ada@a.test"]), &json!("b@a.test")));
-    assert!(email["headers"]["content-type"].as_str().unwrap().starts_with("text/plain"), "{email}");
+    assert_eq!(
+        (&email["to"], &email["headers"]["reply-to"]),
+        (&json!(["ada@a.test"]), &json!("b@a.test"))
+    );
+    assert!(
+        email["headers"]["content-type"].as_str().unwrap().starts_with("text/plain"),
+        "{email}"
+    );
 }
 
 #[test]
@@ -256,7 +300,8 @@ fn connections_are_reused_within_the_servers_limit() {
     let relay = mail.stage.relay();
 
     mail.stage.wait_until_delivered(24);
-    let peers: BTreeSet<String> = mail.emails().iter().map(|email| email["peer"].to_string()).collect();
+    let peers: BTreeSet<String> =
+        mail.emails().iter().map(|email| email["peer"].to_string()).collect();
     assert!(mail.emails().len() == 24 && peers.len() <= 2, "{peers:?}");
     assert!(!relay.log().contains("Too many connections"), "{}", relay.log());
 }
@@ -318,5 +363,8 @@ fn a_local_server_needs_neither_tls_nor_credentials() {
     mail.stage.broker(&format!("smtp://127.0.0.1:{}", mail.server.port), "tls = false");
     let _relay = mail.stage.relay();
 
-    assert_eq!(mail.deliver(json!({"to": "jörg@a.test", "html": "<p>"})).1["structure"], json!(["text/html"]));
+    assert_eq!(
+        mail.deliver(json!({"to": "jörg@a.test", "html": "<p>"})).1["structure"],
+        json!(["text/html"])
+    );
 }

@@ -29,11 +29,16 @@ const AWS: &str = "[credentials.role]\naws = 'keys'\naccess_key_id = { env = 'AW
 
 fn oauth2(issuer: &Receiver) -> String {
     let client = "client_id = 'shop'\nclient_secret = { env = 'PATH' }";
-    format!("credential = 'login'\n[credentials.login]\noauth2 = {:?}\n{client}", issuer.url("/token"))
+    format!(
+        "credential = 'login'\n[credentials.login]\noauth2 = {:?}\n{client}",
+        issuer.url("/token")
+    )
 }
 
 fn issued(token: &str, seconds: u64) -> Answer {
-    Answer::status(200).body(json!({"access_token": token, "token_type": "Bearer", "expires_in": seconds}).to_string())
+    Answer::status(200).body(
+        json!({"access_token": token, "token_type": "Bearer", "expires_in": seconds}).to_string(),
+    )
 }
 
 /// A new token with this prefix. Kafka accepts those that start with "valid-".
@@ -56,7 +61,12 @@ fn verify(arguments: &[&str]) {
     let signers = tool("aws-signers");
     let mut python = Command::new(signers.join("bin/python"));
     python.arg(repository().join("tests/brokers/aws/verify.py")).args(arguments);
-    let output = python.env_clear().envs(AWS_KEYS).env("AWS_EC2_METADATA_DISABLED", "true").output().expect("it runs");
+    let output = python
+        .env_clear()
+        .envs(AWS_KEYS)
+        .env("AWS_EC2_METADATA_DISABLED", "true")
+        .output()
+        .expect("it runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -67,7 +77,10 @@ fn kafka_gets_a_fresh_token_for_each_new_connection() {
     let topic = peer.destination();
     let kafka = peer.kafka();
     issuer.answer(|_| Answer::status(503));
-    let stage = Stage::sending_to(&peer.url_at(kafka.secured_proxy.port()), &(tls_keys() + &oauth2(&issuer)));
+    let stage = Stage::sending_to(
+        &peer.url_at(kafka.secured_proxy.port()),
+        &(tls_keys() + &oauth2(&issuer)),
+    );
     let relay = stage.relay();
     let id = stage.publish(&topic, "{}");
 
@@ -91,7 +104,8 @@ fn delivery_continues_while_kafka_ends_sessions_with_their_tokens() {
     let topic = peer.destination();
     let kafka = peer.kafka();
     issuer.answer(|_| short_lived("valid-brief"));
-    let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
+    let stage =
+        Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
     let _relay = stage.relay();
     let mut ids = BTreeSet::new();
 
@@ -112,7 +126,8 @@ fn a_token_that_kafka_rejects_is_replaced() {
     let topic = peer.destination();
     let kafka = peer.kafka();
     issuer.answer(|_| issued("revoked-canary", 3600));
-    let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
+    let stage =
+        Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
     let _relay = stage.relay();
     let id = stage.publish(&topic, "{}");
 
@@ -164,15 +179,23 @@ fn an_rds_token_equals_that_of_botocore_and_travels_only_over_tls() {
     stage.configure(AWS);
     stage.manifest("component = 'builtin:print'\ntopics = ['*']");
     let text = std::fs::read_to_string(stage.config()).unwrap();
-    std::fs::write(stage.config(), format!("database_credential = 'role'\ndatabase_region = 'eu-west-1'\n{text}"))
-        .unwrap();
+    std::fs::write(
+        stage.config(),
+        format!("database_credential = 'role'\ndatabase_region = 'eu-west-1'\n{text}"),
+    )
+    .unwrap();
 
-    for (command, expected) in [("publish orders --payload {}", ""), ("run --once", "1 delivered"), ("stats", "orders")]
+    for (command, expected) in
+        [("publish orders --payload {}", ""), ("run --once", "1 delivered"), ("stats", "orders")]
     {
-        let output = stage.command(&Vec::from_iter(command.split(' '))).envs(AWS_KEYS).output().unwrap();
+        let output =
+            stage.command(&Vec::from_iter(command.split(' '))).envs(AWS_KEYS).output().unwrap();
 
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(output.status.success() && said.contains(expected) && !said.contains("X-Amz"), "{command}: {said}");
+        assert!(
+            output.status.success() && said.contains(expected) && !said.contains("X-Amz"),
+            "{command}: {said}"
+        );
     }
     verify(&["rds", &last_token(&front, ""), &front.port.to_string(), "postgres"]);
 }
@@ -188,7 +211,10 @@ fn each_wrong_use_of_a_credential_gets_one_line() {
         ("brokers.a = { url = 'kafka://a', credential = 'role' }", "region: is required"),
         ("brokers.a = { url = 'kafka://u:p@a', credential = 'api' }", "replaces password"),
         ("brokers.a = { url = 'smtp://a', credential = 'api' }", "user: is required"),
-        ("brokers.a = { url = 'smtp://u@a', credential = 'role' }", "must be an OAuth2, Google or bearer"),
+        (
+            "brokers.a = { url = 'smtp://u@a', credential = 'role' }",
+            "must be an OAuth2, Google or bearer",
+        ),
         ("brokers.a = { url = 'nats://a', credential = 'api' }", "unknown key"),
         ("database_credential = 'api'", "must be an AWS credential"),
         ("database = 'mysql://a/b'\ndatabase_credential = 'role'", "only for PostgreSQL"),

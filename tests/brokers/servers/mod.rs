@@ -54,7 +54,9 @@ pub fn message(destination: &str, id: impl ToString) -> Outgoing {
 /// Runs `client.py`, which creates, deletes or reads a destination with a client that isn't ours.
 pub fn client(protocol: Protocol, port: u16, verb: &str, destination: &str) -> Vec<Stored> {
     let mut client = Command::new(tool("broker-readers").join("bin/python"));
-    client.arg(repository().join("tests/brokers/servers/client.py")).arg(format!("{protocol:?}").to_lowercase());
+    client
+        .arg(repository().join("tests/brokers/servers/client.py"))
+        .arg(format!("{protocol:?}").to_lowercase());
     let output = client.args([&port.to_string(), verb, destination]).output().expect("it runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).expect("messages")
@@ -73,7 +75,8 @@ impl TestBroker {
         TestBroker::of(protocol, server)
     }
 
-    /// A broker that the test does not kill. Kafka and RabbitMQ take seconds to start, so tests share them.
+    /// A broker that the test does not kill. Kafka and RabbitMQ take seconds to start, so tests
+    /// share them.
     pub fn shared(protocol: Protocol) -> TestBroker {
         static RUNNING: Mutex<Weak<RabbitMq>> = Mutex::new(Weak::new());
         if protocol == Protocol::Kafka {
@@ -107,7 +110,11 @@ impl TestBroker {
 
     /// Returns the URL, with credentials, for a port that leads to the broker.
     pub fn url_at(&self, port: u16) -> String {
-        let login = if self.protocol == Protocol::Kafka { String::new() } else { format!("shop:{PASSWORD}@") };
+        let login = if self.protocol == Protocol::Kafka {
+            String::new()
+        } else {
+            format!("shop:{PASSWORD}@")
+        };
         format!("{}://{login}127.0.0.1:{port}", self.scheme())
     }
 
@@ -133,7 +140,9 @@ impl TestBroker {
 
     pub fn create(&self, destination: &str) {
         match &self.server {
-            Server::Kafka(kafka) => kafka.create(destination, &[&[1][..]; PARTITIONS as usize], &[]),
+            Server::Kafka(kafka) => {
+                kafka.create(destination, &[&[1][..]; PARTITIONS as usize], &[])
+            }
             _ if self.protocol == Protocol::Redis => {}
             _ => drop(client(self.protocol, self.port, "create", destination)),
         }

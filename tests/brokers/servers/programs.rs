@@ -40,7 +40,8 @@ pub fn rabbitmq(disk_free_min: &str) -> RabbitMq {
     let tls = "ssl_options.cacertfile = {folder}/ca.pem\nssl_options.certfile = {folder}/good.pem\n\
         ssl_options.keyfile = {folder}/loopback.key\nssl_options.verify = verify_peer\n\
         ssl_options.fail_if_no_peer_cert = true\nlisteners.ssl.1 = 127.0.0.1:";
-    let erlang = "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}";
+    let erlang =
+        "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}";
     let server = Daemon::new(program, "")
         .file("definitions.json", &definitions.to_string())
         .file("rabbitmq.conf", &format!("{settings}{disk_free_min}\n{tls}{tls_port}\n"))
@@ -60,26 +61,40 @@ pub fn rabbitmq(disk_free_min: &str) -> RabbitMq {
 }
 
 pub fn nats(settings: &str) -> Daemon {
-    let server = Daemon::new(tool("nats").join("nats-server"), "-a 127.0.0.1 -p {port} -c nats.conf");
-    server.file("nats.conf", &format!("jetstream {{ store_dir: \"{{folder}}\" }}\npid_file: pid\n{settings}")).started()
+    let server =
+        Daemon::new(tool("nats").join("nats-server"), "-a 127.0.0.1 -p {port} -c nats.conf");
+    server
+        .file(
+            "nats.conf",
+            &format!("jetstream {{ store_dir: \"{{folder}}\" }}\npid_file: pid\n{settings}"),
+        )
+        .started()
 }
 
 pub fn nats_users() -> String {
     let privileges = json!({"publish": {"deny": ["forbidden"]}, "subscribe": ["_INBOX.>"]});
     let shop = json!({"user": "shop", "password": PASSWORD, "permissions": privileges});
-    format!("authorization: {:#}\n", json!({"users": [{"user": "admin", "password": "admin-password"}, shop]}))
+    format!(
+        "authorization: {:#}\n",
+        json!({"users": [{"user": "admin", "password": "admin-password"}, shop]})
+    )
 }
 
 /// Starts Redis with the privileges that docs/reference/brokers.md lists.
 pub fn redis(settings: &str) -> Daemon {
-    let privileges = "~orders* ~{*}*:outboxd:* +eval +set +xadd +cluster|slots +asking +ping +readonly";
-    let settings = format!("save \"\"\nappendonly yes\nuser shop on >{PASSWORD} {privileges}\n{settings}\n");
+    let privileges =
+        "~orders* ~{*}*:outboxd:* +eval +set +xadd +cluster|slots +asking +ping +readonly";
+    let settings =
+        format!("save \"\"\nappendonly yes\nuser shop on >{PASSWORD} {privileges}\n{settings}\n");
     redis_server("", &settings)
 }
 
 pub fn sentinel(primary: &Daemon, settings: &str) -> Daemon {
     let times = "sentinel down-after-milliseconds shop 1000\nsentinel failover-timeout shop 3000";
-    redis_server("--sentinel", &format!("{settings}\nsentinel monitor shop 127.0.0.1 {} 1\n{times}\n", primary.port))
+    redis_server(
+        "--sentinel",
+        &format!("{settings}\nsentinel monitor shop 127.0.0.1 {} 1\n{times}\n", primary.port),
+    )
 }
 
 /// Sends one command by Redis's own client, which follows a cluster's redirections.

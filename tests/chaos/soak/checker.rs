@@ -59,7 +59,8 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// If a fault may have hit a message, returns when the fault ended and how much longer the message may wait.
+    /// If a fault may have hit a message, returns when the fault ended and how much longer the
+    /// message may wait.
     fn delay(&self, stream: Stream, published: Instant) -> Option<(Instant, Duration)> {
         let failure = match stream {
             Stream::WebhookWithOutage => Some(&self.outage),
@@ -68,16 +69,20 @@ impl Faults {
             Stream::Webhook | Stream::Endpoints | Stream::SlowCalls => None,
         };
         // A fixed handler takes a moment to load.
-        let failure = failure.filter(|time| (time.start - ON_TIME..time.end + ON_TIME).contains(&published));
-        let lost_lease = shortly_before(self.kill).contains(&published).then_some((self.kill, LEASE + ON_TIME));
+        let failure =
+            failure.filter(|time| (time.start - ON_TIME..time.end + ON_TIME).contains(&published));
+        let lost_lease =
+            shortly_before(self.kill).contains(&published).then_some((self.kill, LEASE + ON_TIME));
         failure.map(|time| (time.end, RECOVERY)).or(lost_lease)
     }
 
     /// Returns whether a fault may have kept the relay from recording the response to a request.
     fn explain_duplicate(&self, stream: Stream, number: usize, first: Instant) -> bool {
-        let call = if stream == Stream::SlowCalls && is_slow(number) { SLOW_CALL } else { Duration::ZERO };
+        let call =
+            if stream == Stream::SlowCalls && is_slow(number) { SLOW_CALL } else { Duration::ZERO };
         (shortly_before(self.kill - call).start..shortly_before(self.kill).end).contains(&first)
-            || (stream == Stream::WebhookWithOutage && shortly_before(self.outage.start).contains(&first))
+            || (stream == Stream::WebhookWithOutage
+                && shortly_before(self.outage.start).contains(&first))
     }
 }
 
@@ -107,7 +112,12 @@ pub struct Verdict {
     duplicates: usize,
 }
 
-pub fn check(stream: Stream, published: &[Instant], received: &[Received], faults: &Faults) -> Verdict {
+pub fn check(
+    stream: Stream,
+    published: &[Instant],
+    received: &[Received],
+    faults: &Faults,
+) -> Verdict {
     let mut arrivals = vec![Vec::new(); published.len()];
     for request in requests_to(stream.topic(), received) {
         arrivals[request.json()["number"].as_u64().expect("a number") as usize].push(request.at);
@@ -115,7 +125,8 @@ pub fn check(stream: Stream, published: &[Instant], received: &[Received], fault
 
     let mut verdict = Verdict::default();
     for (number, (&published, arrivals)) in published.iter().zip(&arrivals).enumerate() {
-        let mut problem = |what: String| verdict.problems.push(format!("{stream:?} {number} {what}"));
+        let mut problem =
+            |what: String| verdict.problems.push(format!("{stream:?} {number} {what}"));
         if is_bad(number) {
             if arrivals.len() > ATTEMPTS_MAX {
                 problem(format!("was sent {} times", arrivals.len()));
@@ -149,12 +160,18 @@ pub fn check(stream: Stream, published: &[Instant], received: &[Received], fault
 pub fn check_ticks(received: &[Received], expected: u64) -> Vec<String> {
     let mut messages = BTreeMap::<String, BTreeSet<&str>>::new();
     for request in requests_to("ticks", received) {
-        messages.entry(request.json()["scheduled_at"].to_string()).or_default().insert(request.id());
+        messages
+            .entry(request.json()["scheduled_at"].to_string())
+            .or_default()
+            .insert(request.id());
     }
-    let repeated =
-        messages.iter().filter(|(_, ids)| ids.len() > 1).map(|(tick, _)| format!("tick {tick} was repeated"));
+    let repeated = messages
+        .iter()
+        .filter(|(_, ids)| ids.len() > 1)
+        .map(|(tick, _)| format!("tick {tick} was repeated"));
     // The first and the last may fall outside the run.
-    let missing = (messages.len() as u64 + 2 < expected).then(|| format!("{} of {expected} ticks", messages.len()));
+    let missing = (messages.len() as u64 + 2 < expected)
+        .then(|| format!("{} of {expected} ticks", messages.len()));
     repeated.chain(missing).collect()
 }
 
@@ -165,7 +182,10 @@ fn requests_to<'a>(topic: &'a str, received: &'a [Received]) -> impl Iterator<It
 impl fmt::Display for Verdict {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let wait = |percent: usize| {
-            self.waits.get(self.waits.len().saturating_sub(1) * percent / 100).copied().unwrap_or_default()
+            self.waits
+                .get(self.waits.len().saturating_sub(1) * percent / 100)
+                .copied()
+                .unwrap_or_default()
         };
         write!(
             formatter,

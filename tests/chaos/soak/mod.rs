@@ -32,7 +32,8 @@ const PROBLEMS_SHOWN: usize = 10;
 #[ignore = "30 minutes: tests/long soak"]
 fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
     let _exclusive = run_exclusively();
-    let minutes = std::env::var("OUTBOXD_SOAK_MINUTES").map_or(30, |text| text.parse().expect("whole minutes"));
+    let minutes = std::env::var("OUTBOXD_SOAK_MINUTES")
+        .map_or(30, |text| text.parse().expect("whole minutes"));
     let mut project = Project::new();
     let survivor = project.start_relay();
     let victim = project.start_relay();
@@ -43,19 +44,26 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
         let published = scope.spawn(|| publish(&database, &run));
         let samples = scope.spawn(|| Samples::take(survivor.pid(), &database, run.end));
         let faults = inject_faults(&mut project, victim, &run);
-        (published.join().expect("the producer ends"), samples.join().expect("the sampler ends"), faults)
+        (
+            published.join().expect("the producer ends"),
+            samples.join().expect("the sampler ends"),
+            faults,
+        )
     });
     let waiting = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'false'";
     wait_for(PATIENCE + checker::SLOW_CALL, || number(&database, waiting) == 0);
 
-    let received = [project.steady.received(), project.unsteady.received(), project.metered.accepted()].concat();
+    let received =
+        [project.steady.received(), project.unsteady.received(), project.metered.accepted()]
+            .concat();
     let mut problems = samples.problems();
     for stream in Stream::ALL {
         let verdict = checker::check(stream, &published, &received, &faults);
         println!("{stream:?}: {verdict}");
         problems.extend(verdict.problems.into_iter().take(PROBLEMS_SHOWN));
     }
-    problems.extend(checker::check_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
+    problems
+        .extend(checker::check_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
     let throttled = project.metered.throttled();
     let backlog = PAUSE.div_duration_f64(PUBLISH_EVERY) as usize;
     let summary = format!("{throttled} requests were throttled, with a backlog of {backlog}");
@@ -64,7 +72,8 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
     assert!(problems.is_empty(), "{problems:#?}");
 
     let kept = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'true'";
-    let bad = (0..published.len()).filter(|number| checker::is_bad(*number)).count() * Stream::ALL.len();
+    let bad =
+        (0..published.len()).filter(|number| checker::is_bad(*number)).count() * Stream::ALL.len();
     assert_eq!(number(&database, kept), bad as i64, "every bad message waits or is a dead letter");
 }
 
@@ -76,8 +85,9 @@ fn publish(database: &str, run: &Range<Instant>) -> Vec<Instant> {
         let number = published.len();
         let payload = format!(r#"{{"number": {number}, "bad": {}}}"#, checker::is_bad(number));
         let headers = format!(r#"{{"tenant": "tenant-{}"}}"#, number % project::TENANTS);
-        let calls = Stream::ALL
-            .map(|stream| format!("outbox_publish('{}', '{payload}', headers => '{headers}')", stream.topic()));
+        let calls = Stream::ALL.map(|stream| {
+            format!("outbox_publish('{}', '{payload}', headers => '{headers}')", stream.topic())
+        });
         published.push(Instant::now());
         for statement in ["begin", &format!("select {}", calls.join(", ")), "commit"] {
             session.execute(statement).expect("published");
@@ -88,7 +98,11 @@ fn publish(database: &str, run: &Range<Instant>) -> Vec<Instant> {
 }
 
 /// Returns when the faults happened, and the relay that replaces `victim`.
-fn inject_faults(project: &mut Project, victim: RelayProcess, run: &Range<Instant>) -> (Faults, RelayProcess) {
+fn inject_faults(
+    project: &mut Project,
+    victim: RelayProcess,
+    run: &Range<Instant>,
+) -> (Faults, RelayProcess) {
     let at_percent = |percent: u32| {
         sleep_until(run.start + (run.end - run.start) * percent / 100);
         Instant::now()
@@ -96,7 +110,9 @@ fn inject_faults(project: &mut Project, victim: RelayProcess, run: &Range<Instan
 
     at_percent(10);
     let mut report = Session::open(&project.stage.database).expect("a connection");
-    report.execute("begin isolation level repeatable read; select count(*) from outbox").expect("a snapshot");
+    report
+        .execute("begin isolation level repeatable read; select count(*) from outbox")
+        .expect("a snapshot");
 
     let stopped = at_percent(20);
     project.unsteady.stop();

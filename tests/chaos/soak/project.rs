@@ -27,7 +27,8 @@ export async function handle(message: Message): Promise<void> {
 /// Loads, and then throws for every message.
 pub const BROKEN_HANDLER: &str = "export function handle(message) { message.order.id; }\n";
 
-const LOOPBACK: &str = "grants = { hosts = ['http://127.0.0.1:*'], private_networks = ['127.0.0.0/8'] }";
+const LOOPBACK: &str =
+    "grants = { hosts = ['http://127.0.0.1:*'], private_networks = ['127.0.0.0/8'] }";
 
 pub struct Project {
     pub stage: Stage,
@@ -44,7 +45,8 @@ impl Project {
         let stage = Stage::postgres();
         let network = Proxy::for_postgres(TestPostgres::shared().socket_folder());
         network.behave(Behavior::Delay(Duration::from_millis(2)));
-        let database = network.postgres_url(stage.database.split(['/', '?']).nth(3).expect("the database's name"));
+        let database = network
+            .postgres_url(stage.database.split(['/', '?']).nth(3).expect("the database's name"));
         let project = Project {
             stage,
             steady: receiver(),
@@ -60,7 +62,10 @@ impl Project {
         fs::write(stage.config(), config).expect("written");
 
         let sender = |topic: &str, target: &Receiver| {
-            format!("topics = [{topic:?}]\nsettings.url = {:?}\n{LOOPBACK}\n", target.url(&format!("/{topic}")))
+            format!(
+                "topics = [{topic:?}]\nsettings.url = {:?}\n{LOOPBACK}\n",
+                target.url(&format!("/{topic}"))
+            )
         };
         let webhook = |rest: &str| format!("component = 'builtin:webhook'\n{rest}");
         let schedule = format!("schedule.cron = '*/{} * * * * *'\n", TICK.as_secs());
@@ -69,14 +74,19 @@ impl Project {
         project.write("hooks.toml", &webhook(&sender("hooks", steady)));
         project.write("partner.toml", &webhook(&sender("partner", unsteady)));
         project.write("metered.toml", &webhook(&sender("metered", &metered.receiver)));
-        project.write("reports.toml", &webhook(&(sender("reports", steady) + "limits.deadline = '90s'\n")));
+        project.write(
+            "reports.toml",
+            &webhook(&(sender("reports", steady) + "limits.deadline = '90s'\n")),
+        );
         project.write("ticks.toml", &webhook(&(sender("ticks", steady) + &schedule)));
         project.write("customers.toml", &webhook(endpoints));
         project.write("orders.toml", &sender("orders", steady));
         project.deploy(HANDLER);
         for tenant in 0..TENANTS {
-            let add =
-                format!("select outbox_endpoint_add('tenant-{tenant}', '{}', '{{events}}')", steady.url("/events"));
+            let add = format!(
+                "select outbox_endpoint_add('tenant-{tenant}', '{}', '{{events}}')",
+                steady.url("/events")
+            );
             execute(&stage.database, &add);
         }
         project
@@ -99,13 +109,14 @@ impl Project {
     }
 }
 
-/// Takes 50 ms, except for slow reports, and fails on bad payloads in the way that causes the most retries.
+/// Takes 50 ms, except for slow reports, and fails on bad payloads in the way that causes the most
+/// retries.
 fn receiver() -> Receiver {
     let receiver = Receiver::start();
     receiver.answer(|request| {
         let payload = request.json();
-        let is_slow =
-            request.path == "/reports" && payload["number"].as_u64().is_some_and(|number| is_slow(number as usize));
+        let is_slow = request.path == "/reports"
+            && payload["number"].as_u64().is_some_and(|number| is_slow(number as usize));
         let call = if is_slow { SLOW_CALL } else { Duration::from_millis(50) };
         Answer::status(if payload["bad"] == true { 500 } else { 200 }).after(call)
     });

@@ -21,11 +21,18 @@ impl MeteredTarget {
         target.receiver.answer(move |request| {
             let mut accepted = accepted.lock().expect("not poisoned");
             let second = |request: &Received| (request.at - started).as_secs();
-            if accepted.iter().rev().take_while(|earlier| second(earlier) == second(request)).count() >= PER_SECOND {
+            if accepted
+                .iter()
+                .rev()
+                .take_while(|earlier| second(earlier) == second(request))
+                .count()
+                >= PER_SECOND
+            {
                 return Answer::status(429).header("retry-after", "1");
             }
             accepted.push(request.clone());
-            Answer::status(if request.json()["bad"] == true { 500 } else { 200 }).after(Duration::from_millis(50))
+            Answer::status(if request.json()["bad"] == true { 500 } else { 200 })
+                .after(Duration::from_millis(50))
         });
         target
     }

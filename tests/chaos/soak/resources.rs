@@ -13,18 +13,24 @@ pub struct Samples(Vec<[u64; 3]>);
 
 impl Samples {
     pub fn take(pid: u32, database: &str, until: Instant) -> Samples {
-        const CONNECTIONS: &str = "select count(*) from pg_stat_activity where datname = current_database()";
+        const CONNECTIONS: &str =
+            "select count(*) from pg_stat_activity where datname = current_database()";
         let mut samples = Vec::new();
         while Instant::now() < until {
-            let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).expect("the relay runs").count();
-            samples.push([proportional_mib(pid) as u64, descriptors as u64, number(database, CONNECTIONS) as u64]);
+            let descriptors =
+                fs::read_dir(format!("/proc/{pid}/fd")).expect("the relay runs").count();
+            samples.push([
+                proportional_mib(pid) as u64,
+                descriptors as u64,
+                number(database, CONNECTIONS) as u64,
+            ]);
             thread::sleep(Duration::from_secs(1));
         }
         Samples(samples)
     }
 
-    /// Compares the last tenth of the run with the second, which is after the warm-up and before the faults. What the
-    /// recovery from a fault needed may stay in pools.
+    /// Compares the last tenth of the run with the second, which is after the warm-up and before
+    /// the faults. What the recovery from a fault needed may stay in pools.
     pub fn problems(&self) -> Vec<String> {
         let grew = |(index, name): (usize, &str)| {
             let medians = self.medians(index);
@@ -46,6 +52,9 @@ impl Samples {
 
 impl fmt::Display for Samples {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        NAMES.iter().enumerate().try_for_each(|(index, name)| writeln!(formatter, "{name}: {:?}", self.medians(index)))
+        NAMES
+            .iter()
+            .enumerate()
+            .try_for_each(|(index, name)| writeln!(formatter, "{name}: {:?}", self.medians(index)))
     }
 }

@@ -1,4 +1,5 @@
-//! The guides of the Python, TypeScript and Rust clients: their timeouts, and their hooks behind a pooler.
+//! The guides of the Python, TypeScript and Rust clients: their timeouts, and their hooks behind a
+//! pooler.
 
 use std::process::Command;
 
@@ -12,7 +13,9 @@ include!("rust/within.rs");
 
 /// Installs the drivers of a client's own tests, and returns the path that its script prints.
 fn install(client: &str) -> String {
-    let output = Command::new(repository().join(format!("host/client/{client}/tests/install"))).output().unwrap();
+    let output = Command::new(repository().join(format!("host/client/{client}/tests/install")))
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
@@ -69,7 +72,10 @@ fn rust<DB: OutboxDatabase>(project: &Project) {
 #[test]
 #[ignore = "tests/long frameworks"]
 fn python_gives_up_on_a_frozen_postgres() {
-    python(&Project::freezable_postgres("public.outbox").migrated(), &["sqlalchemy", "django", "asyncpg"]);
+    python(
+        &Project::freezable_postgres("public.outbox").migrated(),
+        &["sqlalchemy", "django", "asyncpg"],
+    );
 }
 
 #[test]
@@ -99,7 +105,8 @@ fn typescript_gives_up_on_a_frozen_mysql() {
 #[test]
 #[ignore = "tests/long frameworks"]
 fn typescript_with_a_pooler_and_another_schema() {
-    let drivers = "pg drizzle kysely knex postgres.js sequelize sequelize-hook typeorm typeorm-subscriber";
+    let drivers =
+        "pg drizzle kysely knex postgres.js sequelize sequelize-hook typeorm typeorm-subscriber";
     node(&Project::pooled().migrated(), &Vec::from_iter(drivers.split(' ')));
 }
 

@@ -31,7 +31,10 @@ fn with_pgx(project: &Project, modes: &[&str]) {
 
 #[test]
 fn goose_migrates_and_pgx_publishes_in_each_query_mode() {
-    with_pgx(&Project::postgres(), &["cache_statement", "cache_describe", "describe_exec", "exec", "simple_protocol"]);
+    with_pgx(
+        &Project::postgres(),
+        &["cache_statement", "cache_describe", "describe_exec", "exec", "simple_protocol"],
+    );
 }
 
 #[test]
@@ -52,7 +55,8 @@ fn gorm_in_each_mode_with_a_frozen_server() {
     let project = Project::freezable_postgres("public.outbox");
     prepare(&project, "gorm", recipe("Go with GORM", "go"));
 
-    let commands = ["default", "prepared", "simple"].map(|mode| format!("bin/gorm {mode} '{}'", project.url()));
+    let commands = ["default", "prepared", "simple"]
+        .map(|mode| format!("bin/gorm {mode} '{}'", project.url()));
 
     project.assert_each_places_an_order(&commands);
 }
@@ -63,15 +67,21 @@ fn gorm_with_a_pooler_and_another_schema() {
     let project = Project::pooled();
     prepare(&project, "gorm", recipe("Go with GORM", "go"));
 
-    project
-        .assert_each_places_an_order(&[format!("bin/gorm default '{}&default_query_exec_mode=exec'", project.url())]);
+    project.assert_each_places_an_order(&[format!(
+        "bin/gorm default '{}&default_query_exec_mode=exec'",
+        project.url()
+    )]);
 }
 
 #[test]
 #[ignore = "tests/long frameworks"]
 fn goose_and_gorm_on_mysql() {
     let project = Project::freezable_mysql();
-    prepare(&project, "gorm", &with_line(recipe("Go with GORM", "go"), "outbox_publish", recipe("Go on MySQL", "go")));
+    prepare(
+        &project,
+        "gorm",
+        &with_line(recipe("Go with GORM", "go"), "outbox_publish", recipe("Go on MySQL", "go")),
+    );
 
     let modes = [("default", false), ("default", true), ("prepared", false)];
     let commands = modes.map(|(mode, interpolates)| {

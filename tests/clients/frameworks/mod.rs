@@ -1,5 +1,5 @@
-//! Follows the guides' recipes in the small projects of this folder. `tests/all` runs one test for Spring and one for Go, and
-//! `tests/long frameworks` runs the rest.
+//! Follows the guides' recipes in the small projects of this folder. `tests/all` runs one test for
+//! Spring and one for Go, and `tests/long frameworks` runs the rest.
 
 mod clients;
 mod go;
@@ -55,34 +55,62 @@ struct Project {
 impl Project {
     fn postgres() -> Project {
         let server = TestPostgres::shared();
-        Project::new(server.database(), "public.outbox", Proxy::for_socket(server.socket()), Server::Shared)
+        Project::new(
+            server.database(),
+            "public.outbox",
+            Proxy::for_socket(server.socket()),
+            Server::Shared,
+        )
     }
 
-    /// The application reaches its database through PgBouncer, and has its tables and the outbox in the schema `app`.
+    /// The application reaches its database through PgBouncer, and has its tables and the outbox in
+    /// the schema `app`.
     fn pooled() -> Project {
         let server = TestPostgres::shared();
         let database = server.database();
         let name = database_name(&database);
-        execute(&database, &format!("create schema app; alter database {name} set search_path = app"));
-        let project = Project::new(database, "app.outbox", Proxy::for_socket(server.socket()), Server::Shared);
+        execute(
+            &database,
+            &format!("create schema app; alter database {name} set search_path = app"),
+        );
+        let project = Project::new(
+            database,
+            "app.outbox",
+            Proxy::for_socket(server.socket()),
+            Server::Shared,
+        );
         Project { pooler: Some(Proxy::for_socket(TestPgBouncer::shared().socket())), ..project }
     }
 
     fn freezable_postgres(table: &'static str) -> Project {
         let server = TestPostgres::start();
-        Project::new(server.database(), table, Proxy::for_socket(server.socket()), Server::Postgres(server))
+        Project::new(
+            server.database(),
+            table,
+            Proxy::for_socket(server.socket()),
+            Server::Postgres(server),
+        )
     }
 
     fn freezable_mysql() -> Project {
         let server = TestMySql::start();
-        Project::new(server.database(), "outbox", Proxy::for_socket(server.socket()), Server::MySql(server))
+        Project::new(
+            server.database(),
+            "outbox",
+            Proxy::for_socket(server.socket()),
+            Server::MySql(server),
+        )
     }
 
     fn new(database: String, table: &'static str, direct: Proxy, server: Server) -> Project {
         let mut stage = Stage::sqlite();
         stage.database = database;
         let settings = recipe("Configure the relay", "toml").replace("public.outbox", table);
-        let own = format!("database = {:?}\nplugins = {:?}\nadmin = \"off\"\n", stage.database, stage.plugins());
+        let own = format!(
+            "database = {:?}\nplugins = {:?}\nadmin = \"off\"\n",
+            stage.database,
+            stage.plugins()
+        );
         std::fs::write(stage.config(), own + &settings).unwrap();
         Project { stage, table, direct, pooler: None, server }
     }
@@ -115,7 +143,10 @@ impl Project {
     }
 
     fn copy(&self, folder: &str) {
-        self.sh(&format!("cp -r {:?}/. .", repository().join("tests/clients/frameworks").join(folder)));
+        self.sh(&format!(
+            "cp -r {:?}/. .",
+            repository().join("tests/clients/frameworks").join(folder)
+        ));
     }
 
     fn read(&self, file: &str) -> String {
@@ -130,12 +161,17 @@ impl Project {
 
     fn try_sh(&self, script: &str) -> Output {
         let script = format!("outboxd() {{ {:?} \"$@\"; }}\n{script}", binary());
-        Command::new("timeout").args(["240", "sh", "-euc", &script]).current_dir(self.stage.path()).output().unwrap()
+        Command::new("timeout")
+            .args(["240", "sh", "-euc", &script])
+            .current_dir(self.stage.path())
+            .output()
+            .unwrap()
     }
 
     fn sh(&self, script: &str) {
         let output = self.try_sh(script);
-        let [stdout, stderr] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+        let [stdout, stderr] =
+            [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
         assert!(output.status.success(), "{script}\n{stdout}\n{stderr}");
     }
 
@@ -146,9 +182,17 @@ impl Project {
     /// Checks that the outbox has exactly one `orders.created` for each of these orders.
     fn assert_published_once(&self, orders: &[i64]) {
         let created = format!("{} where topic = 'orders.created'", self.table);
-        let announced = if self.is_mysql() { "json_extract(payload, '$.order')" } else { "(payload ->> 'order')::int" };
+        let announced = if self.is_mysql() {
+            "json_extract(payload, '$.order')"
+        } else {
+            "(payload ->> 'order')::int"
+        };
         for order in orders {
-            assert_eq!(self.count(&format!("{created} and {announced} = {order}")), 1, "order {order}");
+            assert_eq!(
+                self.count(&format!("{created} and {announced} = {order}")),
+                1,
+                "order {order}"
+            );
         }
         assert_eq!(self.count(&created), orders.len() as i64);
     }
@@ -156,13 +200,19 @@ impl Project {
     fn assert_doctor_accepts_the_schema(&self) {
         let report = self.stage.outboxd(&["doctor"]).stdout;
         let is_about_schema = |line: &&str| {
-            line.split_whitespace().nth(1).is_some_and(|check| ["schema", "indexes", "procedures"].contains(&check))
+            line.split_whitespace()
+                .nth(1)
+                .is_some_and(|check| ["schema", "indexes", "procedures"].contains(&check))
         };
         let findings = Vec::from_iter(report.lines().filter(is_about_schema));
-        assert!(findings.len() >= 2 && findings.iter().all(|line| line.starts_with("ok")), "{report}");
+        assert!(
+            findings.len() >= 2 && findings.iter().all(|line| line.starts_with("ok")),
+            "{report}"
+        );
     }
 
-    /// Freezes the server while `place_order` is publishing. It must then fail, and so return false, without the server's help.
+    /// Freezes the server while `place_order` is publishing. It must then fail, and so return
+    /// false, without the server's help.
     fn assert_gives_up(&self, place_order: impl FnOnce() -> bool + Send) {
         let (lock, waiting) = match self.is_mysql() {
             true => (
@@ -197,8 +247,9 @@ impl Project {
         }
     }
 
-    /// Runs commands that take an order's number as their last argument. Each places an order, and then fails to place it again.
-    /// On a server of the project's own, each must first give up while that is frozen.
+    /// Runs commands that take an order's number as their last argument. Each places an order, and
+    /// then fails to place it again. On a server of the project's own, each must first give up
+    /// while that is frozen.
     fn assert_each_places_an_order(&self, commands: &[String]) {
         let orders = Vec::from_iter(1..=commands.len() as i64);
         for (command, order) in commands.iter().zip(&orders) {

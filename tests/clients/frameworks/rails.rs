@@ -9,7 +9,8 @@ fn migrate(project: &Project) -> String {
     tool("rails");
     project.copy("rails");
     let application = project.read("config/application.rb");
-    project.write("config/application.rb", &application.replace("# @PAGE@", recipe("Rails", "ruby")));
+    project
+        .write("config/application.rb", &application.replace("# @PAGE@", recipe("Rails", "ruby")));
     project.write("db/migrate/20260101000000_create_outbox.rb", recipe("The migration", "ruby"));
     project.write("app/models/outbox.rb", recipe("The model", "ruby"));
     execute(&project.stage.database, SHOP_TABLES);
@@ -25,7 +26,9 @@ fn with_its_own_tests_and_a_frozen_server() {
     let project = Project::freezable_postgres("public.outbox");
     let environment = migrate(&project);
 
-    project.sh(&format!("{environment}; rake db:test:prepare; ruby test/order_test.rb; ruby time_out.rb"));
+    project.sh(&format!(
+        "{environment}; rake db:test:prepare; ruby test/order_test.rb; ruby time_out.rb"
+    ));
     project.assert_each_places_an_order(&[format!("{environment}; ruby place_order.rb")]);
 }
 

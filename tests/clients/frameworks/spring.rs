@@ -1,4 +1,5 @@
-//! A Spring Boot application whose migration, publisher, receiver and relay are those of the guides.
+//! A Spring Boot application whose migration, publisher, receiver and relay are those of the
+//! guides.
 
 use std::fs::File;
 use std::net::TcpStream;
@@ -45,7 +46,8 @@ impl Drop for Application<'_> {
     fn drop(&mut self) {
         self.stop();
         if std::thread::panicking() {
-            let log = std::fs::read_to_string(self.project.stage.path().join("spring.log")).unwrap_or_default();
+            let log = std::fs::read_to_string(self.project.stage.path().join("spring.log"))
+                .unwrap_or_default();
             log.lines().filter(|line| !line.starts_with('\t')).for_each(|line| println!("{line}"));
         }
     }
@@ -79,26 +81,35 @@ impl<'a> Application<'a> {
         let [settings, manifest] = blocks(GUIDE, "toml")[..] else { panic!("two blocks") };
         self.project.sh(blocks(GUIDE, "sh")[0]);
         self.project.write("outboxd.toml", &(self.project.read("outboxd.toml") + settings));
-        self.project.write("plugins/invoices.toml", &manifest.replace("8080", &self.port.to_string()));
+        self.project
+            .write("plugins/invoices.toml", &manifest.replace("8080", &self.port.to_string()));
     }
 
     /// Returns the tool's properties.
     fn add_migrations(&self, migrator: Migrator) -> String {
         let project = self.project;
         let tables = match project.is_mysql() {
-            true => SHOP_TABLES.replace("body text", "body text character set utf8mb4") + blocks(GUIDE, "mysql")[0],
+            true => {
+                SHOP_TABLES.replace("body text", "body text character set utf8mb4")
+                    + blocks(GUIDE, "mysql")[0]
+            }
             false => SHOP_TABLES.to_owned() + blocks(GUIDE, "sql")[0],
         };
         match migrator {
             Migrator::Flyway => {
                 project.write(&format!("{RESOURCES}/db/migration/V1__shop.sql"), &tables);
-                project.sh(recipe(if project.is_mysql() { "Spring on MySQL" } else { "Flyway" }, "sh"));
+                project.sh(recipe(
+                    if project.is_mysql() { "Spring on MySQL" } else { "Flyway" },
+                    "sh",
+                ));
                 format!("spring.liquibase.enabled=false\n{}", recipe("Flyway", "properties"))
             }
             Migrator::Liquibase => {
                 execute(&project.stage.database, &tables);
-                project
-                    .write(&format!("{RESOURCES}/db/changelog/db.changelog-master.yaml"), recipe("Liquibase", "yaml"));
+                project.write(
+                    &format!("{RESOURCES}/db/changelog/db.changelog-master.yaml"),
+                    recipe("Liquibase", "yaml"),
+                );
                 project.sh(recipe("Liquibase", "sh"));
                 let url = match project.is_mysql() {
                     true => properties_with("allowMultiQueries").into(),
@@ -115,7 +126,9 @@ impl<'a> Application<'a> {
 
     fn compile(&self) {
         let project = self.project;
-        let [outbox, service, call_on_mysql] = blocks(PAGE, "java")[..] else { panic!("three blocks") };
+        let [outbox, service, call_on_mysql] = blocks(PAGE, "java")[..] else {
+            panic!("three blocks")
+        };
         let [receiver, insert_on_mysql] = blocks(GUIDE, "java")[..] else { panic!("two blocks") };
         let (outbox, receiver) = match project.is_mysql() {
             true => (
@@ -124,7 +137,9 @@ impl<'a> Application<'a> {
             ),
             false => (outbox.into(), receiver.into()),
         };
-        for (class, code) in [("Outbox", &*outbox), ("OrderService", service), ("InvoiceReceiver", &receiver)] {
+        for (class, code) in
+            [("Outbox", &*outbox), ("OrderService", service), ("InvoiceReceiver", &receiver)]
+        {
             project.write(&format!("{class}.java"), &format!("{HEAD}{code}"));
         }
         project.copy("spring");
@@ -163,14 +178,16 @@ impl<'a> Application<'a> {
         post(self.port, path, "", "{}").expect("a response")
     }
 
-    /// Starts a relay before the application, as a deployment may, and then has an order delivered twice.
+    /// Starts a relay before the application, as a deployment may, and then has an order delivered
+    /// twice.
     fn assert_receives_its_own_event_once(&mut self) -> RelayProcess {
         let project = self.project;
         let relay = project.stage.relay();
         relay.wait_for_log("opening the outbox fails");
         assert!(self.start());
         project.assert_doctor_accepts_the_schema();
-        let is_delivered = || project.count(&format!("{} where state = 'delivered'", project.table)) == 1;
+        let is_delivered =
+            || project.count(&format!("{} where state = 'delivered'", project.table)) == 1;
 
         assert_eq!([self.post("/rolled-back/8"), self.post("/orders/7")], ["200", "200"]);
         assert!(wait_for(PATIENCE, is_delivered), "{}", relay.log());
@@ -178,8 +195,12 @@ impl<'a> Application<'a> {
         assert!(wait_for(PATIENCE, is_delivered), "{}", relay.log());
 
         project.assert_published_once(&[7]);
-        let forged = crate::idempotency_page::signed(&uuid::Uuid::now_v7().to_string(), r#"{"order": 8}"#);
-        assert_eq!(post(self.port, "/internal/invoices", &forged, r#"{"order": 8}"#).as_deref(), Some("401"));
+        let forged =
+            crate::idempotency_page::signed(&uuid::Uuid::now_v7().to_string(), r#"{"order": 8}"#);
+        assert_eq!(
+            post(self.port, "/internal/invoices", &forged, r#"{"order": 8}"#).as_deref(),
+            Some("401")
+        );
         assert_eq!(self.post("/internal/invoices"), "401");
         let schema = project.table.trim_end_matches("outbox");
         assert_eq!(project.count(&format!("{schema}invoices")), 1);
@@ -188,12 +209,21 @@ impl<'a> Application<'a> {
     }
 
     fn assert_publishes_from_callbacks_and_only_in_a_transaction(&self) {
-        let statuses = ["/callbacks", "/without-transaction", "/after-commit"].map(|path| self.post(path));
+        let statuses =
+            ["/callbacks", "/without-transaction", "/after-commit"].map(|path| self.post(path));
 
         assert_eq!(statuses, ["200", "500", "200"]);
-        let count = |topic| self.project.count(&format!("{} where topic = '{topic}'", self.project.table));
-        assert_eq!(["customers.created", "notes.created", "notes.changed", "refused"].map(count), [1, 3, 1, 0]);
-        let changed = self.project.stage.outboxd(&["messages", "list", "--topic", "notes.changed", "--json"]).ok();
+        let count =
+            |topic| self.project.count(&format!("{} where topic = '{topic}'", self.project.table));
+        assert_eq!(
+            ["customers.created", "notes.created", "notes.changed", "refused"].map(count),
+            [1, 3, 1, 0]
+        );
+        let changed = self
+            .project
+            .stage
+            .outboxd(&["messages", "list", "--topic", "notes.changed", "--json"])
+            .ok();
         let changed: serde_json::Value = serde_json::from_str(&changed).unwrap();
         let message = self.project.stage.show(changed[0]["id"].as_str().unwrap());
         assert_eq!(message["payload"], r#"{"body":"naïve 😀 ? 'quoted' \\"}"#);
@@ -228,7 +258,8 @@ fn an_application_migrates_publishes_receives_its_event_and_ignores_a_duplicate(
 fn flyway_with_another_schema_a_slow_migration_and_a_frozen_server() {
     let project = Project::freezable_postgres("app.outbox");
     execute(&project.stage.database, "create schema app");
-    let mut application = Application::new(&project, Migrator::Flyway, "?currentSchema=app&stringtype=unspecified");
+    let mut application =
+        Application::new(&project, Migrator::Flyway, "?currentSchema=app&stringtype=unspecified");
     project.write(&format!("{RESOURCES}/db/migration/V3__slow.sql"), "select pg_sleep(6);");
 
     application.assert_receives_its_own_event_once().terminate();

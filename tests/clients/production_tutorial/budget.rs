@@ -1,4 +1,5 @@
-//! Limits how much the tutorial asks its reader to learn: the glossary's terms, and the keys of the TOML files.
+//! Limits how much the tutorial asks its reader to learn: the glossary's terms, and the keys of the
+//! TOML files.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,8 @@ const KEY_REFERENCES: &str = concat!(
     include_str!("../../../docs/reference/manifest.md")
 );
 
-/// Words that count as a term, although the glossary doesn't list them and they are no regular form of it.
+/// Words that count as a term, although the glossary doesn't list them and they are no regular form
+/// of it.
 const SYNONYMS: [(&str, &str); 9] = [
     ("consumer", "Target"),
     ("destination", "Target"),
@@ -34,7 +36,8 @@ const SYNONYMS: [(&str, &str); 9] = [
     ("throttle", "Throttled"),
 ];
 
-/// Code in which a term's word has another meaning: in SQL, a file's name, the driver pg and Prometheus.
+/// Code in which a term's word has another meaning: in SQL, a file's name, the driver pg and
+/// Prometheus.
 const HOMONYMS: [&str; 4] = ["primary key", ".key", "db.release()", "- targets:"];
 
 #[test]
@@ -49,7 +52,10 @@ fn the_tutorial_uses_few_terms_and_introduces_each() {
     assert!(terms.contains("Dead letter"), "the glossary was not understood: {terms:?}");
     assert!(terms.len() <= TERMS_MAX, "{} terms: {terms:?}", terms.len());
     for term in terms {
-        assert!(PAGES.contains(&format!("*{}*", term.to_lowercase())), "no page introduces {term:?} in italics");
+        assert!(
+            PAGES.contains(&format!("*{}*", term.to_lowercase())),
+            "no page introduces {term:?} in italics"
+        );
     }
 }
 
@@ -73,7 +79,10 @@ fn the_tutorial_uses_few_keys() {
         }
     }
 
-    assert!(keys.contains("grants.hosts") && keys.contains("admin_token"), "keys were overlooked: {keys:?}");
+    assert!(
+        keys.contains("grants.hosts") && keys.contains("admin_token"),
+        "keys were overlooked: {keys:?}"
+    );
     assert!(keys.len() <= KEYS_MAX, "{} keys: {keys:?}", keys.len());
 }
 
@@ -83,7 +92,8 @@ struct Name {
     term: &'static str,
 }
 
-/// Returns every name of every term. The first table has the terms, and the later ones translate other names.
+/// Returns every name of every term. The first table has the terms, and the later ones translate
+/// other names.
 fn glossary() -> Vec<Name> {
     let (definitions, translations) = GLOSSARY.split_once("\n## ").expect("a second heading");
     let mut names = Vec::new();
@@ -96,7 +106,9 @@ fn glossary() -> Vec<Name> {
     let mut translated = Vec::new();
     for (other_names, meaning) in table_rows(translations) {
         for term in terms_in(meaning, &names) {
-            translated.extend(other_names.split(", ").map(|text| Name { text: text.trim_matches('`'), term }));
+            translated.extend(
+                other_names.split(", ").map(|text| Name { text: text.trim_matches('`'), term }),
+            );
         }
     }
     names.extend(translated);
@@ -111,7 +123,8 @@ fn table_rows(markdown: &'static str) -> Vec<(&'static str, &'static str)> {
     rows.map(|row| row.trim_matches(['|', ' ']).split_once(" | ").expect("two cells")).collect()
 }
 
-/// Searches prose and code alike. Longer names go first, so that "idempotency key" doesn't also count as "key".
+/// Searches prose and code alike. Longer names go first, so that "idempotency key" doesn't also
+/// count as "key".
 fn terms_in(text: &str, names: &[Name]) -> BTreeSet<&'static str> {
     let mut names = Vec::from_iter(names);
     names.sort_by_key(|name| Reverse(name.text.len()));
@@ -142,7 +155,8 @@ fn inflections(name: &str) -> Vec<String> {
     forms
 }
 
-/// Turns "Dead-letter" and "deadLetter" into `<dead><letter>`, so that a search finds only whole words.
+/// Turns "Dead-letter" and "deadLetter" into `<dead><letter>`, so that a search finds only whole
+/// words.
 fn marked_words(text: &str) -> String {
     let mut spaced = String::new();
     for character in text.chars() {
@@ -164,7 +178,8 @@ fn without_link_addresses(markdown: &str) -> String {
     text
 }
 
-/// Returns the keys of the configuration that `outboxd init` writes, and of each version of the pages' TOML files.
+/// Returns the keys of the configuration that `outboxd init` writes, and of each version of the
+/// pages' TOML files.
 fn keys_in_files() -> BTreeSet<String> {
     let mut keys = BTreeSet::new();
     let mut files = BTreeMap::from([("outboxd.toml", initial_configuration())]);
@@ -172,7 +187,9 @@ fn keys_in_files() -> BTreeSet<String> {
     for block in blocks(PAGES, "sh") {
         for command in block.lines().filter(|line| line.contains('>') && line.contains(".toml")) {
             let path = command.strip_prefix("cat >").and_then(|rest| rest.strip_suffix(" <<'END'"));
-            let path = path.unwrap_or_else(|| panic!("only the keys of a here-document are counted: {command}"));
+            let path = path.unwrap_or_else(|| {
+                panic!("only the keys of a here-document are counted: {command}")
+            });
             let (_, rest) = block.split_once(command).unwrap();
             let (content, _) = rest.split_once("\nEND\n").unwrap();
 
@@ -195,7 +212,8 @@ fn initial_configuration() -> String {
     std::fs::read_to_string(folder.path().join("outboxd.toml")).unwrap()
 }
 
-/// Adds the dotted name of each value. `{ env = … }` and `{ file = … }` are values, and each secret's name is a key.
+/// Adds the dotted name of each value. `{ env = … }` and `{ file = … }` are values, and each
+/// secret's name is a key.
 fn add_keys(keys: &mut BTreeSet<String>, prefix: &str, table: &toml::Table) {
     for (name, value) in table {
         match value.as_table() {

@@ -1,4 +1,5 @@
-//! Follows the five pages of the tutorial that leads to production, once with FastAPI and once with Express.
+//! Follows the five pages of the tutorial that leads to production, once with FastAPI and once with
+//! Express.
 
 mod budget;
 mod terminal;
@@ -34,9 +35,12 @@ const SECOND_RELAY: &str = "8788";
 const PROVIDER: &str = "9000";
 const PROMETHEUS: &str = "9090";
 
-/// Apart from the ports, these are the only changes to the pages. They shorten the waits for a takeover and an alert.
-const SHORTER_WAITS: [(&str, &str); 2] =
-    [("relay.concurrency =", "relay.lease = \"10s\"\nrelay.concurrency ="), ("_interval: 5s", "_interval: 2s")];
+/// Apart from the ports, these are the only changes to the pages. They shorten the waits for a
+/// takeover and an alert.
+const SHORTER_WAITS: [(&str, &str); 2] = [
+    ("relay.concurrency =", "relay.lease = \"10s\"\nrelay.concurrency ="),
+    ("_interval: 5s", "_interval: 2s"),
+];
 
 #[test]
 fn a_fastapi_shop_gets_from_its_first_message_to_two_relays_with_alerts() {
@@ -132,7 +136,8 @@ fn fail_and_recover(reader: &mut Reader) {
 
     // The provider has printed two emails, and the second of them twice.
     let printed = reader.terminal.printed();
-    let idempotency_keys = BTreeSet::from_iter(printed.lines().filter(|line| line.starts_with("idempotency-key: ")));
+    let idempotency_keys =
+        BTreeSet::from_iter(printed.lines().filter(|line| line.starts_with("idempotency-key: ")));
     assert_eq!(idempotency_keys.len(), 2, "{printed}");
     assert!(printed.contains("authorization: Bearer my-test-token"), "{printed}");
 }
@@ -165,7 +170,9 @@ fn run_two_relays(reader: &mut Reader) {
     reader.wait_for_series(r#"ALERTS{alertname="OutboxdDown"}"#);
 
     reader.run_through("--status 422");
-    reader.wait_for_series(r#"ALERTS{alertname="OutboxdDeadLetters",alertstate="firing",topic="invoices.created"}"#);
+    reader.wait_for_series(
+        r#"ALERTS{alertname="OutboxdDeadLetters",alertstate="firing",topic="invoices.created"}"#,
+    );
     reader.run_through("kill $app");
 }
 
@@ -196,7 +203,8 @@ impl Reader {
         }
     }
 
-    /// Runs the next blocks, up to and including the first that contains `text`. Returns what that one has printed.
+    /// Runs the next blocks, up to and including the first that contains `text`. Returns what that
+    /// one has printed.
     fn run_through(&mut self, text: &str) -> String {
         for block in self.blocks.by_ref() {
             let printed = self.terminal.run(&block);
@@ -222,16 +230,24 @@ impl Reader {
 
     fn wait_for_port(&self, written_port: &str) {
         let address = self.address(written_port);
-        assert!(wait_for(PATIENCE, || TcpStream::connect(&address).is_ok()), "nothing listens at {address}");
+        assert!(
+            wait_for(PATIENCE, || TcpStream::connect(&address).is_ok()),
+            "nothing listens at {address}"
+        );
     }
 
     /// Waits until a Prometheus query has a result.
     fn wait_for_series(&self, query: &str) {
-        http::wait_until(&self.address(PROMETHEUS), &format!("/api/v1/query?query={query}"), "\"value\"");
+        http::wait_until(
+            &self.address(PROMETHEUS),
+            &format!("/api/v1/query?query={query}"),
+            "\"value\"",
+        );
     }
 }
 
-/// Returns the blocks for one framework, except those that install packages. The terminal has pinned versions of them.
+/// Returns the blocks for one framework, except those that install packages. The terminal has
+/// pinned versions of them.
 fn blocks_for(framework: &str, ports: &BTreeMap<&'static str, u16>) -> Vec<String> {
     let mut pages = replace_ports(PAGES, ports);
     for (written, shorter) in SHORTER_WAITS {
@@ -248,7 +264,8 @@ fn blocks_for(framework: &str, ports: &BTreeMap<&'static str, u16>) -> Vec<Strin
         .collect()
 }
 
-/// Replaces whole numbers in one pass, because a reserved port such as 18000 can contain a written one.
+/// Replaces whole numbers in one pass, because a reserved port such as 18000 can contain a written
+/// one.
 fn replace_ports(text: &str, ports: &BTreeMap<&'static str, u16>) -> String {
     let is_separator = |character: char| !character.is_ascii_digit();
     let replace = |piece: &str| {

@@ -1,4 +1,5 @@
-//! One shell for a whole tutorial, so that variables, functions and background processes last from block to block.
+//! One shell for a whole tutorial, so that variables, functions and background processes last from
+//! block to block.
 
 use std::fs;
 use std::io::Write as _;
@@ -14,8 +15,8 @@ use outboxd_test_support::tools::{program, tool};
 use outboxd_test_support::wait_for;
 use tempfile::TempDir;
 
-/// The trap ends the background processes if the tests are killed, which closes the shell's input. `wait` returns the
-/// status of a process that a page has just killed, and that is no failure.
+/// The trap ends the background processes if the tests are killed, which closes the shell's input.
+/// `wait` returns the status of a process that a page has just killed, and that is no failure.
 const PRELUDE: &str = r#"
 trap 'kill -s KILL 0' EXIT
 wait() { command wait "$@" || true; }
@@ -40,7 +41,9 @@ impl Terminal {
         let outboxd = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap().to_owned();
         let programs = [outboxd, tool("python").join("bin"), TestPostgres::programs()];
         let inherited = std::env::var_os("PATH").unwrap_or_default();
-        let path = std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&inherited))).unwrap();
+        let path =
+            std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&inherited)))
+                .unwrap();
 
         let mut command = Command::new("sh");
         command.arg("-eu").current_dir(folder.path()).stdin(Stdio::piped()).process_group(0);
@@ -61,7 +64,10 @@ impl Terminal {
         fs::write(folder.join("script"), script).unwrap();
 
         // Without a redirected input, a command could read what is meant for the shell.
-        self.send(&format!(". '{0}/script' </dev/null >>'{0}/printed' 2>&1; : >'{0}/done'", folder.display()));
+        self.send(&format!(
+            ". '{0}/script' </dev/null >>'{0}/printed' 2>&1; : >'{0}/done'",
+            folder.display()
+        ));
         wait_for(PATIENCE, || done.exists() || self.shell.try_wait().unwrap().is_some());
 
         assert!(done.exists(), "this script fails or hangs:\n{script}");
@@ -84,7 +90,11 @@ impl Terminal {
         let entries = fs::read_dir(self.folder.path().join("shop")).into_iter().flatten().flatten();
         for path in entries.map(|entry| entry.path()) {
             if path.extension().is_some_and(|extension| extension == "log") {
-                eprintln!("--- {}\n{}", path.display(), fs::read_to_string(&path).unwrap_or_default());
+                eprintln!(
+                    "--- {}\n{}",
+                    path.display(),
+                    fs::read_to_string(&path).unwrap_or_default()
+                );
             }
         }
     }

@@ -26,16 +26,25 @@ pub fn try_one(bytes: &[u8]) {
     let nothing_granted = AddressGuard::default();
     assert_eq!(admits(&nothing_granted, v4.into()), is_public(v4.into()), "{v4}");
     assert!(!admits(&nothing_granted, v6.into()) || is_public(v6.to_canonical()), "{v6}");
-    let own = AddressGuard { refused: vec![SocketAddr::new(v4.into(), 443)], ..AddressGuard::default() };
+    let own =
+        AddressGuard { refused: vec![SocketAddr::new(v4.into(), 443)], ..AddressGuard::default() };
     assert!(!admits(&own, v4.into()));
     for embedded in embedded {
         let admitted = admits(&nothing_granted, embedded.into());
         assert!(!admitted || is_public(v4.into()), "{embedded} leads to {v4}");
-        assert!(!admits(&own, embedded.into()), "{embedded} leads to {v4}, which is the relay's own");
+        assert!(
+            !admits(&own, embedded.into()),
+            "{embedded} leads to {v4}, which is the relay's own"
+        );
     }
 
-    let granted = AddressGuard { private_networks: vec![IpAddr::from(v4).into()], ..AddressGuard::default() };
+    let granted =
+        AddressGuard { private_networks: vec![IpAddr::from(v4).into()], ..AddressGuard::default() };
     assert!(admits(&granted, v4.into()), "{v4}");
     let next = Ipv4Addr::from(u32::from(v4) ^ 1);
-    assert_eq!(admits(&granted, next.into()), is_public(next.into()), "a grant of {v4} says nothing of {next}");
+    assert_eq!(
+        admits(&granted, next.into()),
+        is_public(next.into()),
+        "a grant of {v4} says nothing of {next}"
+    );
 }

@@ -18,25 +18,40 @@ mod refusal;
 /// error of Redis.
 pub fn try_one(bytes: &[u8]) {
     if let Some(status) = raw_status(bytes) {
-        assert!(bytes.windows(12).any(|line| line.starts_with(b"HTTP/1.") && &line[9..] == status.as_str().as_bytes()));
+        assert!(
+            bytes.windows(12).any(
+                |line| line.starts_with(b"HTTP/1.") && &line[9..] == status.as_str().as_bytes()
+            )
+        );
         assert!(!status.is_informational());
     }
 
-    let headers: HeaderMap = HeaderValue::from_bytes(bytes).into_iter().map(|value| (RETRY_AFTER, value)).collect();
+    let headers: HeaderMap =
+        HeaderValue::from_bytes(bytes).into_iter().map(|value| (RETRY_AFTER, value)).collect();
     assert_eq!(retry_after(StatusCode::OK, &headers), None, "a success is tried again");
-    assert!(retry_after(StatusCode::TOO_MANY_REQUESTS, &headers).is_none_or(|wait| !wait.is_zero()));
+    assert!(
+        retry_after(StatusCode::TOO_MANY_REQUESTS, &headers).is_none_or(|wait| !wait.is_zero())
+    );
 
     let text = String::from_utf8_lossy(bytes);
     let Refusal { cause, reason } = Refusal::of(400, &text);
     assert!(reason.starts_with("responded with 400 "));
     // JSON may spell a letter as an escape.
     assert!(
-        cause != Cause::Message || text.contains("Invalid") || text.contains("TooLong") || text.contains('\\'),
+        cause != Cause::Message
+            || text.contains("Invalid")
+            || text.contains("TooLong")
+            || text.contains('\\'),
         "the message dies of {reason:?}"
     );
 
     if let Some(redirect) = Redirect::parse(&text, "node:6379") {
-        let again = format!("{} 1 {}", if redirect.once { "ASK" } else { "MOVED" }, redirect.address);
-        assert_eq!(Redirect::parse(&again, "other:1"), Some(redirect), "an address is read as another");
+        let again =
+            format!("{} 1 {}", if redirect.once { "ASK" } else { "MOVED" }, redirect.address);
+        assert_eq!(
+            Redirect::parse(&again, "other:1"),
+            Some(redirect),
+            "an address is read as another"
+        );
     }
 }

@@ -15,6 +15,10 @@ pub fn try_one(text: &str) {
     assert_ne!(signed(url, b"2").as_ref(), Some(&signature), "the body is not signed");
     if let Some((place, query)) = url.split_once('?').filter(|_| !url.contains('#')) {
         let reversed = query.rsplit('&').collect::<Vec<_>>().join("&");
-        assert_eq!(signed(&format!("{place}?{reversed}"), b"1"), Some(signature), "the order of the query counts");
+        assert_eq!(
+            signed(&format!("{place}?{reversed}"), b"1"),
+            Some(signature),
+            "the order of the query counts"
+        );
     }
 }

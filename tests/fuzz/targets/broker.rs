@@ -14,10 +14,15 @@ pub fn try_one(text: &str) {
     let shown = options.url();
     assert!(!shown.contains('@'), "{shown:?} shows a login");
     let again = BrokerOptions::from_url(&shown).expect(&shown);
-    assert_eq!((again.protocol, again.servers, again.vhost), (options.protocol, options.servers, options.vhost));
+    assert_eq!(
+        (again.protocol, again.servers, again.vhost),
+        (options.protocol, options.servers, options.vhost)
+    );
     assert_readable(&shown);
 
-    let (Some(destination), Some(id), key) = (parts.next(), parts.next(), parts.next()) else { return };
+    let (Some(destination), Some(id), key) = (parts.next(), parts.next(), parts.next()) else {
+        return;
+    };
     let headers = std::iter::from_fn(|| parts.next().zip(parts.next())).collect();
     let message = Outgoing { destination, id, key, headers, body: None };
     match message.check(options.protocol) {
@@ -28,7 +33,8 @@ pub fn try_one(text: &str) {
             for (name, value) in message.wire_headers(Protocol::Nats) {
                 assert!(!name.contains(['\r', '\n', ':']) && !value.contains(['\r', '\n']));
                 assert!(
-                    !name.to_ascii_lowercase().starts_with("nats-") || (&*name, value) == ("Nats-Msg-Id", &message.id)
+                    !name.to_ascii_lowercase().starts_with("nats-")
+                        || (&*name, value) == ("Nats-Msg-Id", &message.id)
                 );
             }
         }

@@ -14,18 +14,35 @@ pub fn try_one(text: &str) {
     if text.contains("file") {
         return;
     }
-    let environment: Environment = [("KEY".to_owned(), "a secret".to_owned())].into_iter().collect();
+    let environment: Environment =
+        [("KEY".to_owned(), "a secret".to_owned())].into_iter().collect();
     for purpose in [Purpose::Plugins, Purpose::Outbox] {
-        match resolve(Some((Path::new("a.toml"), text)), Overrides::default(), &environment, purpose) {
+        match resolve(
+            Some((Path::new("a.toml"), text)),
+            Overrides::default(),
+            &environment,
+            purpose,
+        ) {
             Ok(config) => {
-                for checked in [check_mysql_url(&config.database), postgres_url(&config.database).map(drop)] {
+                for checked in
+                    [check_mysql_url(&config.database), postgres_url(&config.database).map(drop)]
+                {
                     checked.unwrap_or_else(|error| assert_readable(&error));
                 }
                 let is_open = config.admin.is_some_and(|address| !address.ip().is_loopback());
-                assert!(!is_open || config.admin_token.is_some() || purpose == Purpose::Outbox, "{:?}", config.admin);
-                assert!(config.relay.lease >= Duration::from_secs(1) && config.relay.concurrency > 0);
+                assert!(
+                    !is_open || config.admin_token.is_some() || purpose == Purpose::Outbox,
+                    "{:?}",
+                    config.admin
+                );
+                assert!(
+                    config.relay.lease >= Duration::from_secs(1) && config.relay.concurrency > 0
+                );
                 assert!(config.statement_timeout() < config.relay.lease);
-                assert!(config.retry.max_attempts > 0 && config.retry.backoff.base <= config.retry.backoff.max);
+                assert!(
+                    config.retry.max_attempts > 0
+                        && config.retry.backoff.base <= config.retry.backoff.max
+                );
             }
             Err(errors) => {
                 assert!(!errors.is_empty());

@@ -7,7 +7,8 @@ use outboxd::plugin::fuzzing::{account_key, aws_scope, token_response, without_c
 
 use crate::assert_readable;
 
-/// The text is read as a token response, a key file, a token endpoint, an origin, an SDK's signature and its upload.
+/// The text is read as a token response, a key file, a token endpoint, an origin, an SDK's
+/// signature and its upload.
 pub fn try_one(text: &str) {
     for read in token_response(text) {
         match read {
@@ -25,7 +26,10 @@ pub fn try_one(text: &str) {
         Err(error) => assert_readable(&error),
     }
     if let Some((region, service)) = aws_scope(text) {
-        assert!(!format!("{region}{service}").contains(['/', ',', ' ', '\n']), "a scope could extend the signature");
+        assert!(
+            !format!("{region}{service}").contains(['/', ',', ' ', '\n']),
+            "a scope could extend the signature"
+        );
     }
 
     let name = "x-amz-content-sha256";
@@ -33,6 +37,9 @@ pub fn try_one(text: &str) {
     headers.insert(name, HeaderValue::from_static("STREAMING-UNSIGNED-PAYLOAD-TRAILER"));
     if let Some(content) = without_chunks(&mut headers, text.as_bytes()) {
         assert!(content.len() < text.len());
-        assert!(headers.keys().all(|key| key == name || key.as_str().starts_with("x-amz-checksum-")), "{headers:?}");
+        assert!(
+            headers.keys().all(|key| key == name || key.as_str().starts_with("x-amz-checksum-")),
+            "{headers:?}"
+        );
     }
 }

@@ -10,8 +10,12 @@ use crate::assert_readable;
 
 static DISCOVERY: LazyLock<Discovery> = LazyLock::new(|| {
     let text = "[outboxes.a]\ndatabase = 'postgres://db/{name}'\ntable = '{name}_outbox'\ndiscover = { database = 'sqlite:a', query = 'q' }";
-    let config =
-        resolve(Some((Path::new("a.toml"), text)), Overrides::default(), &Environment::default(), Purpose::Outbox);
+    let config = resolve(
+        Some((Path::new("a.toml"), text)),
+        Overrides::default(),
+        &Environment::default(),
+        Purpose::Outbox,
+    );
     match config.expect("a valid configuration").outboxes.pop() {
         Some(OutboxSource::Discovered(discovery)) => *discovery,
         other => panic!("{other:?}"),
@@ -34,8 +38,15 @@ pub fn try_one(text: &str) {
     match DISCOVERY.outbox(text) {
         Ok(outbox) => {
             let url = url::Url::parse(&outbox.database).expect(&outbox.database);
-            assert_eq!((url.host_str(), url.path(), url.query()), (Some("db"), &*format!("/{text}"), None));
-            assert!(TableName::parse(&outbox.table).expect(&outbox.table).schema().is_none(), "{}", outbox.table);
+            assert_eq!(
+                (url.host_str(), url.path(), url.query()),
+                (Some("db"), &*format!("/{text}"), None)
+            );
+            assert!(
+                TableName::parse(&outbox.table).expect(&outbox.table).schema().is_none(),
+                "{}",
+                outbox.table
+            );
         }
         Err(error) => assert_readable(&error),
     }

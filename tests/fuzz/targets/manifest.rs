@@ -24,17 +24,28 @@ pub fn try_one(text: &str) {
             let limits = manifest.limits;
             let grants = manifest.grants;
             assert!(
-                limits.memory <= ceiling.memory && limits.cpu <= ceiling.cpu && limits.deadline <= ceiling.deadline
+                limits.memory <= ceiling.memory
+                    && limits.cpu <= ceiling.cpu
+                    && limits.deadline <= ceiling.deadline
             );
             for host in &grants.hosts {
                 assert!(ceiling.hosts.iter().any(|ceiling| ceiling.covers(host)), "{host}");
-                assert!(host.literal().is_none_or(|ip| is_public(ip) || ip.is_loopback()), "{host}");
+                assert!(
+                    host.literal().is_none_or(|ip| is_public(ip) || ip.is_loopback()),
+                    "{host}"
+                );
             }
             for bound in grants.secrets.values().flatten() {
-                assert!(grants.hosts.iter().any(|host| host.covers(bound)), "a secret may go to {bound}");
+                assert!(
+                    grants.hosts.iter().any(|host| host.covers(bound)),
+                    "a secret may go to {bound}"
+                );
             }
             for network in &grants.private_networks {
-                assert!(ceiling.private_networks.iter().any(|ceiling| ceiling.contains(network)), "{network}");
+                assert!(
+                    ceiling.private_networks.iter().any(|ceiling| ceiling.contains(network)),
+                    "{network}"
+                );
             }
         }
         Err(errors) => {

@@ -17,7 +17,10 @@ fn topics(first: &str, second: &str, topic: &str) {
     let (Ok(a), Ok(b)) = (TopicPattern::parse(first), TopicPattern::parse(second)) else { return };
     assert_eq!(TopicPattern::parse(&a.to_string()).as_ref(), Ok(&a), "a pattern is what it shows");
     assert_eq!(a.overlaps(&b), b.overlaps(&a));
-    assert!(!(a.matches(topic) && b.matches(topic)) || a.overlaps(&b), "{a} and {b} match {topic:?}");
+    assert!(
+        !(a.matches(topic) && b.matches(topic)) || a.overlaps(&b),
+        "{a} and {b} match {topic:?}"
+    );
 }
 
 fn hosts(first: &str, second: &str, url: &str) {
@@ -25,10 +28,16 @@ fn hosts(first: &str, second: &str, url: &str) {
         Ok(wide) => wide,
         Err(error) => return assert_readable(&error),
     };
-    assert_eq!(HostPattern::parse(&wide.to_string()).as_ref(), Ok(&wide), "a pattern is what it shows");
+    assert_eq!(
+        HostPattern::parse(&wide.to_string()).as_ref(),
+        Ok(&wide),
+        "a pattern is what it shows"
+    );
     assert!(wide.covers(&wide) && HostPattern::everything().covers(&wide));
     let Ok(narrow) = HostPattern::parse(second) else { return };
-    let Some(destination) = url.parse().ok().and_then(|uri| Destination::of(&uri).ok()) else { return };
+    let Some(destination) = url.parse().ok().and_then(|uri| Destination::of(&uri).ok()) else {
+        return;
+    };
     if wide.covers(&narrow) && narrow.matches(&destination) {
         assert!(wide.matches(&destination), "{wide} covers {narrow}, which matches {destination}");
     }

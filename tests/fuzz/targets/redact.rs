@@ -7,7 +7,8 @@ use crate::assert_readable;
 
 const SECRET: &str = "sk_9fQ2xL7mZ4pW8vB1";
 
-/// The text surrounds a secret at its first `|`. It is also read as a request's URL and as a response.
+/// The text surrounds a secret at its first `|`. It is also read as a request's URL and as a
+/// response.
 pub fn try_one(text: &str) {
     let (before, after) = text.split_once('|').unwrap_or((text, ""));
     let redactor = Redactor::default();
@@ -19,7 +20,10 @@ pub fn try_one(text: &str) {
 
     assert!(!shown.contains(SECRET), "{shown:?}");
     let stored = format!("{before} https://shop:{SECRET}@example.com/ {after}");
-    assert!(text.contains(SECRET) || !redact::stored_by_plugin(&stored).contains(SECRET), "{stored:?}");
+    assert!(
+        text.contains(SECRET) || !redact::stored_by_plugin(&stored).contains(SECRET),
+        "{stored:?}"
+    );
     assert!(url_credentials(text).iter().all(|part| text.contains(part)));
     assert_readable(&request_line("POST", text));
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use outboxd::cli::{format_message, without_password};
-use outboxd_core::{AttemptRecord, LeaseStatus, MessageId, Reason, Settlement, Transition, one_line, safe_text};
+use outboxd_core::{
+    AttemptRecord, LeaseStatus, MessageId, Reason, Settlement, Transition, one_line, safe_text,
+};
 use outboxd_core::{Lane, OnDead, Order};
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _};
 use scraper::Html;
@@ -21,8 +23,16 @@ pub fn try_one(text: &str) {
     let safe = safe_text(text, 40);
     let line = one_line(text, 20);
     assert!(safe.len() <= 40 && !has_control_characters(&safe), "{safe:?}");
-    assert!(line.chars().count() <= 20 && !has_control_characters(&line) && !line.contains(['\n', '\t']), "{line:?}");
-    let shown = without_password(&format!("postgres://user:canary{}@host/{text}", text.replace(['@', '/'], "")));
+    assert!(
+        line.chars().count() <= 20
+            && !has_control_characters(&line)
+            && !line.contains(['\n', '\t']),
+        "{line:?}"
+    );
+    let shown = without_password(&format!(
+        "postgres://user:canary{}@host/{text}",
+        text.replace(['@', '/'], "")
+    ));
     assert!(!shown.contains("canary") || text.contains("canary"), "{shown:?}");
 
     static HARMLESS: LazyLock<Vec<String>> = LazyLock::new(|| wait(render("harmless")).shapes);
@@ -55,8 +65,12 @@ async fn render(text: &str) -> Rendered {
     let admin = admin(store);
     let mut shapes = Vec::new();
     for path in ["/", "/messages?state=dead", "/keys", &format!("/messages/{}", id.0)] {
-        let request = Request::get(path).header("host", "127.0.0.1:8787").body(Body::empty()).expect("a request");
-        let response = outboxd::admin::router(admin.clone()).oneshot(request).await.expect("infallible");
+        let request = Request::get(path)
+            .header("host", "127.0.0.1:8787")
+            .body(Body::empty())
+            .expect("a request");
+        let response =
+            outboxd::admin::router(admin.clone()).oneshot(request).await.expect("infallible");
         assert_eq!(response.status(), 200, "{path}");
         let body = to_bytes(response.into_body(), 16 << 20).await.expect("a body");
         shapes.push(shape(&String::from_utf8_lossy(&body)));
@@ -68,7 +82,11 @@ async fn render(text: &str) -> Rendered {
 async fn fail(store: &MemoryStore, id: MessageId, text: &str) {
     let order = Order::ByKey { on_dead: OnDead::Block };
     let lanes = [Lane::new(text, 1, order)];
-    let claims = store.claim(&lanes, Duration::from_secs(9), 3).await.expect("the memory store answers").claims;
+    let claims = store
+        .claim(&lanes, Duration::from_secs(9), 3)
+        .await
+        .expect("the memory store answers")
+        .claims;
     let [claim] = &claims[..] else { panic!("{} claims", claims.len()) };
     assert_eq!(claim.message.id, id);
     let record = AttemptRecord {
@@ -85,7 +103,8 @@ async fn fail(store: &MemoryStore, id: MessageId, text: &str) {
     assert_eq!(settled, [LeaseStatus::Held]);
 }
 
-/// The elements in their order, with the names of their attributes: everything that a text could break into.
+/// The elements in their order, with the names of their attributes: everything that a text could
+/// break into.
 fn shape(html: &str) -> String {
     let document = Html::parse_document(html);
     let shapes = document.root_element().descendent_elements().map(|element| {

@@ -21,8 +21,10 @@ pub fn try_one(text: &str) {
     let mut lines = head.split('\n');
     let Some((method, path)) = lines.next().and_then(|line| line.split_once(' ')) else { return };
     let headers = lines.filter_map(|line| line.split_once(": "));
-    let request =
-        headers.fold(Request::builder().method(method).uri(path), |request, (name, value)| request.header(name, value));
+    let request = headers
+        .fold(Request::builder().method(method).uri(path), |request, (name, value)| {
+            request.header(name, value)
+        });
     let Ok(request) = request.body(Body::from(body.to_owned())) else { return };
     wait(check_response(request));
 }
@@ -30,12 +32,22 @@ pub fn try_one(text: &str) {
 async fn check_response(request: Request<Body>) {
     let store = Arc::new(MemoryStore::default());
     for topic in ["a", "b"] {
-        store.put(MemoryMessage { topic: topic.into(), payload: b"[1]".to_vec(), ..MemoryMessage::default() });
+        store.put(MemoryMessage {
+            topic: topic.into(),
+            payload: b"[1]".to_vec(),
+            ..MemoryMessage::default()
+        });
     }
     let before = contents(&*store).await;
-    let host = request.headers().get("host").and_then(|host| host.to_str().ok()).unwrap_or_default().to_owned();
+    let host = request
+        .headers()
+        .get("host")
+        .and_then(|host| host.to_str().ok())
+        .unwrap_or_default()
+        .to_owned();
     let mut sites = request.headers().get_all("sec-fetch-site").iter();
-    let is_loopback = ["localhost", "127.", "::", ":0"].iter().any(|part| host.to_lowercase().contains(part));
+    let is_loopback =
+        ["localhost", "127.", "::", ":0"].iter().any(|part| host.to_lowercase().contains(part));
     let is_foreign = !is_loopback || sites.any(|site| site != "same-origin" && site != "none");
     let method = request.method().clone();
     let path = request.uri().path().to_owned();
@@ -44,8 +56,12 @@ async fn check_response(request: Request<Body>) {
 
     assert!(!response.status().is_server_error(), "{method} {path}: {}", response.status());
     if !matches!(path.as_str(), "/healthz" | "/readyz" | "/metrics") && response.status() != 404 {
-        let policy = response.headers().get("content-security-policy").map(|policy| policy.as_bytes());
-        assert!(policy.is_some_and(|policy| policy.starts_with(b"default-src 'none'")), "{method} {path}");
+        let policy =
+            response.headers().get("content-security-policy").map(|policy| policy.as_bytes());
+        assert!(
+            policy.is_some_and(|policy| policy.starts_with(b"default-src 'none'")),
+            "{method} {path}"
+        );
     }
     to_bytes(response.into_body(), 16 << 20).await.expect("a body");
     if is_foreign || method == Method::GET {
@@ -54,7 +70,8 @@ async fn check_response(request: Request<Body>) {
 }
 
 async fn contents(store: &dyn OutboxAdmin) -> String {
-    let rows = store.list(&MessageFilter::default(), None, 100).await.expect("the memory store answers");
+    let rows =
+        store.list(&MessageFilter::default(), None, 100).await.expect("the memory store answers");
     format!("{rows:?} {:?}", store.stats().await.expect("the memory store answers"))
 }
 

@@ -9,8 +9,10 @@ pub fn try_one(text: &str) {
     let mut parts = text.split('|');
     let expression = parts.next().unwrap_or_default();
     let zone = parts.next().unwrap_or("UTC");
-    let now_ms = i64::from(parts.next().and_then(|seconds| seconds.parse::<u32>().ok()).unwrap_or(0)) * 1000;
-    let timetable = match Timetable::parse(expression).and_then(|timetable| timetable.in_zone(zone)) {
+    let now_ms =
+        i64::from(parts.next().and_then(|seconds| seconds.parse::<u32>().ok()).unwrap_or(0)) * 1000;
+    let timetable = match Timetable::parse(expression).and_then(|timetable| timetable.in_zone(zone))
+    {
         Ok(timetable) => timetable,
         Err(error) => return assert_readable(&error),
     };

@@ -14,8 +14,16 @@ pub fn try_one(text: &str) {
         Err(error) => assert_readable(&error),
         Ok(query) => {
             let time_ms = query.search.time_ms;
-            assert!(0 <= time_ms.start && time_ms.start < time_ms.end && time_ms.end <= Search::ALWAYS.end);
-            assert!(query.id.is_none_or(|id| !id.as_start().is_empty() && id.to_string().parse() == Ok(id)));
+            assert!(
+                0 <= time_ms.start
+                    && time_ms.start < time_ms.end
+                    && time_ms.end <= Search::ALWAYS.end
+            );
+            assert!(
+                query
+                    .id
+                    .is_none_or(|id| !id.as_start().is_empty() && id.to_string().parse() == Ok(id))
+            );
         }
     }
 

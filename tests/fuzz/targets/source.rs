@@ -11,5 +11,8 @@ pub fn try_one(bytes: &[u8]) {
 
     let text = String::from_utf8_lossy(bytes);
     assert!(!exports_handle(&text) || (text.contains("export") && text.contains("handle")));
-    assert!(exports_handle(&format!("{text}\nexport function handle() {{}}")), "other code hides a handler");
+    assert!(
+        exports_handle(&format!("{text}\nexport function handle() {{}}")),
+        "other code hides a handler"
+    );
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use arbitrary::Unstructured;
 use outboxd_core::{
-    Attempt, AttemptRecord, Held, Lane, LeaseId, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition,
+    Attempt, AttemptRecord, Held, Lane, LeaseId, LeaseStatus, MessageId, Order, Reason, Settlement,
+    State, Transition,
 };
 use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
 
@@ -74,8 +75,12 @@ struct Expected {
 pub fn try_one(bytes: &[u8]) {
     let mut bytes = Unstructured::new(bytes);
     wait(async {
-        let mut run =
-            Run { store: MemoryStore::default(), messages: Vec::new(), leases: Vec::new(), expected: BTreeMap::new() };
+        let mut run = Run {
+            store: MemoryStore::default(),
+            messages: Vec::new(),
+            leases: Vec::new(),
+            expected: BTreeMap::new(),
+        };
         for _ in 0..OPERATIONS_MAX {
             let Ok(operation) = Operation::from_bytes(&mut bytes) else { break };
             if bytes.is_empty() {
@@ -101,16 +106,21 @@ impl Run {
             Operation::Publish { second_topic, dedup } => {
                 let topic = TOPICS[usize::from(second_topic)].into();
                 let dedup_key = dedup.map(|key| key.to_string());
-                let id = self.store.put(MemoryMessage { topic, dedup_key, ..MemoryMessage::default() });
+                let id =
+                    self.store.put(MemoryMessage { topic, dedup_key, ..MemoryMessage::default() });
                 if !self.messages.contains(&id) {
                     self.messages.push(id);
-                    self.expected.insert(id, Expected { state: Some(State::Pending), ..Expected::default() });
+                    self.expected.insert(
+                        id,
+                        Expected { state: Some(State::Pending), ..Expected::default() },
+                    );
                 }
             }
             Operation::Claim { slots, lapses_max } => self.claim(slots, lapses_max).await,
             Operation::Renew(lease) => {
                 let Some(held) = chosen(&self.leases, lease) else { return };
-                let renewed = self.store.renew(&[held], LEASE).await.expect("the memory store answers");
+                let renewed =
+                    self.store.renew(&[held], LEASE).await.expect("the memory store answers");
                 assert_eq!(renewed, [self.status(held)]);
             }
             Operation::Settle(lease, settled) => {
@@ -118,31 +128,49 @@ impl Run {
                 let error = String::new();
                 let (transition, state) = match settled {
                     Settled::Delivered => (Transition::Delivered, State::Delivered),
-                    Settled::Retry => (Transition::Pending { after: LEASE, reason, error }, State::Pending),
+                    Settled::Retry => {
+                        (Transition::Pending { after: LEASE, reason, error }, State::Pending)
+                    }
                     Settled::Dead => (Transition::Dead { reason, error }, State::Dead),
                 };
                 self.settle(lease, transition, state, 0).await;
             }
             Operation::Release(lease) => {
-                let transition =
-                    Transition::Released { after: Duration::ZERO, reason: Reason::Interrupted, error: String::new() };
+                let transition = Transition::Released {
+                    after: Duration::ZERO,
+                    reason: Reason::Interrupted,
+                    error: String::new(),
+                };
                 self.settle(lease, transition, State::Pending, 1).await;
             }
-            Operation::AdvanceTime { seconds } => self.store.advance(Duration::from_secs(seconds.into())),
+            Operation::AdvanceTime { seconds } => {
+                self.store.advance(Duration::from_secs(seconds.into()))
+            }
             Operation::Redrive(message) => {
                 let Some(id) = chosen(&self.messages, message) else { return };
                 let selection = Selection::Ids(vec![id]);
-                let count =
-                    self.store.redrive(&selection, 1, Duration::ZERO, Duration::ZERO).await.expect("it answers");
+                let count = self
+                    .store
+                    .redrive(&selection, 1, Duration::ZERO, Duration::ZERO)
+                    .await
+                    .expect("it answers");
                 let expected = self.expected.get_mut(&id).expect("a message of ours");
-                assert_eq!(count == 1, expected.state == Some(State::Dead), "only the dead are sent round again");
+                assert_eq!(
+                    count == 1,
+                    expected.state == Some(State::Dead),
+                    "only the dead are sent round again"
+                );
                 if count == 1 {
                     *expected = Expected { state: Some(State::Pending), ..Expected::default() };
                 }
             }
             Operation::Discard(message) => {
                 let Some(id) = chosen(&self.messages, message) else { return };
-                let count = self.store.discard(&Selection::Ids(vec![id]), 1).await.expect("the memory store answers");
+                let count = self
+                    .store
+                    .discard(&Selection::Ids(vec![id]), 1)
+                    .await
+                    .expect("the memory store answers");
                 let expected = self.expected.get_mut(&id).expect("a message of ours");
                 let may_be = match expected.state {
                     Some(State::Pending | State::Processing) => true,
@@ -157,24 +185,38 @@ impl Run {
                 }
             }
             Operation::Pause { second_topic } => {
-                self.store.pause(TOPICS[usize::from(second_topic)]).await.expect("the memory store answers");
+                self.store
+                    .pause(TOPICS[usize::from(second_topic)])
+                    .await
+                    .expect("the memory store answers");
             }
             Operation::Resume { second_topic } => {
-                self.store.resume(TOPICS[usize::from(second_topic)]).await.expect("the memory store answers");
+                self.store
+                    .resume(TOPICS[usize::from(second_topic)])
+                    .await
+                    .expect("the memory store answers");
             }
         }
     }
 
     async fn claim(&mut self, slots: [u8; 2], lapses_max: u8) {
         let lanes = [0, 1].map(|lane| Lane::new(TOPICS[lane], slots[lane].into(), Order::None));
-        let claims = self.store.claim(&lanes, LEASE, lapses_max.into()).await.expect("the memory store answers").claims;
+        let claims = self
+            .store
+            .claim(&lanes, LEASE, lapses_max.into())
+            .await
+            .expect("the memory store answers")
+            .claims;
         for lane in &lanes {
             let of_it = claims.iter().filter(|claim| claim.message.topic == lane.topic).count();
             assert!(of_it <= lane.slots as usize, "more came than there was room for");
         }
         for claim in claims {
             let expected = self.expected.get_mut(&claim.message.id).expect("a message of ours");
-            assert!(matches!(expected.state, Some(State::Pending | State::Processing)), "{expected:?} was claimed");
+            assert!(
+                matches!(expected.state, Some(State::Pending | State::Processing)),
+                "{expected:?} was claimed"
+            );
             assert_eq!(
                 claim.lapsed,
                 expected.state == Some(State::Processing),
@@ -191,7 +233,13 @@ impl Run {
         }
     }
 
-    async fn settle(&mut self, lease: u8, transition: Transition, state: State, attempts_refunded: u32) {
+    async fn settle(
+        &mut self,
+        lease: u8,
+        transition: Transition,
+        state: State,
+        attempts_refunded: u32,
+    ) {
         let Some(held) = chosen(&self.leases, lease) else { return };
         let record = AttemptRecord::of(Attempt(1));
         let is_release = attempts_refunded > 0;
@@ -228,8 +276,13 @@ impl Run {
 
     async fn check(&self, after: &str) {
         for (id, expected) in &self.expected {
-            let shown =
-                self.store.show(*id).await.expect("the memory store answers").expect("nothing is purged").summary;
+            let shown = self
+                .store
+                .show(*id)
+                .await
+                .expect("the memory store answers")
+                .expect("nothing is purged")
+                .summary;
             assert_eq!(shown.attempts, expected.attempts, "after {after}: {shown:?}");
             assert_eq!(State::parse(&shown.state), expected.state, "after {after}: {shown:?}");
         }

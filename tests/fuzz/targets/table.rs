@@ -13,7 +13,10 @@ pub fn try_one(text: &str) {
     let derived = name.derived("control");
     for part in [name.table(), name.schema_or_default(), &derived] {
         let inside = quoted(part);
-        let inside = inside.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).expect("quotes around it");
+        let inside = inside
+            .strip_prefix('"')
+            .and_then(|rest| rest.strip_suffix('"'))
+            .expect("quotes around it");
         assert!(!inside.replace("\"\"", "").contains(['"', '\0']), "{part:?} ends its quotes");
         assert!((1..=63).contains(&part.len()), "PostgreSQL would cut {part:?}");
     }

@@ -6,9 +6,11 @@ use outboxd::plugin::fuzzing::admitted;
 
 use crate::assert_readable;
 
-/// Checks that browsers and proxies read the same host and port in every accepted URL (WHATWG's URL standard).
+/// Checks that browsers and proxies read the same host and port in every accepted URL (WHATWG's URL
+/// standard).
 pub fn try_one(text: &str) {
-    let granted = ["https://*", "http://*.example.net:*", "http://10.0.0.7:8080", "http://[fd00::7]"];
+    let granted =
+        ["https://*", "http://*.example.net:*", "http://10.0.0.7:8080", "http://[fd00::7]"];
     let granted = granted.map(|text| HostPattern::parse(text).expect(text));
     let Ok(uri) = text.parse::<Uri>() else { return };
     let destination = match admitted(&granted, &Method::POST, &uri) {
@@ -17,7 +19,11 @@ pub fn try_one(text: &str) {
     };
     assert!(granted.iter().any(|pattern| pattern.matches(&destination)), "{text:?}");
     let shown: Uri = destination.to_string().parse().expect("the shown text is a URL");
-    assert_eq!(Destination::of(&shown).as_ref(), Ok(&destination), "a destination is what it shows");
+    assert_eq!(
+        Destination::of(&shown).as_ref(),
+        Ok(&destination),
+        "a destination is what it shows"
+    );
 
     // The url crate refuses some names that nobody ever resolves, such as a wrong `xn--`.
     let Ok(others) = url::Url::parse(text) else { return };
@@ -27,6 +33,10 @@ pub fn try_one(text: &str) {
         Some(url::Host::Ipv6(ip)) => Host::Ip(ip.into()),
         None => panic!("{text:?} names no host to others"),
     };
-    assert_eq!((&host, others.port_or_known_default()), (&destination.host, Some(destination.port)), "{text:?}");
+    assert_eq!(
+        (&host, others.port_or_known_default()),
+        (&destination.host, Some(destination.port)),
+        "{text:?}"
+    );
     assert!(others.username().is_empty() && others.password().is_none(), "{text:?}");
 }

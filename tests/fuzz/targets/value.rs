@@ -6,7 +6,8 @@ use outboxd_core::{TenantSource, binary, endpoint_rules};
 
 use crate::assert_readable;
 
-/// The bytes are read as a binary payload, a content type, JSON, a selection, an endpoint's URL and a tenant's source.
+/// The bytes are read as a binary payload, a content type, JSON, a selection, an endpoint's URL and
+/// a tenant's source.
 pub fn try_one(bytes: &[u8]) {
     assert_eq!(binary::decode(binary::encode(bytes).into()), bytes);
     assert!(binary::decode(bytes.into()).len() <= bytes.len());
@@ -26,7 +27,10 @@ pub fn try_one(bytes: &[u8]) {
     if endpoint_rules::check_url(text).is_ok()
         && let Ok(url) = url::Url::parse(text)
     {
-        assert!(url.username().is_empty() && url.password().is_none() && url.fragment().is_none(), "{url}");
+        assert!(
+            url.username().is_empty() && url.password().is_none() && url.fragment().is_none(),
+            "{url}"
+        );
     }
     if let Some(source) = TenantSource::parse(text) {
         assert_eq!(source.to_string(), text);

@@ -5,7 +5,8 @@ use std::time::Duration;
 use arbitrary::Unstructured;
 use outboxd::plugin::fuzzing::{GuestEnding, outcome_of};
 use outboxd_core::{
-    Attempt, Backoff, Blame, ERROR_BYTES_MAX, Jitter, Outcome, Reason, RetryPolicy, Transition, decide,
+    Attempt, Backoff, Blame, ERROR_BYTES_MAX, Jitter, Outcome, Reason, RetryPolicy, Transition,
+    decide,
 };
 
 /// The bytes choose how a call ended, what the host observed, and a retry policy.
@@ -36,19 +37,35 @@ fn judge_and_decide(bytes: &mut Unstructured<'_>) -> arbitrary::Result<()> {
         max: Duration::from_millis(bytes.arbitrary()?),
         jitter: f64::from(bytes.arbitrary::<u8>()?) / 255.0,
     };
-    let policy = RetryPolicy { max_attempts: bytes.arbitrary()?, backoff, ..RetryPolicy::default() };
+    let policy =
+        RetryPolicy { max_attempts: bytes.arbitrary()?, backoff, ..RetryPolicy::default() };
     let attempt: u32 = bytes.arbitrary()?;
     let may_repeat = attempt < policy.max_attempts;
     let retry_after = bytes.arbitrary::<Option<u64>>()?.map(Duration::from_millis);
-    let transition = decide(outcome.clone(), retry_after, Attempt(attempt), &policy, Jitter::new(bytes.arbitrary()?));
+    let transition = decide(
+        outcome.clone(),
+        retry_after,
+        Attempt(attempt),
+        &policy,
+        Jitter::new(bytes.arbitrary()?),
+    );
     match (transition, outcome) {
         (Transition::Delivered, Outcome::Success) => {}
         (Transition::Dead { reason: Reason::Cancelled, .. }, Outcome::Cancel { .. }) => {}
-        (Transition::Released { .. }, Outcome::Fault { blame: Blame::Host | Blame::Plugin, .. }) => {}
-        (Transition::Dead { .. }, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. }) => {
+        (
+            Transition::Released { .. },
+            Outcome::Fault { blame: Blame::Host | Blame::Plugin, .. },
+        ) => {}
+        (
+            Transition::Dead { .. },
+            Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. },
+        ) => {
             assert!(!may_repeat)
         }
-        (Transition::Pending { after, .. }, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. }) => {
+        (
+            Transition::Pending { after, .. },
+            Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. },
+        ) => {
             assert!(may_repeat && after <= backoff.max, "{after:?} of at most {:?}", backoff.max)
         }
         (transition, outcome) => panic!("{transition:?} does not follow from {outcome:?}"),
@@ -59,5 +76,8 @@ fn judge_and_decide(bytes: &mut Unstructured<'_>) -> arbitrary::Result<()> {
 /// Checks that no error text can make a settle fail or drive a terminal.
 fn assert_storable(error: &str) {
     assert!(error.len() <= ERROR_BYTES_MAX, "{} bytes", error.len());
-    assert!(!error.chars().any(|char| char.is_control() && char != '\n' && char != '\t'), "{error:?}");
+    assert!(
+        !error.chars().any(|char| char.is_control() && char != '\n' && char != '\t'),
+        "{error:?}"
+    );
 }

@@ -16,12 +16,14 @@ pub fn only_the_wrong_messages_of_a_batch_fail(stage: &Stage, receiver: &Receive
     receiver.answer(|request| {
         let rows = request.json().as_array().cloned().unwrap_or_default();
         let negative = rows.iter().filter(|row| row["data"] == -1);
-        let errors: Map<String, Value> =
-            negative.map(|row| (row["id"].as_str().unwrap_or_default().into(), "it is negative".into())).collect();
+        let errors: Map<String, Value> = negative
+            .map(|row| (row["id"].as_str().unwrap_or_default().into(), "it is negative".into()))
+            .collect();
         Answer::status(200).body(json!({ "errors": errors }).to_string())
     });
     let before = receiver.count();
-    let mut ids = stage.publish_lines("orders", &["1", "-1", "2", "3", "4", "5", "6"].map(String::from));
+    let mut ids =
+        stage.publish_lines("orders", &["1", "-1", "2", "3", "4", "5", "6"].map(String::from));
     let negative = ids.remove(1);
     let binary = stage.publish_binary("orders", b"\xff", "image/png");
 
@@ -32,9 +34,16 @@ pub fn only_the_wrong_messages_of_a_batch_fail(stage: &Stage, receiver: &Receive
     }
     for (id, reason) in [(negative, "it is negative"), (binary, "the payload is ")] {
         let message = stage.wait_until(&id, "dead");
-        assert!(message["reason"] == "cancelled" && message["last_error"].to_string().contains(reason), "{message:#}");
+        assert!(
+            message["reason"] == "cancelled" && message["last_error"].to_string().contains(reason),
+            "{message:#}"
+        );
     }
-    let sizes = receiver.received().into_iter().skip(before).map(|request| request.json().as_array().map(Vec::len));
+    let sizes = receiver
+        .received()
+        .into_iter()
+        .skip(before)
+        .map(|request| request.json().as_array().map(Vec::len));
     let sizes: Vec<usize> = sizes.flatten().collect();
     assert!(sizes.iter().sum::<usize>() == 7 && sizes.len() < 7, "{sizes:?}");
 }

@@ -15,7 +15,8 @@ fn blocks(page: &str) -> impl Iterator<Item = &str> {
     page.split("\n```sh\n").skip(1).map(|block| block.split("\n```").next().unwrap_or_default())
 }
 
-/// Joins the commands of a language: the first block of its page replaces the first one of the shared page.
+/// Joins the commands of a language: the first block of its page replaces the first one of the
+/// shared page.
 pub fn commands(page: &str) -> Vec<String> {
     let lines = blocks(page).take(1).chain(blocks(SHARED).skip(1)).flat_map(str::lines);
     lines.map(str::to_owned).collect()
@@ -49,7 +50,8 @@ fn each_page_shows_handlers_that_work() {
         // The examples that need packages come last, and this test leaves them out.
         let (text, _) = page.split_once("\n## Packages from ").unwrap_or((page, ""));
 
-        let shown: Vec<&str> = text.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
+        let shown: Vec<&str> =
+            text.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
 
         assert_eq!(shown.len(), tested.len(), "{language}");
         for (shown, file) in shown.into_iter().zip(tested) {

@@ -13,7 +13,11 @@ use outboxd_test_support::stage::Stage;
 const PAYMENT: &str = r#"{"id":"p-7"}"#;
 const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-pub fn a_resumed_step_sends_the_keys_that_it_sent_before(stage: &Stage, receiver: &Receiver, redis: &Redis) {
+pub fn a_resumed_step_sends_the_keys_that_it_sent_before(
+    stage: &Stage,
+    receiver: &Receiver,
+    redis: &Redis,
+) {
     let before = receiver.count();
     receiver.script([Answer::status(201).body(PAYMENT), Answer::status(200), Answer::status(503)]);
     let id = stage.publish("orders", r#"{"do": "pay"}"#);
@@ -24,7 +28,8 @@ pub fn a_resumed_step_sends_the_keys_that_it_sent_before(stage: &Stage, receiver
     stage.wait_until(&id, "delivered");
 
     let received = &receiver.received()[before..];
-    let keys: Vec<&str> = received.iter().filter_map(|request| request.header("idempotency-key")).collect();
+    let keys: Vec<&str> =
+        received.iter().filter_map(|request| request.header("idempotency-key")).collect();
     // The first is the payment's named key, whose value a test case checks.
     assert_eq!(keys[1..], ["-s1", "-s1-2", "-s1", "-s1-2"].map(|end| format!("{id}{end}")));
     let entry = ["id", &format!("{id}-s1"), "shop", "eu", "key", "p-7", "payload", PAYMENT];
@@ -33,7 +38,10 @@ pub fn a_resumed_step_sends_the_keys_that_it_sent_before(stage: &Stage, receiver
 }
 
 fn receipts(stage: &Stage) -> Vec<Value> {
-    serde_json::from_str(&stage.outboxd(&["messages", "list", "--topic", "mail.receipt", "--json"]).ok()).expect("JSON")
+    serde_json::from_str(
+        &stage.outboxd(&["messages", "list", "--topic", "mail.receipt", "--json"]).ok(),
+    )
+    .expect("JSON")
 }
 
 /// Runs test cases for each option of a message, and for each way in which a broker fails.
@@ -72,11 +80,11 @@ pub fn options_arrive_and_only_a_refusal_cancels(stage: &Stage, receiver: &Recei
             ] },
         }),
     ];
-    for (error, outcome) in [("refused", "cancel"), ("denied", "retry"), ("unavailable", "retry"), ("unknown", "retry")]
+    for (error, outcome) in
+        [("refused", "cancel"), ("denied", "retry"), ("unavailable", "retry"), ("unknown", "retry")]
     {
         let expect = json!({ "outcome": outcome, "error": format!("{error}: "), "requests": [] });
-        test_cases
-            .push(json!({ "message": pay, "saved": payment, "confirms": [{ "error": error }], "expect": expect }));
+        test_cases.push(json!({ "message": pay, "saved": payment, "confirms": [{ "error": error }], "expect": expect }));
     }
     for (number, test_case) in test_cases.iter().enumerate() {
         let file = stage.plugins().join(format!("orders.tests/steps-{number}.json"));
@@ -87,18 +95,24 @@ pub fn options_arrive_and_only_a_refusal_cancels(stage: &Stage, receiver: &Recei
 
     assert_eq!(said.matches("ok      steps-").count(), test_cases.len(), "{said}");
     // That handler also posts a random ID.
-    assert!(said.contains("WARNING steps-2.json: the body of POST") && said.matches("WARNING").count() == 1, "{said}");
+    assert!(
+        said.contains("WARNING steps-2.json: the body of POST")
+            && said.matches("WARNING").count() == 1,
+        "{said}"
+    );
 }
 
 /// Each handler publishes a binary payload again, with its content type.
 pub fn binary_payloads_are_read_and_published(stage: &Stage) {
     for (name, base64) in [("bytes", "AP/+CA=="), ("empty", "")] {
         let message = json!({ "payload_base64": base64, "content_type": "application/x-protobuf" });
-        let published =
-            json!({ "topic": "mail.copy", "payload_base64": base64, "content_type": "application/x-protobuf" });
+        let published = json!({ "topic": "mail.copy", "payload_base64": base64, "content_type": "application/x-protobuf" });
         let case = json!({ "message": message, "expect": { "outcome": "success", "published": [published] } });
-        std::fs::write(stage.plugins().join(format!("orders.tests/binary-{name}.json")), case.to_string())
-            .expect("written");
+        std::fs::write(
+            stage.plugins().join(format!("orders.tests/binary-{name}.json")),
+            case.to_string(),
+        )
+        .expect("written");
     }
 
     let said = stage.outboxd(&["plugin", "test", "plugins/orders.wasm"]).ok();

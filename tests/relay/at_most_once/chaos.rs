@@ -1,5 +1,6 @@
-//! Relays and the database are killed, connections are cut and versions are deployed, while messages keep coming.
-//! `OUTBOXD_CHAOS_MINUTES` makes the run longer, and `OUTBOXD_CHAOS_SEED` repeats its faults.
+//! Relays and the database are killed, connections are cut and versions are deployed, while
+//! messages keep coming. `OUTBOXD_CHAOS_MINUTES` makes the run longer, and `OUTBOXD_CHAOS_SEED`
+//! repeats its faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -72,14 +73,17 @@ fn run(database: &str, stage: Stage, proxy: &Proxy, crash_database: impl Fn()) {
     let mut leased_at_a_fault = BTreeMap::new();
 
     while faults.is_empty() || run.continues() {
-        let mut round = [KillRelay, CrashDatabase, CutDatabase, CutReceiver, RestartRelay, ReloadPlugins];
+        let mut round =
+            [KillRelay, CrashDatabase, CutDatabase, CutReceiver, RestartRelay, ReloadPlugins];
         dice.shuffle(&mut round);
         for fault in round {
             relays[0].wait_for_log("delivering from");
             assert_explained(&rows(&stage), &leased_at_a_fault);
             let arrivals = receiver.count() + dice.usize(1..20);
-            let message =
-                |n: usize| NewMessage::from_json(["sms", "ordered"][n % 2], "{}").key(dice.u16(..50).to_string());
+            let message = |n: usize| {
+                NewMessage::from_json(["sms", "ordered"][n % 2], "{}")
+                    .key(dice.u16(..50).to_string())
+            };
             run.sums.messages += publish_all(&stage, (0..80).map(message).collect()).len();
             assert!(wait_for(PATIENCE, || receiver.count() >= arrivals));
             *faults.entry(fault).or_default() += 1;
@@ -118,7 +122,10 @@ fn run(database: &str, stage: Stage, proxy: &Proxy, crash_database: impl Fn()) {
     for (fault, times) in &faults {
         let doubted = dead.iter().filter(|row| leased_at_a_fault.get(&row.id) == Some(fault));
         let arrived = doubted.clone().filter(|row| once.contains(&row.id)).count();
-        println!("{fault:?}, {times} times: {} in doubt, of which {arrived} arrived", doubted.count());
+        println!(
+            "{fault:?}, {times} times: {} in doubt, of which {arrived} arrived",
+            doubted.count()
+        );
     }
     assert_eq!((run.sums.duplicates, run.sums.lost), (0, 0));
     assert_explained(&rows, &leased_at_a_fault);
@@ -146,17 +153,26 @@ fn deploy(stage: &Stage, receiver: &Receiver, version: usize) {
         "component = 'builtin:webhook'\n{LOOPBACK}{AT_MOST_ONCE}retry.max_attempts = 99\nsettings.url = '{url}'"
     );
     write(stage, "sms.toml", &format!("topics = ['sms']\n{shared}"));
-    write(stage, "ordered.toml", &format!("topics = ['ordered']\nordered = true\non_dead = 'skip'\n{shared}"));
+    write(
+        stage,
+        "ordered.toml",
+        &format!("topics = ['ordered']\nordered = true\non_dead = 'skip'\n{shared}"),
+    );
 }
 
 fn rows(stage: &Stage) -> Vec<MessageSummary> {
-    with_store(stage, async |store| store.admin.list(&MessageFilter::default(), None, 1_000_000).await.unwrap())
+    with_store(stage, async |store| {
+        store.admin.list(&MessageFilter::default(), None, 1_000_000).await.unwrap()
+    })
 }
 
 #[track_caller]
 fn assert_explained(rows: &[MessageSummary], leased_at_a_fault: &BTreeMap<String, Fault>) {
     for row in rows.iter().filter(|row| row.state == "dead") {
-        assert!(is_in_doubt(row.reason.as_deref(), row.last_error.as_deref()), "it is not in doubt: {row:?}");
+        assert!(
+            is_in_doubt(row.reason.as_deref(), row.last_error.as_deref()),
+            "it is not in doubt: {row:?}"
+        );
         assert!(leased_at_a_fault.contains_key(&row.id), "it was not leased at a fault: {row:?}");
     }
 }

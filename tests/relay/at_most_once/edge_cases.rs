@@ -24,7 +24,10 @@ on_every_database! {
 }
 
 pub fn expire_leases(stage: &Stage) {
-    sql::execute(&stage.database, "update outbox set available_at = created_at where state = 'processing'");
+    sql::execute(
+        &stage.database,
+        "update outbox set available_at = created_at where state = 'processing'",
+    );
 }
 
 fn a_lease_lost_by_a_relay_without_at_most_once_waits_for_an_operator(stage: Stage) {
@@ -62,7 +65,11 @@ fn a_crash_of_postgres_does_not_hide_the_claim_of_a_write() {
     stage.wait_until(&stage.publish("sms", "{}"), "delivered");
     let wal_writer = "from pg_stat_activity where backend_type = 'walwriter'";
     let pid = sql::number(&stage.database, &format!("select pid::bigint {wal_writer}"));
-    let id = stage.outboxd(&["publish", "sms", "--payload", "{}", "--delay", "1s"]).ok().trim().to_owned();
+    let id = stage
+        .outboxd(&["publish", "sms", "--payload", "{}", "--delay", "1s"])
+        .ok()
+        .trim()
+        .to_owned();
     // Stopped while it holds a lock, it would block every commit.
     let is_idle = format!("select count(*) {wal_writer} and wait_event = 'WalWriterMain'");
     assert!(wait_for(PATIENCE, || {
@@ -97,21 +104,30 @@ fn a_killed_relay_has_leased_no_message_that_it_had_not_started() {
     let receiver = Receiver::start();
     receiver.script(vec![Answer::status(200); FAST]);
     receiver.script(vec![Answer::status(200).after(NEVER); SLOTS]);
-    write(&stage, "sms.toml", &format!("{}{AT_MOST_ONCE}limits.concurrency = {SLOTS}", webhook(&receiver.url("/"))));
+    write(
+        &stage,
+        "sms.toml",
+        &format!("{}{AT_MOST_ONCE}limits.concurrency = {SLOTS}", webhook(&receiver.url("/"))),
+    );
     stage.publish_lines("sms", &vec!["{}".into(); FAST + 30]);
     let relay = stage.relay();
-    assert!(wait_for(PATIENCE, || receiver.count() >= FAST + SLOTS && count(&stage, "state = 'delivered'") >= FAST));
+    assert!(wait_for(PATIENCE, || receiver.count() >= FAST + SLOTS
+        && count(&stage, "state = 'delivered'") >= FAST));
 
     relay.kill();
 
     // A prefetched message would have a lease, or the reason of its release.
-    assert_eq!(count(&stage, "state <> 'delivered' and (state = 'processing' or reason is not null)"), SLOTS);
+    assert_eq!(
+        count(&stage, "state <> 'delivered' and (state = 'processing' or reason is not null)"),
+        SLOTS
+    );
     expire_leases(&stage);
     stage.outboxd(&["run", "--once"]).ok();
     assert_eq!((count(&stage, "state = 'dead'"), receiver.count()), (SLOTS, FAST + 30));
 }
 
-/// Keeps its connection open after a response, but dies once it has read a second request on it, or the payload `"cut"`.
+/// Keeps its connection open after a response, but dies once it has read a second request on it, or
+/// the payload `"cut"`.
 fn serve(mut stream: &TcpStream, payloads: &Mutex<Vec<String>>) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
     for is_reused in [false, true] {
@@ -156,29 +172,45 @@ fn a_write_with_an_idempotency_key_is_neither_resent_nor_lost_on_a_dead_connecti
 fn a_rejected_client_certificate_is_a_failed_handshake_although_tls_reports_it_after_the_request() {
     let file = |name| outboxd_test_support::daemon::certificate(name);
     let pem = |name| CertificateDer::from_pem_file(file(name)).unwrap();
-    #[expect(deprecated, reason = "it lacks post-quantum keys, and the other provider compiles C for minutes")]
+    #[expect(
+        deprecated,
+        reason = "it lacks post-quantum keys, and the other provider compiles C for minutes"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = rustls::RootCertStore::empty();
     roots.add(pem("ca.pem")).unwrap();
-    let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build().unwrap();
-    let config =
-        rustls::ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13]);
+    let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone())
+        .build()
+        .unwrap();
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13]);
     let key = PrivateKeyDer::from_pem_file(file("loopback.key")).unwrap();
     let config = Arc::new(
-        config.unwrap().with_client_cert_verifier(clients).with_single_cert(vec![pem("good.pem")], key).unwrap(),
+        config
+            .unwrap()
+            .with_client_cert_verifier(clients)
+            .with_single_cert(vec![pem("good.pem")], key)
+            .unwrap(),
     );
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://{}/", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            rustls::ServerConnection::new(config.clone()).unwrap().complete_io(&mut stream).unwrap_err();
+            rustls::ServerConnection::new(config.clone())
+                .unwrap()
+                .complete_io(&mut stream)
+                .unwrap_err();
             // Closing with an unread request would reset the connection before the alert is read.
             std::io::copy(&mut stream, &mut std::io::sink()).ok();
         }
     });
     let stage = Stage::any();
     stage.configure(&format!("extra_ca = [{:?}]", file("ca.pem")));
-    write(&stage, "sms.toml", &format!("{}{AT_MOST_ONCE}", webhook(&url).replace("http:", "https:")));
+    write(
+        &stage,
+        "sms.toml",
+        &format!("{}{AT_MOST_ONCE}", webhook(&url).replace("http:", "https:")),
+    );
     let id = stage.publish("sms", "{}");
 
     let _relay = stage.relay();

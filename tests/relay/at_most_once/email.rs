@@ -66,7 +66,9 @@ fn serve(mut stream: &TcpStream, mailboxes: &Mutex<Mailboxes>) -> std::io::Resul
 fn mail_server(stage: &Stage) -> Arc<Mutex<Mailboxes>> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("smtp://{}", listener.local_addr().unwrap());
-    stage.configure(&format!("[brokers]\nmail = {{ url = '{url}', tls = false, private_networks = ['127.0.0.1'] }}"));
+    stage.configure(&format!(
+        "[brokers]\nmail = {{ url = '{url}', tls = false, private_networks = ['127.0.0.1'] }}"
+    ));
     let mailboxes = Arc::<Mutex<Mailboxes>>::default();
     let shared = mailboxes.clone();
     std::thread::spawn(move || {
@@ -83,8 +85,7 @@ fn publish(stage: &Stage, topic: &str, name: &str) -> String {
     stage.publish_lines_of_key(topic, name, &[email.to_string()]).remove(0)
 }
 
-const BUILT_IN: &str =
-    "component = 'builtin:smtp'\ntopics = ['email']\nsettings = { broker = 'mail', from = 'shop@a.test' }\n";
+const BUILT_IN: &str = "component = 'builtin:smtp'\ntopics = ['email']\nsettings = { broker = 'mail', from = 'shop@a.test' }\n";
 const GRANTED: &str = "retry.max_attempts = 999\ngrants.brokers.mail = ['shop@a.test']\n";
 const HANDLER: &str = "import * as o from 'outboxd';
 export function handle(message) {
@@ -109,8 +110,18 @@ fn an_email_is_retried_only_if_the_server_cannot_have_kept_it() {
         ("email", "greylisted", "delivered", 1),
         ("email", "deferred", "delivered", 1),
         ("email", "unknown", "dead cancelled", 0),
-        ("email", "cut", "in doubt: the email to cut@a.test may have arrived: it got no confirmation", 1),
-        ("handler", "cut-twice", "in doubt: the email to cut-twice@a.test may have arrived*no further write", 1),
+        (
+            "email",
+            "cut",
+            "in doubt: the email to cut@a.test may have arrived: it got no confirmation",
+            1,
+        ),
+        (
+            "handler",
+            "cut-twice",
+            "in doubt: the email to cut-twice@a.test may have arrived*no further write",
+            1,
+        ),
         ("handler", "accepted", "in doubt: the email to accepted@a.test was accepted", 1),
         ("handler", "saved", "delivered", 1),
     ];
@@ -121,7 +132,11 @@ fn an_email_is_retried_only_if_the_server_cannot_have_kept_it() {
 
     for ((_, name, expected, emails), id) in cases.into_iter().zip(ids) {
         assert_end(&stage, &id, expected);
-        assert_eq!(mailboxes.lock().unwrap().kept.iter().filter(|kept| *kept == name).count(), emails, "{name}");
+        assert_eq!(
+            mailboxes.lock().unwrap().kept.iter().filter(|kept| *kept == name).count(),
+            emails,
+            "{name}"
+        );
     }
 }
 

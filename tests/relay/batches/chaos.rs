@@ -1,5 +1,5 @@
-//! Relays are killed, frozen and stopped, and PostgreSQL crashes, while batches are in flight. One message makes every
-//! call that contains it throw. `OUTBOXD_CHAOS_MINUTES` makes the test longer.
+//! Relays are killed, frozen and stopped, and PostgreSQL crashes, while batches are in flight. One
+//! message makes every call that contains it throw. `OUTBOXD_CHAOS_MINUTES` makes the test longer.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -64,8 +64,12 @@ fn nothing_is_lost_and_the_bad_message_dies_alone() {
 
     stage.wait_until_delivered(published.len());
     let dead = stage.wait_until(&bad[77], "dead");
-    let arrived: Vec<String> =
-        receiver.received().iter().flat_map(rows).map(|row| row["id"].as_str().unwrap().to_owned()).collect();
+    let arrived: Vec<String> = receiver
+        .received()
+        .iter()
+        .flat_map(rows)
+        .map(|row| row["id"].as_str().unwrap().to_owned())
+        .collect();
     let distinct = BTreeSet::from_iter(arrived.iter().cloned());
     run.sums.messages = published.len() + 1;
     run.sums.lost = published.difference(&distinct).count();
@@ -74,5 +78,8 @@ fn nothing_is_lost_and_the_bad_message_dies_alone() {
     assert!(dead["history"].to_string().contains("a bad row"), "{dead:#}");
     assert_eq!(listed(&stage, "dead").len(), 1);
     assert!(sizes(&receiver).contains(&50), "no batch was full");
-    assert!(listed(&stage, "delivered").iter().any(|message| message["attempts"] != 1), "no fault met a batch");
+    assert!(
+        listed(&stage, "delivered").iter().any(|message| message["attempts"] != 1),
+        "no fault met a batch"
+    );
 }

@@ -14,11 +14,18 @@ fn deliver(max_attempts: u32, answer: fn(&Received) -> Answer) -> (Stage, Receiv
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     receiver.answer(answer);
-    let retry = format!("retry = {{ max_attempts = {max_attempts}, base = \"10ms\", jitter = 0.0 }}");
-    install(&stage, &receiver, &format!("batch = {{ count = {MESSAGES}, wait = \"2s\" }}\n{retry}"));
+    let retry =
+        format!("retry = {{ max_attempts = {max_attempts}, base = \"10ms\", jitter = 0.0 }}");
+    install(
+        &stage,
+        &receiver,
+        &format!("batch = {{ count = {MESSAGES}, wait = \"2s\" }}\n{retry}"),
+    );
     let ids = publish(&stage, MESSAGES, &Vec::from_iter((0..MESSAGES).map(|n| (n, "together"))));
     let _relay = stage.relay();
-    assert!(wait_for(PATIENCE, || listed(&stage, "dead").len() + listed(&stage, "delivered").len() == MESSAGES));
+    assert!(wait_for(PATIENCE, || listed(&stage, "dead").len()
+        + listed(&stage, "delivered").len()
+        == MESSAGES));
     (stage, receiver, ids)
 }
 
@@ -47,8 +54,9 @@ fn a_batch_that_may_have_had_an_effect_is_not_sent_again_within_its_attempt() {
 
 #[test]
 fn batches_that_may_have_had_an_effect_shrink_until_the_final_attempt_runs_alone() {
-    let fails_on_one =
-        |request: &Received| Answer::status(if rows(request).iter().any(|row| row["n"] == 42) { 500 } else { 200 });
+    let fails_on_one = |request: &Received| {
+        Answer::status(if rows(request).iter().any(|row| row["n"] == 42) { 500 } else { 200 })
+    };
 
     let (stage, receiver, _) = deliver(3, fails_on_one);
 
@@ -76,7 +84,9 @@ fn a_target_that_asks_for_a_delay_gets_no_further_requests() {
 fn a_split_batch_stays_split_while_it_waits_for_a_shared_limit() {
     let stage = Stage::any();
     let receiver = Receiver::start();
-    receiver.answer(|request| Answer::status(if rows(request).iter().any(|row| row["n"] == 0) { 400 } else { 200 }));
+    receiver.answer(|request| {
+        Answer::status(if rows(request).iter().any(|row| row["n"] == 0) { 400 } else { 200 })
+    });
     install(&stage, &receiver, "batch.count = 2\nretry.max_attempts = 1\nlimits.shared = 'vendor'");
     stage.configure("[limits.vendor]\nrate = '1/h'");
     let ids = publish(&stage, 2, &[(0, "together")]);

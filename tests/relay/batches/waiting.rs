@@ -14,8 +14,8 @@ fn a_batch_ends_at_its_bytes_and_a_larger_message_goes_alone() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     install(&stage, &receiver, "batch = { count = 100, bytes = \"1KiB\", wait = \"100ms\" }");
-    let payloads =
-        [300, 300, 5000, 300, 300, 300, 300, 300].map(|bytes| json!({ "text": "x".repeat(bytes) }).to_string());
+    let payloads = [300, 300, 5000, 300, 300, 300, 300, 300]
+        .map(|bytes| json!({ "text": "x".repeat(bytes) }).to_string());
     stage.publish_lines("rows", &payloads);
 
     stage.outboxd(&["run", "--once"]).ok();
@@ -28,7 +28,8 @@ fn a_batch_ends_at_its_bytes_and_a_larger_message_goes_alone() {
 }
 
 #[test]
-fn a_shutdown_delivers_the_batch_that_is_being_collected_although_its_wait_outlasts_the_grace_period() {
+fn a_shutdown_delivers_the_batch_that_is_being_collected_although_its_wait_outlasts_the_grace_period()
+ {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     let config = fs::read_to_string(stage.config()).unwrap();
@@ -47,7 +48,11 @@ fn a_shutdown_delivers_the_batch_that_is_being_collected_although_its_wait_outla
 fn a_batch_does_not_wait_if_another_message_of_its_size_would_not_fit() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
-    install(&stage, &receiver, "batch = { count = 100, bytes = \"1KiB\", wait = \"10s\" }\nlimits.concurrency = 1");
+    install(
+        &stage,
+        &receiver,
+        "batch = { count = 100, bytes = \"1KiB\", wait = \"10s\" }\nlimits.concurrency = 1",
+    );
     // Waiting for each batch would take a quarter of an hour.
     stage.publish_lines("rows", &vec![json!({ "text": "x".repeat(300) }).to_string(); 300]);
     let _relay = stage.relay();

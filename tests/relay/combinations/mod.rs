@@ -2,8 +2,8 @@
 //! run against real relays with slow and failing targets. Afterwards everything must have ended,
 //! and each numbered guarantee must hold.
 //!
-//! `OUTBOXD_COMBINATIONS_MINUTES` runs further seeds for that long, from `OUTBOXD_COMBINATIONS_SEED` on. Those also kill and
-//! freeze relays.
+//! `OUTBOXD_COMBINATIONS_MINUTES` runs further seeds for that long, from
+//! `OUTBOXD_COMBINATIONS_SEED` on. Those also kill and freeze relays.
 
 mod check;
 mod scenario;
@@ -21,8 +21,14 @@ fn run_scenario(stage: Stage, seed: u64, scenario: &Scenario) {
     println!("seed {seed}: {:?}", scenario.setup);
     let mut world = World::start(stage, &scenario.setup);
     scenario.steps.iter().for_each(|step| world.perform(step));
-    let findings = world.finish().err().into_iter().chain(check::findings(&world)).collect::<Vec<_>>();
-    assert!(findings.is_empty(), "seed {seed}: {findings:#?}\n{:?}\n{}", scenario.setup, world.describe());
+    let findings =
+        world.finish().err().into_iter().chain(check::findings(&world)).collect::<Vec<_>>();
+    assert!(
+        findings.is_empty(),
+        "seed {seed}: {findings:#?}\n{:?}\n{}",
+        scenario.setup,
+        world.describe()
+    );
 }
 
 fn run(stage: fn() -> Stage, quick_seeds: [u64; 2]) {

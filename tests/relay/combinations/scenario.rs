@@ -129,7 +129,8 @@ impl Scenario {
         Scenario { setup, steps }
     }
 
-    /// Ordered recipients of different types, one of them with `at_most_once`. Three relays are killed and restarted.
+    /// Ordered recipients of different types, one of them with `at_most_once`. Three relays are
+    /// killed and restarted.
     pub fn of_event_types(seed: u64) -> Scenario {
         let rng = &mut Rng::with_seed(seed);
         let ordered = |name, handler, types, at_most_once| Plugin {
@@ -144,11 +145,19 @@ impl Scenario {
             ordered("crm", Handler::Endpoints, None, false),
             ordered("lake", Handler::Webhook, Some(SOME_TYPES), true),
         ];
-        let setup = Setup { plugins, broken_manifest: None, relays: 3, has_types: true, ..Setup::draw(rng, false) };
+        let setup = Setup {
+            plugins,
+            broken_manifest: None,
+            relays: 3,
+            has_types: true,
+            ..Setup::draw(rng, false)
+        };
         let mut steps = Vec::new();
         for fault in [Step::KillRelay, Step::RestartRelay, Step::KillRelay] {
             steps.extend((0..8).map(|_| Step::draw(rng, &setup)));
-            steps.extend((0..8).map(|_| Step::Publish { key: pick(rng, &["k3", "k4"]), expires: false }));
+            steps.extend(
+                (0..8).map(|_| Step::Publish { key: pick(rng, &["k3", "k4"]), expires: false }),
+            );
             steps.push(fault);
         }
         Scenario { setup: Setup { is_disturbed: true, ..setup }, steps }
@@ -168,7 +177,11 @@ impl Setup {
             &[Handler::Webhook, Handler::Batches],
         ];
         let plugin = |(name, handlers): (&'static str, &[Handler])| {
-            let handler = if !subscribes && rng.u8(..4) == 0 { Handler::Batches } else { pick(rng, handlers) };
+            let handler = if !subscribes && rng.u8(..4) == 0 {
+                Handler::Batches
+            } else {
+                pick(rng, handlers)
+            };
             Plugin {
                 name,
                 subscribes,
@@ -178,8 +191,17 @@ impl Setup {
                 at_most_once: false,
             }
         };
-        let plugins = ["crm", "lake"].into_iter().zip(handlers).take(1 + usize::from(subscribes)).map(plugin).collect();
-        let broken = [None, Some("subscribe = ["), Some("component = \"builtin:print\"\nsubscribe = [\"shop/*\"]")];
+        let plugins = ["crm", "lake"]
+            .into_iter()
+            .zip(handlers)
+            .take(1 + usize::from(subscribes))
+            .map(plugin)
+            .collect();
+        let broken = [
+            None,
+            Some("subscribe = ["),
+            Some("component = \"builtin:print\"\nsubscribe = [\"shop/*\"]"),
+        ];
         let broken_manifest = pick(rng, &broken).filter(|_| subscribes);
         let relays = rng.usize(1..=2);
         let deletes_delivered = rng.u8(..4) == 0;
@@ -200,7 +222,8 @@ impl Setup {
         self.has_types = rng.bool();
         self.relays += usize::from(self.is_disturbed);
         for plugin in &mut self.plugins {
-            plugin.types = (self.has_types && plugin.subscribes && rng.bool()).then_some(SOME_TYPES);
+            plugin.types =
+                (self.has_types && plugin.subscribes && rng.bool()).then_some(SOME_TYPES);
             plugin.at_most_once = plugin.handler != Handler::Batches && rng.u8(..3) == 0;
         }
         self
@@ -208,29 +231,38 @@ impl Setup {
 
     /// Returns whether a recipient has asked for the type of an event.
     pub fn wants(&self, plugin: &Plugin, recipient: &str, event: usize) -> bool {
-        let matches =
-            |patterns: &[&str]| patterns.iter().any(|one| type_of(event).starts_with(one.trim_end_matches('*')));
+        let matches = |patterns: &[&str]| {
+            patterns.iter().any(|one| type_of(event).starts_with(one.trim_end_matches('*')))
+        };
         let filters_endpoints = self.has_types && plugin.handler == Handler::Endpoints;
-        plugin.types.is_none_or(matches) && (!filters_endpoints || matches(types_of_endpoint(recipient)))
+        plugin.types.is_none_or(matches)
+            && (!filters_endpoints || matches(types_of_endpoint(recipient)))
     }
 
     pub fn recipients(&self) -> impl Iterator<Item = (&Plugin, String)> {
-        self.plugins.iter().flat_map(|plugin| plugin.recipients().into_iter().map(move |recipient| (plugin, recipient)))
+        self.plugins.iter().flat_map(|plugin| {
+            plugin.recipients().into_iter().map(move |recipient| (plugin, recipient))
+        })
     }
 }
 
 impl Step {
     fn draw(rng: &mut Rng, setup: &Setup) -> Step {
-        let recipient = pick(rng, &Vec::from_iter(setup.recipients().map(|(_, recipient)| recipient)));
+        let recipient =
+            pick(rng, &Vec::from_iter(setup.recipients().map(|(_, recipient)| recipient)));
         let plugin = rng.usize(..setup.plugins.len());
         // A dead letter would block all of an endpoint's events, as the manifest asks.
-        let takes_poison =
-            !setup.plugins.iter().any(|one| one.handler == Handler::Endpoints && one.order == Order::Block);
+        let takes_poison = !setup
+            .plugins
+            .iter()
+            .any(|one| one.handler == Handler::Endpoints && one.order == Order::Block);
         match rng.u8(..100) {
             0..20 => Step::Publish { key: pick(rng, &["k1", "k2"]), expires: rng.u8(..6) == 0 },
             20..40 => {
-                let (delay_ms, max_wait_ms) =
-                    pick(rng, &[(0, None), (0, None), (100, None), (100, Some(0)), (100, Some(150))]);
+                let (delay_ms, max_wait_ms) = pick(
+                    rng,
+                    &[(0, None), (0, None), (100, None), (100, Some(0)), (100, Some(150))],
+                );
                 Step::Replace { key: pick(rng, &["r1", "r2"]), delay_ms, max_wait_ms }
             }
             40..46 => Step::Cancel { key: pick(rng, &["k1", "k2", "r1"]) },
@@ -241,9 +273,13 @@ impl Step {
             56..59 => Step::Replay { recipient, missed: rng.bool() },
             59..63 => Step::TogglePause { plugin },
             63 => Step::Purge,
-            64..66 => Step::Reload { plugin, canary: rng.bool() && !setup.plugins[plugin].at_most_once },
+            64..66 => {
+                Step::Reload { plugin, canary: rng.bool() && !setup.plugins[plugin].at_most_once }
+            }
             66..76 => Step::SetTarget { recipient, fails: rng.bool(), lags: rng.bool() },
-            76..78 if setup.is_disturbed => pick(rng, &[Step::KillRelay, Step::RestartRelay, Step::FreezeRelay]),
+            76..78 if setup.is_disturbed => {
+                pick(rng, &[Step::KillRelay, Step::RestartRelay, Step::FreezeRelay])
+            }
             _ => Step::Wait { ms: pick(rng, &[20, 60, 250]) },
         }
     }

@@ -8,7 +8,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use outboxd_client::{NewMessage, Outbox, OutboxDatabase, PublishError, ReplaceKey};
-use outboxd_store::{MessageDetail, MessageFilter, NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret};
+use outboxd_store::{
+    MessageDetail, MessageFilter, NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret,
+};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 use outboxd_test_support::{sql, wait_for};
@@ -74,7 +76,8 @@ struct Targets {
 pub struct World {
     pub setup: Setup,
     pub events: Vec<Event>,
-    /// When an operator started to send finished messages again, and whether delivered ones were among them.
+    /// When an operator started to send finished messages again, and whether delivered ones were
+    /// among them.
     pub resends: Vec<(Instant, bool)>,
     /// When each redrive ran.
     pub redrives: Vec<Range<Instant>>,
@@ -103,10 +106,22 @@ enum Write<'a> {
 
 impl World {
     pub fn start(stage: Stage, setup: &Setup) -> World {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let options = StoreOptions { url: stage.database.clone(), notify: Notify::PollOnly, ..StoreOptions::default() };
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
+        let options = StoreOptions {
+            url: stage.database.clone(),
+            notify: Notify::PollOnly,
+            ..StoreOptions::default()
+        };
         let store = runtime.block_on(Store::connect(&options)).unwrap();
-        stage.configure(if setup.deletes_delivered { "[retention]\ndelivered = \"0s\"" } else { "" });
+        stage.configure(if setup.deletes_delivered {
+            "[retention]\ndelivered = \"0s\""
+        } else {
+            ""
+        });
         if setup.is_disturbed {
             stage.lease(&format!("{}s", LEASE.as_secs()));
         }
@@ -138,10 +153,16 @@ impl World {
                 plugin.recipients().into_iter().for_each(|recipient| world.add_endpoint(recipient));
             }
         }
-        world.write("receipts.toml", &format!("component = \"builtin:webhook\"\n{}", world.sends_to("receipts")));
+        world.write(
+            "receipts.toml",
+            &format!("component = \"builtin:webhook\"\n{}", world.sends_to("receipts")),
+        );
         world.write(
             "ticks.toml",
-            &format!("component = \"builtin:webhook\"\nschedule.cron = \"* * * * * *\"\n{}", world.sends_to("ticks")),
+            &format!(
+                "component = \"builtin:webhook\"\nschedule.cron = \"* * * * * *\"\n{}",
+                world.sends_to("ticks")
+            ),
         );
         setup.broken_manifest.into_iter().for_each(|text| world.write("shop.toml", text));
         world.relays = (0..setup.relays).map(|_| world.stage.relay()).collect();
@@ -166,11 +187,17 @@ impl World {
         let sends = self.sends_to(plugin.name);
         let (source, handler) = match plugin.handler {
             Handler::Webhook => (None, format!("{webhook}{sends}")),
-            Handler::Batches => (Some(BATCHES), format!("{sends}batch = {{ count = 3, wait = \"250ms\" }}\n")),
-            Handler::FollowUps => (Some(FOLLOW_UPS), format!("{sends}grants.publish = [\"receipts\"]\n")),
+            Handler::Batches => {
+                (Some(BATCHES), format!("{sends}batch = {{ count = 3, wait = \"250ms\" }}\n"))
+            }
+            Handler::FollowUps => {
+                (Some(FOLLOW_UPS), format!("{sends}grants.publish = [\"receipts\"]\n"))
+            }
             Handler::Endpoints => (
                 None,
-                format!("{webhook}endpoints.tenant = \"{{header.tenant}}\"\ngrants.hosts = [\"http://127.0.0.1:*\"]\n"),
+                format!(
+                    "{webhook}endpoints.tenant = \"{{header.tenant}}\"\ngrants.hosts = [\"http://127.0.0.1:*\"]\n"
+                ),
             ),
         };
         let order = match plugin.order {
@@ -200,15 +227,26 @@ impl World {
 
     fn add_endpoint(&mut self, recipient: String) {
         let url = self.receiver.url(&format!("/{recipient}"));
-        let patterns = if self.setup.has_types { types_of_endpoint(&recipient) } else { &[self.setup.pattern] };
+        let patterns = if self.setup.has_types {
+            types_of_endpoint(&recipient)
+        } else {
+            &[self.setup.pattern]
+        };
         let topics = patterns.iter().map(|pattern| pattern.to_string()).collect();
-        let new =
-            NewEndpoint { tenant: "acme".into(), url, topics, headers: BTreeMap::new(), secret: new_endpoint_secret() };
-        self.endpoints.insert(recipient, self.runtime.block_on(self.store.admin.add_endpoint(&new)).unwrap());
+        let new = NewEndpoint {
+            tenant: "acme".into(),
+            url,
+            topics,
+            headers: BTreeMap::new(),
+            secret: new_endpoint_secret(),
+        };
+        self.endpoints
+            .insert(recipient, self.runtime.block_on(self.store.admin.add_endpoint(&new)).unwrap());
     }
 
     pub fn perform(&mut self, step: &Step) {
-        self.journal.push((Instant::now(), format!("{step:?}, with {} events before", self.events.len())));
+        self.journal
+            .push((Instant::now(), format!("{step:?}, with {} events before", self.events.len())));
         let topic = self.setup.topic;
         match step {
             Step::Publish { key, expires } => {
@@ -224,27 +262,39 @@ impl World {
                 self.publish(Write::RollBack(message));
             }
             Step::Poison => {
-                let message = self.next_event(&format!("p{}", self.events.len()), |event| event.is_poison = true);
+                let message = self
+                    .next_event(&format!("p{}", self.events.len()), |event| event.is_poison = true);
                 self.publish(Write::Publish(message));
             }
             Step::Replace { key, delay_ms, max_wait_ms } => {
                 let earlier = self.events.len();
-                let message = self.next_event(key, |event| event.has_max_wait = max_wait_ms.is_some());
+                let message =
+                    self.next_event(key, |event| event.has_max_wait = max_wait_ms.is_some());
                 let replace_key = max_wait_ms
                     .map(Duration::from_millis)
                     .into_iter()
                     .fold(ReplaceKey::new(*key), ReplaceKey::max_wait);
-                self.publish(Write::Replace(replace_key, message.delay(Duration::from_millis(*delay_ms))));
-                let in_flight =
-                    sql::number(&self.stage.database, "select count(*) from outbox where state = 'processing'");
-                self.record_cancellation(true, in_flight > 0, |number, event| number < earlier && event.key == *key);
+                self.publish(Write::Replace(
+                    replace_key,
+                    message.delay(Duration::from_millis(*delay_ms)),
+                ));
+                let in_flight = sql::number(
+                    &self.stage.database,
+                    "select count(*) from outbox where state = 'processing'",
+                );
+                self.record_cancellation(true, in_flight > 0, |number, event| {
+                    number < earlier && event.key == *key
+                });
             }
             Step::Cancel { key } => {
                 let (_, in_flight) = self.transact(&Write::Cancel(topic, key));
                 self.record_cancellation(false, in_flight > 0, |_, event| event.key == *key);
             }
             Step::CancelId { back } => {
-                let Some(id) = self.events.iter().rev().nth(*back).and_then(|event| event.id) else { return };
+                let Some(id) = self.events.iter().rev().nth(*back).and_then(|event| event.id)
+                else {
+                    return;
+                };
                 let (_, in_flight) = self.transact(&Write::CancelId(id));
                 self.record_cancellation(false, in_flight > 0, |_, event| event.id == Some(id));
             }
@@ -256,7 +306,9 @@ impl World {
             Step::Replay { recipient, missed } => self.replay(recipient, *missed),
             Step::TogglePause { plugin } => {
                 let paused = match &self.setup.plugins[*plugin] {
-                    Plugin { handler: Handler::Endpoints, name, .. } if self.events.len().is_multiple_of(2) => {
+                    Plugin { handler: Handler::Endpoints, name, .. }
+                        if self.events.len().is_multiple_of(2) =>
+                    {
                         format!("{name}/@endpoints")
                     }
                     Plugin { subscribes: true, name, .. } => format!("{name}/{topic}"),
@@ -270,7 +322,9 @@ impl World {
                 self.stage.outboxd(&["purge", "--older-than", "0s"]).ok();
                 self.has_purged = true;
             }
-            Step::Reload { plugin, canary } => self.install(&self.setup.plugins[*plugin].clone(), *canary),
+            Step::Reload { plugin, canary } => {
+                self.install(&self.setup.plugins[*plugin].clone(), *canary)
+            }
             Step::SetTarget { recipient, fails, lags } => {
                 let Targets { failing, lagging, .. } = &mut *self.targets.lock().unwrap();
                 for (set, is_member) in [(failing, fails), (lagging, lags)] {
@@ -309,7 +363,10 @@ impl World {
         let payload = json!({ "event": self.events.len(), "poison": event.is_poison });
         let event_type = type_of(self.events.len());
         self.events.push(event);
-        NewMessage::new(self.setup.topic, &payload).key(key).header("tenant", "acme").header("type", event_type)
+        NewMessage::new(self.setup.topic, &payload)
+            .key(key)
+            .header("tenant", "acme")
+            .header("type", event_type)
     }
 
     fn publish(&mut self, write: Write) {
@@ -323,8 +380,14 @@ impl World {
         had_call_in_flight: bool,
         covers: impl Fn(usize, &Event) -> bool,
     ) {
-        for (_, event) in self.events.iter_mut().enumerate().filter(|(number, event)| covers(*number, event)) {
-            event.cancellations.push(Cancellation { at: Instant::now(), is_replace, had_call_in_flight });
+        for (_, event) in
+            self.events.iter_mut().enumerate().filter(|(number, event)| covers(*number, event))
+        {
+            event.cancellations.push(Cancellation {
+                at: Instant::now(),
+                is_replace,
+                had_call_in_flight,
+            });
         }
     }
 
@@ -363,24 +426,33 @@ impl World {
         self.stage.outboxd(&[args, &["--rate", "1000/s"]].concat()).ok();
     }
 
-    /// Repairs the targets, resumes and redrives, and waits until only the copies for the broken plugin are left.
+    /// Repairs the targets, resumes and redrives, and waits until only the copies for the broken
+    /// plugin are left.
     pub fn finish(&mut self) -> Result<(), String> {
         self.journal.push((Instant::now(), "finish".into()));
         let mut targets = self.targets.lock().unwrap();
         (targets.failing, targets.lagging) = Default::default();
         drop(targets);
-        std::mem::take(&mut self.paused).iter().for_each(|topic| drop(self.stage.outboxd(&["resume", topic]).ok()));
+        std::mem::take(&mut self.paused)
+            .iter()
+            .for_each(|topic| drop(self.stage.outboxd(&["resume", topic]).ok()));
         let has_ended = wait_for(PATIENCE, || {
-            // Only a redrive by ID includes those whose expiry has passed since. It fails if one is cancelled meanwhile.
+            // Only a redrive by ID includes those whose expiry has passed since. It fails if one is
+            // cancelled meanwhile.
             let failed = self.rows().into_iter().filter(|row| {
-                let is_poison = row.payload.as_ref().is_some_and(|payload| payload.contains("\"poison\":true"));
-                row.summary.state == "dead" && !is_poison && row.summary.reason.as_deref() != Some("expired")
+                let is_poison =
+                    row.payload.as_ref().is_some_and(|payload| payload.contains("\"poison\":true"));
+                row.summary.state == "dead"
+                    && !is_poison
+                    && row.summary.reason.as_deref() != Some("expired")
             });
             let failed = Vec::from_iter(failed.map(|row| row.summary.id));
             if !failed.is_empty() {
                 let started = Instant::now();
                 self.resends.push((started, false));
-                self.stage.outboxd(&Vec::from_iter(["redrive"].into_iter().chain(failed.iter().map(String::as_str))));
+                self.stage.outboxd(&Vec::from_iter(
+                    ["redrive"].into_iter().chain(failed.iter().map(String::as_str)),
+                ));
                 self.redrives.push(started..Instant::now());
             }
             let waiting = format!(
@@ -391,11 +463,16 @@ impl World {
             // Copies for the broken plugin never get the attempt that a maximum wait grants them,
             // so their `spared` records stay.
             let key = if self.stage.database.starts_with("mysql") { "`key`" } else { "key" };
-            let records =
-                format!("select count(*) from outbox_control where topic <> '' and {key} not like '% spared'");
+            let records = format!(
+                "select count(*) from outbox_control where topic <> '' and {key} not like '% spared'"
+            );
             [records, waiting].iter().all(|count| sql::number(&self.stage.database, count) == 0)
         });
-        if has_ended { Ok(()) } else { Err("guarantee 5: messages or cancellations are left".into()) }
+        if has_ended {
+            Ok(())
+        } else {
+            Err("guarantee 5: messages or cancellations are left".into())
+        }
     }
 
     fn is_for_broken_plugin(&self, row: &MessageDetail) -> bool {
@@ -405,8 +482,16 @@ impl World {
     pub fn rows(&self) -> Vec<MessageDetail> {
         self.runtime.block_on(async {
             let mut rows = Vec::new();
-            for listed in self.store.admin.list(&MessageFilter::default(), None, 2000).await.unwrap() {
-                rows.extend(self.store.admin.show(outboxd_core::MessageId(listed.id.parse().unwrap())).await.unwrap());
+            for listed in
+                self.store.admin.list(&MessageFilter::default(), None, 2000).await.unwrap()
+            {
+                rows.extend(
+                    self.store
+                        .admin
+                        .show(outboxd_core::MessageId(listed.id.parse().unwrap()))
+                        .await
+                        .unwrap(),
+                );
             }
             rows
         })
@@ -416,43 +501,67 @@ impl World {
         self.targets.lock().unwrap().arrivals.clone()
     }
 
-    /// The operations and requests in their order, the rows that are not delivered, and the end of the relays' logs.
+    /// The operations and requests in their order, the rows that are not delivered, and the end of
+    /// the relays' logs.
     pub fn describe(&self) -> String {
         let arrivals = self.arrivals().into_iter().filter_map(|one| {
             Some((
                 one.at,
-                format!("    {} got {}: {}", one.recipient, one.event?, if one.is_accepted { 200 } else { 500 }),
+                format!(
+                    "    {} got {}: {}",
+                    one.recipient,
+                    one.event?,
+                    if one.is_accepted { 200 } else { 500 }
+                ),
             ))
         });
         let mut lines: Vec<_> = self.journal.iter().cloned().chain(arrivals).collect();
         lines.sort();
-        let timeline = lines.iter().map(|(at, line)| format!("{:>6} ms {line}", (*at - lines[0].0).as_millis()));
-        let rows =
-            self.rows().into_iter().filter(|row| row.summary.state != "delivered" && !self.is_for_broken_plugin(row));
+        let timeline = lines
+            .iter()
+            .map(|(at, line)| format!("{:>6} ms {line}", (*at - lines[0].0).as_millis()));
+        let rows = self
+            .rows()
+            .into_iter()
+            .filter(|row| row.summary.state != "delivered" && !self.is_for_broken_plugin(row));
         let rows = rows.map(|row| format!("{:?} {:?}", row.payload, row.summary));
-        let logs =
-            self.relays.iter().flat_map(|relay| Vec::from_iter(relay.log().lines().rev().take(8).map(str::to_owned)));
+        let logs = self
+            .relays
+            .iter()
+            .flat_map(|relay| Vec::from_iter(relay.log().lines().rev().take(8).map(str::to_owned)));
         timeline.chain(rows).chain(logs).collect::<Vec<_>>().join("\n")
     }
 }
 
 /// Returns the ID of a committed message, and the number of messages in flight that a cancel found.
-async fn transact<DB: OutboxDatabase>(url: &str, write: &Write<'_>) -> Result<(Option<Uuid>, u64), PublishError> {
+async fn transact<DB: OutboxDatabase>(
+    url: &str,
+    write: &Write<'_>,
+) -> Result<(Option<Uuid>, u64), PublishError> {
     let mut connection = DB::Connection::connect(url).await?;
     let outbox = Outbox::default();
     let mut open = connection.begin().await?;
     let result = match write {
-        Write::Publish(message) => (Some(outboxd_client::publish(&mut open, &outbox, message.clone()).await?.id), 0),
+        Write::Publish(message) => {
+            (Some(outboxd_client::publish(&mut open, &outbox, message.clone()).await?.id), 0)
+        }
         Write::RollBack(message) => {
             outboxd_client::publish(&mut open, &outbox, message.clone()).await?;
             open.rollback().await?;
             return Ok((None, 0));
         }
-        Write::Replace(key, message) => {
-            (Some(outboxd_client::replace(&mut open, &outbox, key.clone(), message.clone()).await?.id), 0)
+        Write::Replace(key, message) => (
+            Some(
+                outboxd_client::replace(&mut open, &outbox, key.clone(), message.clone()).await?.id,
+            ),
+            0,
+        ),
+        Write::Cancel(topic, key) => {
+            (None, outboxd_client::cancel(&mut open, &outbox, topic, key).await?.in_flight)
         }
-        Write::Cancel(topic, key) => (None, outboxd_client::cancel(&mut open, &outbox, topic, key).await?.in_flight),
-        Write::CancelId(id) => (None, outboxd_client::cancel_id(&mut open, &outbox, *id).await?.in_flight),
+        Write::CancelId(id) => {
+            (None, outboxd_client::cancel_id(&mut open, &outbox, *id).await?.in_flight)
+        }
     };
     open.commit().await?;
     // MySQL may hang up before TLS has been shut down.
@@ -465,8 +574,8 @@ fn respond(receiver: &Receiver, targets: Arc<Mutex<Targets>>) {
         let recipient = request.path.trim_start_matches('/');
         let mut targets = targets.lock().unwrap();
         let payloads = request.json().as_array().cloned().unwrap_or_else(|| vec![request.json()]);
-        let is_accepted =
-            !targets.failing.contains(recipient) && payloads.iter().all(|payload| payload["poison"] != true);
+        let is_accepted = !targets.failing.contains(recipient)
+            && payloads.iter().all(|payload| payload["poison"] != true);
         for payload in payloads {
             let id = payload["id"].as_str().unwrap_or_else(|| request.id()).to_owned();
             let event = payload["event"].as_u64().map(|number| number as usize);

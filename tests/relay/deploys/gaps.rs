@@ -17,12 +17,17 @@ crate::on_every_database! {
 }
 
 fn subscribe(stage: &Stage, name: &str, url: &str) {
-    let manifest = webhook("component = 'builtin:webhook'\nsubscribe = ['orders']\nordered = true", url);
+    let manifest =
+        webhook("component = 'builtin:webhook'\nsubscribe = ['orders']\nordered = true", url);
     write(&stage.plugins().join(format!("{name}.toml")), manifest);
 }
 
 fn publish(stage: &Stage, key: &str, numbers: RangeInclusive<u64>) {
-    stage.publish_lines_of_key("orders", key, &Vec::from_iter(numbers.map(|number| number.to_string())));
+    stage.publish_lines_of_key(
+        "orders",
+        key,
+        &Vec::from_iter(numbers.map(|number| number.to_string())),
+    );
 }
 
 /// Starts relays with the subscribers `crm` and `lake`.
@@ -43,7 +48,9 @@ fn wait_for_all_logs(relays: &[RelayProcess], text: &str) {
 fn a_renamed_subscriber_gets_each_event_once_and_in_order_and_a_dead_letter_blocks_only_its_key() {
     let stage = Stage::any();
     let receiver = Receiver::start();
-    receiver.answer(|request| Answer::status(if request.path == "/crm" && request.json() == 101 { 410 } else { 200 }));
+    receiver.answer(|request| {
+        Answer::status(if request.path == "/crm" && request.json() == 101 { 410 } else { 200 })
+    });
     let relays: [_; 3] = start(&stage, &receiver);
     fs::remove_file(stage.plugins().join("crm.toml")).unwrap();
     wait_for_all_logs(&relays, "plugin crm was removed");
@@ -63,7 +70,8 @@ fn a_renamed_subscriber_gets_each_event_once_and_in_order_and_a_dead_letter_bloc
     receiver.answer(|_| Answer::status(200));
     stage.outboxd(&["redrive", "--topic", "crm/orders"]).ok();
     wait_for_rows(&stage, "state <> 'delivered'", 0);
-    let (healthy, blocked): (Vec<_>, Vec<_>) = numbers(&receiver, "/crm").into_iter().partition(|number| *number < 100);
+    let (healthy, blocked): (Vec<_>, Vec<_>) =
+        numbers(&receiver, "/crm").into_iter().partition(|number| *number < 100);
     assert_eq!(healthy, Vec::from_iter(1..=25));
     assert_eq!(blocked, [101, 101, 102, 103]);
 }
@@ -77,7 +85,11 @@ fn a_rename_that_is_rolled_back_keeps_the_order() {
     for (number, from, to) in [(1, "crm", "sales"), (2, "sales", "crm")] {
         publish(&stage, "k", number..=number);
         wait_for_rows(&stage, &format!("topic = '{from}/orders'"), 1);
-        fs::rename(stage.plugins().join(format!("{from}.toml")), stage.plugins().join(format!("{to}.toml"))).unwrap();
+        fs::rename(
+            stage.plugins().join(format!("{from}.toml")),
+            stage.plugins().join(format!("{to}.toml")),
+        )
+        .unwrap();
         relay.wait_for_log(&format!("renamed to {to}"));
     }
     publish(&stage, "k", 3..=3);
@@ -119,7 +131,9 @@ fn copies_made_while_a_subscriber_was_missing_are_discarded_and_can_be_redriven(
     assert_eq!(numbers(&receiver, "/crm"), [1, 2, 3, 4, 5, 6]);
 }
 
-fn a_relay_that_starts_during_a_deploy_copies_for_the_missing_subscriber_until_it_is_disabled(stage: Stage) {
+fn a_relay_that_starts_during_a_deploy_copies_for_the_missing_subscriber_until_it_is_disabled(
+    stage: Stage,
+) {
     let receiver = Receiver::start();
     use_defaults(&stage, "");
     subscribe(&stage, "crm", &receiver.url("/crm"));
@@ -149,7 +163,8 @@ fn relays_with_different_folders_copy_for_each_other_in_order_and_discard_nothin
     let receiver = Receiver::start();
     use_defaults(&stage, "");
     subscribe(&stage, "crm", &receiver.url("/crm"));
-    let unordered = webhook("component = 'builtin:webhook'\nsubscribe = ['orders']", &receiver.url("/lake"));
+    let unordered =
+        webhook("component = 'builtin:webhook'\nsubscribe = ['orders']", &receiver.url("/lake"));
     write(&stage.path().join("elsewhere/lake.toml"), unordered);
     stage.outboxd(&["pause", "crm/orders"]).ok();
     stage.outboxd(&["run", "--once"]).ok();
@@ -175,8 +190,10 @@ fn after_ten_minutes_the_copies_are_discarded_unless_another_relay_delivers_them
     let receiver = Receiver::start();
     subscribe(&stage, "mail", &receiver.url("/mail"));
     let [relay] = start(&stage, &receiver);
-    let slow =
-        webhook("component = 'builtin:webhook'\ntopics = ['mail/orders']\nlimits.rate = '2/m'", &receiver.url("/mail"));
+    let slow = webhook(
+        "component = 'builtin:webhook'\ntopics = ['mail/orders']\nlimits.rate = '2/m'",
+        &receiver.url("/mail"),
+    );
     write(&stage.path().join("elsewhere/slow.toml"), slow);
     let _other = stage.relay_with(&["--plugins", "elsewhere"]);
     let removed_at = Instant::now();
@@ -188,7 +205,10 @@ fn after_ten_minutes_the_copies_are_discarded_unless_another_relay_delivers_them
     // An event after the ten minutes would get no copy.
     let mut published = 0;
     while removed_at.elapsed() < Duration::from_secs(585) {
-        execute(&stage.database, &format!("insert into outbox (topic, payload) values ('orders', '{published}')"));
+        execute(
+            &stage.database,
+            &format!("insert into outbox (topic, payload) values ('orders', '{published}')"),
+        );
         published += 1;
         std::thread::sleep(Duration::from_secs(5));
     }

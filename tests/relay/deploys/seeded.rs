@@ -60,16 +60,23 @@ fn run(seed: u64) {
     let stage = &Stage::any();
     // A killed relay's messages would wait for longer than the test does.
     use_defaults(stage, "relay.lease = '5s'");
-    let mut world =
-        World { stage, receiver: Receiver::start(), rng: Rng::with_seed(seed), relay: None, paths: BTreeMap::new() };
-    let mut deploys = [Deploy::Overwrite, Deploy::DeleteAndCopy, Deploy::WhileStopped, Deploy::KillWhileLoading];
+    let mut world = World {
+        stage,
+        receiver: Receiver::start(),
+        rng: Rng::with_seed(seed),
+        relay: None,
+        paths: BTreeMap::new(),
+    };
+    let mut deploys =
+        [Deploy::Overwrite, Deploy::DeleteAndCopy, Deploy::WhileStopped, Deploy::KillWhileLoading];
     world.rng.shuffle(&mut deploys);
 
     let published = thread::scope(|scope| {
         let (stop, stopped) = mpsc::channel();
         let producer = scope.spawn(move || produce(stage, &stopped));
         for (version, deploy) in [Deploy::WhileStopped].into_iter().chain(deploys).enumerate() {
-            let broken = world.rng.choice(PLUGINS).filter(|_| version < deploys.len() && world.rng.bool());
+            let broken =
+                world.rng.choice(PLUGINS).filter(|_| version < deploys.len() && world.rng.bool());
             world.deploy(deploy, version, broken.map(|(name, _)| name));
         }
         drop(stop);
@@ -86,7 +93,10 @@ fn run(seed: u64) {
         );
     }
     let ordered = numbers(&world.receiver, "/crm/");
-    assert!((0..KEYS).all(|key| ordered.iter().filter(|number| *number % KEYS == key).is_sorted()), "{ordered:?}");
+    assert!(
+        (0..KEYS).all(|key| ordered.iter().filter(|number| *number % KEYS == key).is_sorted()),
+        "{ordered:?}"
+    );
 }
 
 /// Returns how many numbers it has published.
@@ -95,8 +105,11 @@ fn produce(stage: &Stage, stop: &mpsc::Receiver<()>) -> u64 {
     let column = if stage.database.starts_with("mysql") { "`key`" } else { "key" };
     let mut number = 0;
     while stop.recv_timeout(Duration::from_millis(200)) == Err(RecvTimeoutError::Timeout) {
-        let rows = format!("('orders', '{}', '{number}'), ('bills', null, '{number}')", number % KEYS);
-        session.execute(&format!("insert into outbox (topic, {column}, payload) values {rows}")).unwrap();
+        let rows =
+            format!("('orders', '{}', '{number}'), ('bills', null, '{number}')", number % KEYS);
+        session
+            .execute(&format!("insert into outbox (topic, {column}, payload) values {rows}"))
+            .unwrap();
         number += 1;
     }
     number
@@ -106,7 +119,9 @@ impl World<'_> {
     fn deploy(&mut self, deploy: Deploy, version: usize, broken: Option<&str>) {
         println!("version {version}: {deploy:?}, broken: {broken:?}");
         match deploy {
-            Deploy::WhileStopped => assert!(self.relay.take().is_none_or(|relay| relay.terminate().0.success())),
+            Deploy::WhileStopped => {
+                assert!(self.relay.take().is_none_or(|relay| relay.terminate().0.success()))
+            }
             Deploy::DeleteAndCopy => self.empty_folder(),
             Deploy::Overwrite | Deploy::KillWhileLoading => {}
         }
@@ -115,7 +130,10 @@ impl World<'_> {
             let path = self.stage.plugins().join(&file);
             if self.rng.u8(..4) == 0 {
                 // A manifest fits into one write, so it is only ever seen empty or whole.
-                write(&path, &content[..if file.ends_with(".toml") { 0 } else { content.len() / 2 }]);
+                write(
+                    &path,
+                    &content[..if file.ends_with(".toml") { 0 } else { content.len() / 2 }],
+                );
                 self.pause();
             }
             write(&path, content);
@@ -129,12 +147,18 @@ impl World<'_> {
         let is_start = self.relay.is_none();
         let before_start = self.receiver.count();
         let cache = self.cache();
-        self.relay.get_or_insert_with(|| self.stage.relay_in(&[("OUTBOXD_CACHE", cache.to_str().unwrap())]));
+        self.relay.get_or_insert_with(|| {
+            self.stage.relay_in(&[("OUTBOXD_CACHE", cache.to_str().unwrap())])
+        });
 
         self.assert_runs_what_is_checked();
         for request in self.receiver.received().iter().skip(before_start).filter(|_| is_start) {
             let valid = self.paths.get(request.path.split('/').nth(1).unwrap());
-            assert!(valid.is_none_or(|path| *path == request.path), "a start has sent to {}", request.path);
+            assert!(
+                valid.is_none_or(|path| *path == request.path),
+                "a start has sent to {}",
+                request.path
+            );
         }
     }
 
@@ -142,8 +166,10 @@ impl World<'_> {
     fn release(&mut self, version: usize, broken: Option<&str>) -> Vec<(String, Vec<u8>)> {
         // Another mark makes another component, which takes seconds to compile.
         let mark = self.rng.u8(..3).to_string();
-        let mut files =
-            vec![("lake.wasm".into(), guests::marked(&fs::read(guests::plugin("webhook")).unwrap(), &mark))];
+        let mut files = vec![(
+            "lake.wasm".into(),
+            guests::marked(&fs::read(guests::plugin("webhook")).unwrap(), &mark),
+        )];
         self.paths.clear();
         for (name, keys) in PLUGINS {
             let path = format!("/{name}/{version}");
@@ -182,10 +208,14 @@ impl World<'_> {
 
     /// Removes one kind of file, or replaces it with garbage or a folder.
     fn damage_cache(&mut self) {
-        let kind = self.rng.choice([".cwasm", ".mac", ".good", "key", "nothing", "nothing"]).unwrap();
+        let kind =
+            self.rng.choice([".cwasm", ".mac", ".good", "key", "nothing", "nothing"]).unwrap();
         let damage = self.rng.u8(..3);
         println!("cache damage {damage} to {kind}");
-        for path in fs::read_dir(self.cache().join("compiled")).into_iter().flatten().map(|entry| entry.unwrap().path())
+        for path in fs::read_dir(self.cache().join("compiled"))
+            .into_iter()
+            .flatten()
+            .map(|entry| entry.unwrap().path())
         {
             if path.to_string_lossy().ends_with(kind) && fs::remove_file(&path).is_ok() {
                 match damage {
@@ -204,9 +234,13 @@ impl World<'_> {
                 .into_iter()
                 .flatten()
                 .filter(|plugin| plugin["state"] == "live" && plugin["error"].is_null());
-            BTreeMap::from_iter(live.map(|plugin| (plugin["name"].to_string(), plugin["digest"].to_string())))
+            BTreeMap::from_iter(
+                live.map(|plugin| (plugin["name"].to_string(), plugin["digest"].to_string())),
+            )
         };
-        let json = |args: &[&str]| serde_json::from_str::<Value>(&self.stage.outboxd(args).stdout).unwrap_or_default();
+        let json = |args: &[&str]| {
+            serde_json::from_str::<Value>(&self.stage.outboxd(args).stdout).unwrap_or_default()
+        };
         let checked = json(&["plugin", "check", "plugins", "--json"]);
         let expected = accepted(&checked["plugins"]);
         assert_eq!(expected.len(), self.paths.len(), "{checked:#}");
@@ -215,8 +249,13 @@ impl World<'_> {
         assert!(wait_for(2 * PATIENCE, || self.paths.values().all(delivers)), "{:?}", self.paths);
         let admin = self.relay.as_ref().unwrap().admin();
         let listed = || json(&["plugin", "list", "--admin", &admin, "--json"]);
-        let runs_all =
-            |running: BTreeMap<_, _>| expected.iter().all(|(name, digest)| running.get(name) == Some(digest));
-        assert!(wait_for(PATIENCE, || runs_all(accepted(&listed()))), "{:#} instead of {expected:?}", listed());
+        let runs_all = |running: BTreeMap<_, _>| {
+            expected.iter().all(|(name, digest)| running.get(name) == Some(digest))
+        };
+        assert!(
+            wait_for(PATIENCE, || runs_all(accepted(&listed()))),
+            "{:#} instead of {expected:?}",
+            listed()
+        );
     }
 }

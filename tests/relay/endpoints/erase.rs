@@ -32,9 +32,13 @@ fn each_filter_erases_its_messages_with_their_copies_even_if_the_originals_are_g
     shop.run_once();
     let kept = count(&shop.stage, "true");
 
-    for filter in
-        ["--key ann", "--topic users", "--header tenant=acme", "--tenant acme", "--topic users --key ann --tenant acme"]
-    {
+    for filter in [
+        "--key ann",
+        "--topic users",
+        "--header tenant=acme",
+        "--tenant acme",
+        "--topic users --key ann --tenant acme",
+    ] {
         let original = shop.publish("users", "acme", &["--key", "ann"]);
         shop.run_once();
         if filter != "--tenant acme" {
@@ -65,7 +69,18 @@ fn erasing_the_head_of_an_ordered_key_lets_the_key_continue(stage: Stage) {
     let publish = |key: &str, buyer: &str, verb: &str| {
         let header = format!("buyer={buyer}");
         let payload = format!(r#"{{"do": "{verb}", "ms": 3600000}}"#);
-        stage.outboxd(&["publish", "verbs", "--key", key, "--header", &header, "--payload", &payload]).ok()
+        stage
+            .outboxd(&[
+                "publish",
+                "verbs",
+                "--key",
+                key,
+                "--header",
+                &header,
+                "--payload",
+                &payload,
+            ])
+            .ok()
     };
     for (key, head) in [("blocked", "cancel"), ("waiting", "retry-after")] {
         publish(key, "ann", head);
@@ -78,17 +93,27 @@ fn erasing_the_head_of_an_ordered_key_lets_the_key_continue(stage: Stage) {
         purge(&stage, &format!("--header buyer=ann --yes{more}"));
         stage.outboxd(&["run", "--once"]).ok();
 
-        assert_eq!((count(&stage, "true"), count(&stage, "state = 'delivered'")), (left, delivered));
+        assert_eq!(
+            (count(&stage, "true"), count(&stage, "state = 'delivered'")),
+            (left, delivered)
+        );
     }
 }
 
 fn a_header_filter_finds_numbers_and_booleans_as_a_handler_reads_them(stage: Stage) {
     let headers = r#"{"tenant": 7, "is.test": true, "name": "Zoë"}"#;
-    execute(&stage.database, &format!("insert into outbox (topic, payload, headers) values ('a', '1', '{headers}')"));
+    execute(
+        &stage.database,
+        &format!("insert into outbox (topic, payload, headers) values ('a', '1', '{headers}')"),
+    );
 
-    for (header, is_found) in
-        [("tenant=7", true), ("is.test=true", true), ("name=Zoë", true), ("tenant=70", false), ("name=zoë", false)]
-    {
+    for (header, is_found) in [
+        ("tenant=7", true),
+        ("is.test=true", true),
+        ("name=Zoë", true),
+        ("tenant=70", false),
+        ("name=zoë", false),
+    ] {
         let listed = stage.outboxd(&["messages", "list", "--header", header, "--json"]).ok();
 
         assert_eq!(listed.contains("pending"), is_found, "{header}");
@@ -98,7 +123,8 @@ fn a_header_filter_finds_numbers_and_booleans_as_a_handler_reads_them(stage: Sta
 #[test]
 fn purge_finds_a_tenant_as_each_topics_manifest_says_and_fails_for_an_invalid_manifest() {
     let shop = Shop::open(Stage::sqlite(), "");
-    let other = "component = 'builtin:webhook'\ntopics = ['teams']\nendpoints.tenant = '{header.org}'";
+    let other =
+        "component = 'builtin:webhook'\ntopics = ['teams']\nendpoints.tenant = '{header.org}'";
     shop.write("other.toml", other);
     let kept = shop.publish("users", "9", &["--header", "org=7"]);
     for (topic, tenant, org) in [("teams", "9", "org=7"), ("unhandled", "7", "org=")] {
@@ -109,5 +135,7 @@ fn purge_finds_a_tenant_as_each_topics_manifest_says_and_fails_for_an_invalid_ma
 
     assert_eq!(shop.stage.show(&kept)["state"], "pending");
     shop.write("other.toml", &format!("{other}\ntypo = 1"));
-    assert!(shop.stage.outboxd(&["purge", "--tenant", "7", "--yes"]).fails(2).contains("other.toml"));
+    assert!(
+        shop.stage.outboxd(&["purge", "--tenant", "7", "--yes"]).fails(2).contains("other.toml")
+    );
 }

@@ -17,8 +17,10 @@ const DISABLED: &str = "outboxd.endpoint.disabled";
 
 fn notifications(shop: &Shop) -> Vec<Value> {
     let url = shop.receiver.url("/app");
-    let manifest =
-        format!("component = \"builtin:webhook\"\ntopics = [{DISABLED:?}]\n{}settings.url = {url:?}", super::LOOPBACK);
+    let manifest = format!(
+        "component = \"builtin:webhook\"\ntopics = [{DISABLED:?}]\n{}settings.url = {url:?}",
+        super::LOOPBACK
+    );
     shop.write("app.toml", &manifest);
     shop.run_once();
     shop.at("/app").iter().map(|request| request.json()["data"].clone()).collect()
@@ -38,15 +40,22 @@ fn a_410_disables_an_endpoint_once_and_what_it_missed_can_be_resent() {
     // Too early: they become dead letters again.
     shop.stage.outboxd(&["redrive", "--topic", COPIES]).ok();
 
-    assert_eq!(notifications(&shop), [json!({ "endpoint_id": acme.id, "tenant": "acme", "reason": "gone" })]);
-    assert_eq!((shop.at("/gone").len(), &shop.endpoint(&acme)["disabled_reason"]), (sent, &json!("gone")));
+    assert_eq!(
+        notifications(&shop),
+        [json!({ "endpoint_id": acme.id, "tenant": "acme", "reason": "gone" })]
+    );
+    assert_eq!(
+        (shop.at("/gone").len(), &shop.endpoint(&acme)["disabled_reason"]),
+        (sent, &json!("gone"))
+    );
 
     shop.move_to(&acme, "/back");
     shop.change(&acme, EndpointChange::Enable);
     shop.stage.outboxd(&["redrive", "--topic", COPIES, "--key", &acme.id]).ok();
     shop.run_once();
 
-    let mut resent: Vec<_> = shop.at("/back").iter().map(|request| request.id().to_owned()).collect();
+    let mut resent: Vec<_> =
+        shop.at("/back").iter().map(|request| request.id().to_owned()).collect();
     resent.sort();
     ids.sort();
     assert_eq!(resent, ids);
@@ -56,9 +65,11 @@ fn a_410_disables_an_endpoint_once_and_what_it_missed_can_be_resent() {
 #[ignore = "needs PostgreSQL"]
 fn failures_disable_an_endpoint_unless_a_success_interrupts_them() {
     let shop = Shop::open(Stage::postgres(), "endpoints.disable_after = \"1h\"");
-    shop.receiver
-        .answer(|request| Answer::status(if matches!(&*request.path, "/recovers" | "/app") { 200 } else { 404 }));
-    let [broken, recovers, recent] = ["/broken", "/recovers", "/recent"].map(|path| shop.add("acme", path, "*"));
+    shop.receiver.answer(|request| {
+        Answer::status(if matches!(&*request.path, "/recovers" | "/app") { 200 } else { 404 })
+    });
+    let [broken, recovers, recent] =
+        ["/broken", "/recovers", "/recent"].map(|path| shop.add("acme", path, "*"));
     let since = "update outbox_endpoints set failing_since = now() - interval '2 hours' where url not like '%/recent'";
     execute(&shop.stage.database, since);
     shop.publish("users", "acme", &[]);
@@ -67,14 +78,21 @@ fn failures_disable_an_endpoint_unless_a_success_interrupts_them() {
     shop.wait_for_copy_states(&["dead endpoint-disabled", "dead retry", "delivered"]);
     relay.terminate();
 
-    assert_eq!(notifications(&shop), [json!({ "endpoint_id": broken.id, "tenant": "acme", "reason": "failing" })]);
+    assert_eq!(
+        notifications(&shop),
+        [json!({ "endpoint_id": broken.id, "tenant": "acme", "reason": "failing" })]
+    );
     assert_eq!(shop.endpoint(&recovers)["failing_since_ms"], Value::Null);
-    assert!(shop.endpoint(&recent)["failing_since_ms"].is_i64() && shop.endpoint(&recent)["state"] == "enabled");
+    assert!(
+        shop.endpoint(&recent)["failing_since_ms"].is_i64()
+            && shop.endpoint(&recent)["state"] == "enabled"
+    );
 }
 
 #[test]
 fn an_endpoint_that_never_responds_is_disabled_too() {
-    let shop = Shop::open(Stage::sqlite(), "endpoints.disable_after = \"1ms\"\nsettings.timeout_ms = 100");
+    let shop =
+        Shop::open(Stage::sqlite(), "endpoints.disable_after = \"1ms\"\nsettings.timeout_ms = 100");
     // It keeps its port and never responds.
     let offline = Receiver::start();
     offline.answer(|_| Answer::status(200).after(Duration::from_secs(600)));
@@ -90,7 +108,10 @@ fn an_endpoint_that_never_responds_is_disabled_too() {
 #[test]
 fn an_ordered_endpoint_resumes_when_it_is_enabled_and_after_a_dead_letter() {
     for (on_dead, delivered) in [("on_dead = \"block\"", 0), ("", 1)] {
-        let shop = Shop::open(Stage::sqlite(), &format!("ordered = true\n{on_dead}\nretry.max_attempts = 1"));
+        let shop = Shop::open(
+            Stage::sqlite(),
+            &format!("ordered = true\n{on_dead}\nretry.max_attempts = 1"),
+        );
         let acme = shop.add("acme", "/acme", "*");
         shop.change(&acme, EndpointChange::Disable { reason: "manual".into() });
         shop.publish_many("acme", 3);
@@ -135,7 +156,10 @@ fn a_410_from_a_url_that_was_just_replaced_disables_nothing() {
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn failing_endpoints_hold_half_of_the_slots_and_each_endpoint_has_one_limit() {
-    let shop = Shop::open(Stage::postgres(), "limits = { concurrency = 8, per_key = 2, deadline = \"5m\" }");
+    let shop = Shop::open(
+        Stage::postgres(),
+        "limits = { concurrency = 8, per_key = 2, deadline = \"5m\" }",
+    );
     // Each failing endpoint first responds with a slow error, and then hangs.
     let failed = Mutex::new(HashSet::new());
     shop.receiver.answer(move |request| match &*request.path {
@@ -146,7 +170,12 @@ fn failing_endpoints_hold_half_of_the_slots_and_each_endpoint_has_one_limit() {
         _ => Answer::status(200).after(Duration::from_secs(600)),
     });
     for number in 0..6 {
-        shop.add_with("failing", &shop.receiver.url("/failing"), "*", &[("number", &number.to_string())]);
+        shop.add_with(
+            "failing",
+            &shop.receiver.url("/failing"),
+            "*",
+            &[("number", &number.to_string())],
+        );
     }
     shop.add("slow", "/slow", "*");
     shop.add("healthy", "/healthy", "*");

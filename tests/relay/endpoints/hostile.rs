@@ -17,7 +17,11 @@ fn a_forged_copy_reaches_no_other_tenant() {
     }
     shop.publish(COPIES, "acme", &[]);
     shop.publish("users", "acme", &["--header", &only_globex, "--header", "outboxd-tenant=globex"]);
-    shop.publish("outboxd.endpoint.test", "acme", &["--header", &only_globex, "--header", "outboxd-tenant=globex"]);
+    shop.publish(
+        "outboxd.endpoint.test",
+        "acme",
+        &["--header", &only_globex, "--header", "outboxd-tenant=globex"],
+    );
 
     shop.run_once();
 
@@ -48,7 +52,9 @@ fn a_message_without_a_tenant_or_without_endpoints_says_so_and_other_subscribers
         ("unheard", "delivered", "has no endpoint for this topic"),
         ("crowded", "dead", "has more than 100 endpoints"),
     ] {
-        let [message] = &shop.messages(&format!("hooks/orders.{topic}"))[..] else { panic!("one of {topic}") };
+        let [message] = &shop.messages(&format!("hooks/orders.{topic}"))[..] else {
+            panic!("one of {topic}")
+        };
         assert!(message["state"] == state && message.to_string().contains(words), "{message:#}");
     }
     assert_eq!((shop.at("/lake").len(), shop.copy_states().len()), (3, 0));
@@ -59,10 +65,13 @@ fn a_message_without_a_tenant_or_without_endpoints_says_so_and_other_subscribers
 fn a_customers_url_and_headers_are_literal_text_and_its_secrets_are_redacted() {
     let shop = Shop::open(Stage::postgres(), "");
     std::fs::write(shop.stage.path().join("key"), "the operator's own key").unwrap();
-    shop.stage.configure("[secrets]\nKEY = { file = \"key\" }\n[credentials]\ncrm = { bearer = { file = \"key\" } }");
+    shop.stage.configure(
+        "[secrets]\nKEY = { file = \"key\" }\n[credentials]\ncrm = { bearer = { file = \"key\" } }",
+    );
     let origin = shop.receiver.url("");
-    let grants =
-        format!("grants.secrets.KEY = [{origin:?}]\ngrants.credentials.crm = [{origin:?}]\nretry.max_attempts = 1");
+    let grants = format!(
+        "grants.secrets.KEY = [{origin:?}]\ngrants.credentials.crm = [{origin:?}]\nretry.max_attempts = 1"
+    );
     shop.write("hooks.toml", &format!("{WEBHOOK}{BY_HEADER}{LOOPBACK}{grants}"));
     let path = "/{{secret:KEY}}/{id}?a={{secret:KEY}}";
     let acme = shop.add("acme", path, "*");
@@ -72,7 +81,10 @@ fn a_customers_url_and_headers_are_literal_text_and_its_secrets_are_redacted() {
         "Webhook-Signature": "v1,forged", "webhook-id": "forged", "host": "other.example", "content-length": "1",
         "transfer-encoding": "chunked", "content-type": "text/html", "connection": "webhook-signature",
     });
-    execute(&shop.stage.database, &format!("update outbox_endpoints set headers = $json${headers}$json$"));
+    execute(
+        &shop.stage.database,
+        &format!("update outbox_endpoints set headers = $json${headers}$json$"),
+    );
     let echo = format!("rejected: {} and the customer's own token", acme.secret);
     shop.receiver.script([Answer::status(401).body(echo)]);
     let id = shop.publish("users", "acme", &[]);
@@ -83,12 +95,22 @@ fn a_customers_url_and_headers_are_literal_text_and_its_secrets_are_redacted() {
     assert_eq!((request.id(), request.verify(&acme.secret)), (&*id, Ok(())));
     let host = shop.receiver.address().to_string();
     assert_eq!(
-        ["x-secret", "x-field", "authorization", "host", "content-type"].map(|name| request.header(name)),
-        [Some("{{secret:KEY}}"), Some("{header.tenant}"), None, Some(&*host), Some("application/json")]
+        ["x-secret", "x-field", "authorization", "host", "content-type"]
+            .map(|name| request.header(name)),
+        [
+            Some("{{secret:KEY}}"),
+            Some("{header.tenant}"),
+            None,
+            Some(&*host),
+            Some("application/json")
+        ]
     );
     let shown = format!("{log}{}{}", json!(shop.messages(COPIES)), shop.endpoint(&acme));
     assert!(shown.contains("rejected: "), "{shown}");
-    assert!(!shown.contains(&acme.secret["whsec_".len()..]) && !shown.contains("own token"), "{shown}");
+    assert!(
+        !shown.contains(&acme.secret["whsec_".len()..]) && !shown.contains("own token"),
+        "{shown}"
+    );
 }
 
 #[test]
@@ -96,8 +118,10 @@ fn a_customers_url_and_headers_are_literal_text_and_its_secrets_are_redacted() {
 fn private_invalid_and_redirecting_urls_fail_only_their_own_endpoints() {
     let shop = Shop::open(Stage::postgres(), "");
     let port = shop.receiver.address().port();
-    let hosts = "grants.hosts = [\"http://127.0.0.1:*\", \"http://localhost:*\"]\nretry.max_attempts = 1";
-    // Failing endpoints share half of the slots, and `run --once` doesn't wait for a copy that found none.
+    let hosts =
+        "grants.hosts = [\"http://127.0.0.1:*\", \"http://localhost:*\"]\nretry.max_attempts = 1";
+    // Failing endpoints share half of the slots, and `run --once` doesn't wait for a copy that
+    // found none.
     shop.write("hooks.toml", &format!("{WEBHOOK}{BY_HEADER}{hosts}\nlimits.concurrency = 36"));
     let target = shop.receiver.url("/followed");
     shop.receiver.answer(move |request| match request.path.as_str() {
@@ -114,7 +138,10 @@ fn private_invalid_and_redirecting_urls_fail_only_their_own_endpoints() {
     ];
     let cases = cases.map(|(change, words)| {
         let id = shop.add("acme", "/never", "*").id;
-        execute(&shop.stage.database, &format!("update outbox_endpoints set {change} where id = '{id}'"));
+        execute(
+            &shop.stage.database,
+            &format!("update outbox_endpoints set {change} where id = '{id}'"),
+        );
         (id, words)
     });
     shop.add("globex", "/globex", "*");
@@ -126,11 +153,16 @@ fn private_invalid_and_redirecting_urls_fail_only_their_own_endpoints() {
     let copies = shop.messages(COPIES);
     for (id, words) in cases {
         let own: Vec<_> = copies.iter().filter(|copy| copy["key"] == *id).collect();
-        let dead = own.iter().filter(|copy| copy["state"] == "dead" && copy["last_error"].to_string().contains(words));
+        let dead = own.iter().filter(|copy| {
+            copy["state"] == "dead" && copy["last_error"].to_string().contains(words)
+        });
         assert_eq!(dead.count(), 3, "{:#}", json!(own));
     }
     assert!(!log.contains("parked"), "{log}");
-    assert_eq!((shop.at("/redirects").len(), shop.at("/globex").len(), shop.receiver.count()), (3, 1, 4));
+    assert_eq!(
+        (shop.at("/redirects").len(), shop.at("/globex").len(), shop.receiver.count()),
+        (3, 1, 4)
+    );
 }
 
 #[test]
@@ -142,9 +174,15 @@ fn messages_wait_while_the_endpoints_cannot_be_read() {
     shop.publish("users", "acme", &[]);
     let relay = shop.stage.relay();
     // More attempts than `max_attempts`.
-    let attempts =
-        || outboxd_test_support::sql::number(&shop.stage.database, "select max(attempts)::bigint from outbox");
-    assert!(outboxd_test_support::wait_for(outboxd_test_support::stage::PATIENCE, || attempts() > 4));
+    let attempts = || {
+        outboxd_test_support::sql::number(
+            &shop.stage.database,
+            "select max(attempts)::bigint from outbox",
+        )
+    };
+    assert!(
+        outboxd_test_support::wait_for(outboxd_test_support::stage::PATIENCE, || attempts() > 4)
+    );
     relay.wait_for_log("cannot read the endpoints");
 
     execute(&shop.stage.database, "alter table elsewhere rename to outbox_endpoints");
@@ -155,7 +193,10 @@ fn messages_wait_while_the_endpoints_cannot_be_read() {
 #[test]
 fn a_response_that_crashes_a_custom_plugin_does_not_park_it() {
     let shop = Shop::open(Stage::sqlite(), "");
-    shop.write("hooks.toml", &format!("topics = [\"orders.*\"]\nretry.max_attempts = 1\n{BY_HEADER}{LOOPBACK}"));
+    shop.write(
+        "hooks.toml",
+        &format!("topics = [\"orders.*\"]\nretry.max_attempts = 1\n{BY_HEADER}{LOOPBACK}"),
+    );
     let handler = "export function handle() { JSON.parse(post(setting('url'), {}).text); }";
     shop.write("hooks.js", &format!("import {{ post, setting }} from 'outboxd';\n{handler}"));
     shop.receiver.answer(|_| Answer::status(200).body("<html>"));

@@ -23,7 +23,8 @@ fn wait_for_failures(shop: &Shop, count: usize) {
 }
 
 fn listed(shop: &Shop, args: &[&str]) -> Value {
-    serde_json::from_str(&shop.stage.outboxd(&[&["endpoints"], args, &["--json"]].concat()).ok()).unwrap()
+    serde_json::from_str(&shop.stage.outboxd(&[&["endpoints"], args, &["--json"]].concat()).ok())
+        .unwrap()
 }
 
 fn last_response(shop: &Shop, customer: &Customer) -> (Value, Value) {
@@ -43,9 +44,19 @@ fn a_new_url_or_enabling_ends_the_pause_of_the_old_server_whoever_makes_the_chan
     // The store's changes write only the endpoint's row, as the SQL routines do.
     shop.move_to(&customers[0], "/new-a");
     shop.change(&customers[1], EndpointChange::Enable);
-    shop.stage.outboxd(&["endpoints", "update", &customers[2].id, "--url", &shop.receiver.url("/new-c")]).ok();
+    shop.stage
+        .outboxd(&["endpoints", "update", &customers[2].id, "--url", &shop.receiver.url("/new-c")])
+        .ok();
     shop.stage.outboxd(&["endpoints", "enable", &customers[3].id]).ok();
-    shop.stage.outboxd(&["endpoints", "update", &customers[4].id, "--url", &shop.receiver.url("/unchanged")]).ok();
+    shop.stage
+        .outboxd(&[
+            "endpoints",
+            "update",
+            &customers[4].id,
+            "--url",
+            &shop.receiver.url("/unchanged"),
+        ])
+        .ok();
 
     shop.wait_for_copy_states(&["delivered", "delivered", "delivered", "delivered", "pending"]);
     assert_eq!(shop.at("/unchanged").len(), 1);
@@ -70,12 +81,15 @@ fn what_an_endpoint_missed_includes_its_waiting_retries(stage: Stage) {
 
 #[test]
 fn a_failing_endpoint_is_listed_with_its_latest_error_and_named_in_the_dead_letter_event() {
-    let shop = Shop::open(Stage::sqlite(), "retry = { max_attempts = 1, dead_letter_topic = \"dead\" }");
+    let shop =
+        Shop::open(Stage::sqlite(), "retry = { max_attempts = 1, dead_letter_topic = \"dead\" }");
     let failing = shop.add("acme", "/failing", "*");
     shop.add("acme", "/fine", "*");
 
     let ids = [500, 404].map(|status| {
-        shop.receiver.answer(move |request| Answer::status(if request.path == "/fine" { 204 } else { status }));
+        shop.receiver.answer(move |request| {
+            Answer::status(if request.path == "/fine" { 204 } else { status })
+        });
         let id = shop.publish("users", "acme", &[]);
         shop.run_once();
         id
@@ -85,7 +99,8 @@ fn a_failing_endpoint_is_listed_with_its_latest_error_and_named_in_the_dead_lett
     assert_eq!((found.as_array().unwrap().len(), &found[0]["id"]), (1, &json!(failing.id)));
     assert!(found[0]["last_error"].as_str().unwrap().contains("404"), "{found}");
     let event = shop.messages("dead")[0]["payload"].to_string().replace('\\', "");
-    for (name, value) in [("tenant", "acme"), ("endpoint_id", &failing.id), ("message_id", &ids[0])] {
+    for (name, value) in [("tenant", "acme"), ("endpoint_id", &failing.id), ("message_id", &ids[0])]
+    {
         assert!(event.contains(&format!("{name:?}:{value:?}")), "{event}");
     }
 }
@@ -111,7 +126,10 @@ fn a_customer_sees_why_there_was_no_response() {
     shop.run_once();
 
     for (customer, cause) in customers {
-        assert_eq!(last_response(&shop, &customer), (Value::Null, json!(format!("No response: {cause}"))));
+        assert_eq!(
+            last_response(&shop, &customer),
+            (Value::Null, json!(format!("No response: {cause}")))
+        );
     }
 }
 
@@ -152,9 +170,15 @@ fn a_handlers_own_api_is_neither_shown_to_customers_nor_reachable_by_their_urls(
 fn topics_may_be_separated_by_commas() {
     let shop = Shop::open(Stage::sqlite(), "");
 
-    let added = listed(&shop, &["add", "acme", "https://acme.example", "--topic", "users, orders.*", "--topic", "a"]);
+    let added = listed(
+        &shop,
+        &["add", "acme", "https://acme.example", "--topic", "users, orders.*", "--topic", "a"],
+    );
 
-    assert_eq!(listed(&shop, &["show", added["id"].as_str().unwrap()])["topics"], json!(["users", "orders.*", "a"]));
+    assert_eq!(
+        listed(&shop, &["show", added["id"].as_str().unwrap()])["topics"],
+        json!(["users", "orders.*", "a"])
+    );
 }
 
 #[test]
@@ -186,10 +210,15 @@ fn a_dry_run_and_a_recording_see_a_waiting_copy_as_its_handler_does() {
     let id = shop.publish("users", "acme", &["--key", "ann"]);
     shop.run_once();
 
-    let tried = shop.stage.outboxd(&["plugin", "try", "plugins/hooks.ts", "--failed", "--json"]).stdout;
-    let recorded = shop.stage.outboxd(&["messages", "record", shop.messages(COPIES)[0]["id"].as_str().unwrap()]).ok();
+    let tried =
+        shop.stage.outboxd(&["plugin", "try", "plugins/hooks.ts", "--failed", "--json"]).stdout;
+    let recorded = shop
+        .stage
+        .outboxd(&["messages", "record", shop.messages(COPIES)[0]["id"].as_str().unwrap()])
+        .ok();
 
-    let [tried, recorded] = [tried, recorded].map(|json| serde_json::from_str::<Value>(&json).unwrap());
+    let [tried, recorded] =
+        [tried, recorded].map(|json| serde_json::from_str::<Value>(&json).unwrap());
     assert!(tried[0]["error"].as_str().unwrap().contains("users ann"), "{tried}");
     assert_eq!([&recorded["message"]["id"], &recorded["message"]["topic"]], [&*id, "users"]);
 }

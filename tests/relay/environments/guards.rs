@@ -44,16 +44,20 @@ fn no_command_of_one_environment_changes_anothers_outbox() {
     ] {
         let error = run_in(&stage, "staging", line).fails(1);
         assert!(
-            error.contains("belongs to the environment \"production\"") && error.contains("outboxd.toml:1"),
+            error.contains("belongs to the environment \"production\"")
+                && error.contains("outboxd.toml:1"),
             "{line}: {error}"
         );
     }
 
-    for line in ["ls", "endpoints list", "environment show", "messages discard --topic orders --dry-run"] {
+    for line in
+        ["ls", "endpoints list", "environment show", "messages discard --topic orders --dry-run"]
+    {
         run_in(&stage, "staging", line).ok();
     }
     assert_eq!(number(&stage.database, "select count(*) from outbox where state = 'pending'"), 1);
-    let script = run_with(&stage, &[("DATABASE_URL", &stage.database)], "messages discard --topic orders");
+    let script =
+        run_with(&stage, &[("DATABASE_URL", &stage.database)], "messages discard --topic orders");
     assert!(script.stderr.contains("from DATABASE_URL"), "{}", script.stderr);
     assert_eq!(stage.show(&id)["reason"], "discarded");
 }
@@ -66,7 +70,11 @@ fn adopt_refuses_a_database_that_its_file_does_not_name_or_that_a_relay_delivers
     run_in(&production, "production", "environment stamp").ok();
     let adopt = "environment adopt --discard-waiting --yes";
     let variables = [("OUTBOXD_ENVIRONMENT", "staging"), ("DATABASE_URL", &production.database)];
-    assert!(run_with(&Stage::sqlite(), &variables, adopt).fails(1).contains("again without DATABASE_URL"));
+    assert!(
+        run_with(&Stage::sqlite(), &variables, adopt)
+            .fails(1)
+            .contains("again without DATABASE_URL")
+    );
 
     let relay = production.relay_in(&[("OUTBOXD_ENVIRONMENT", "production")]);
     production.wait_until(&production.publish("orders", "1"), "delivered");
@@ -105,14 +113,22 @@ fn an_idle_relay_reports_another_environments_outbox_and_changes_nothing_until_i
 fn a_tenant_without_an_environment_inherits_that_of_the_other_tenants() {
     let stage = Stage::postgres();
     let entry = "table = '{name}.outbox'\ndiscover.query = 'select name from tenants'";
-    std::fs::write(stage.config(), format!("[outboxes.tenants]\ndatabase = {:?}\n{entry}", stage.database)).unwrap();
+    std::fs::write(
+        stage.config(),
+        format!("[outboxes.tenants]\ndatabase = {:?}\n{entry}", stage.database),
+    )
+    .unwrap();
     write(&stage, "orders.toml", &built_in("print", ""));
     execute(&stage.database, "create table tenants (name text)");
     let sign_up = |name: &str| {
-        execute(&stage.database, &format!("create schema {name}; insert into tenants values ('{name}')"));
+        execute(
+            &stage.database,
+            &format!("create schema {name}; insert into tenants values ('{name}')"),
+        );
         run_in(&stage, "production", &format!("migrate --outbox tenants/{name}")).ok();
     };
-    let late_belongs_to = |name| run_in(&stage, "", "environment show --outbox tenants/late").ok().contains(name);
+    let late_belongs_to =
+        |name| run_in(&stage, "", "environment show --outbox tenants/late").ok().contains(name);
     let lose_stamp = || execute(&stage.database, "delete from late.outbox_control");
     sign_up("early");
     run_in(&stage, "production", "environment stamp --outbox *").ok();
@@ -130,12 +146,22 @@ fn a_tenant_without_an_environment_inherits_that_of_the_other_tenants() {
     run_in(&stage, "staging", "pause orders --outbox tenants/late").fails(1);
     for (environment, is_refused) in [("staging", true), ("production", false)] {
         let report = run_in(&stage, environment, "doctor --outbox tenants/late").stdout;
-        assert_eq!(report.contains("tenants/late: the outbox belongs to the environment"), is_refused, "{report}");
+        assert_eq!(
+            report.contains("tenants/late: the outbox belongs to the environment"),
+            is_refused,
+            "{report}"
+        );
     }
-    assert_eq!(run_in(&stage, "staging", "doctor").stdout.matches("belongs to the environment").count(), 2);
+    assert_eq!(
+        run_in(&stage, "staging", "doctor").stdout.matches("belongs to the environment").count(),
+        2
+    );
     run_in(&stage, "staging", "environment adopt --outbox * --discard-waiting --yes").ok();
     assert!(late_belongs_to("staging"));
-    assert_eq!(number(&stage.database, "select count(*) from late.outbox where reason = 'discarded'"), 1);
+    assert_eq!(
+        number(&stage.database, "select count(*) from late.outbox where reason = 'discarded'"),
+        1
+    );
 }
 
 #[test]
@@ -168,7 +194,9 @@ fn an_unused_override_holds_back_only_a_plugin_that_is_new_to_its_environment() 
 fn a_deleted_token_is_revoked_and_repeated_requests_with_it_lock_nobody_out() {
     let stage = Stage::sqlite();
     let [admin_token, viewer_token] = ["a", "v"].map(|letter| letter.repeat(32));
-    for (file, text) in [("admin", &*admin_token), ("viewer", &viewer_token), ("key", "signing-key \n")] {
+    for (file, text) in
+        [("admin", &*admin_token), ("viewer", &viewer_token), ("key", "signing-key \n")]
+    {
         std::fs::write(stage.path().join(file), text).unwrap();
     }
     stage.replace_setting(

@@ -5,12 +5,18 @@ use super::*;
 /// This takes longer than the deadline, with a small part of a core.
 const COMPUTE: &str = "for (const end = Date.now() + 3100; Date.now() < end; ) {}";
 
-/// Publishes 16 messages for each core, and returns their number and a manifest that runs them concurrently.
+/// Publishes 16 messages for each core, and returns their number and a manifest that runs them
+/// concurrently.
 fn publish_burst(stage: &Stage) -> (usize, String) {
     let calls = 16 * std::thread::available_parallelism().unwrap().get().min(32);
     use_defaults(stage, "relay.concurrency = 'auto'");
     stage.publish_lines("orders", &many(calls, "{}"));
-    (calls, format!("limits = {{ concurrency = {calls}, deadline = '3s', cpu = '3s' }}\nretry.max_attempts = 1"))
+    (
+        calls,
+        format!(
+            "limits = {{ concurrency = {calls}, deadline = '3s', cpu = '3s' }}\nretry.max_attempts = 1"
+        ),
+    )
 }
 
 #[test]
@@ -18,7 +24,13 @@ fn calls_that_wait_for_a_core_do_not_time_out_before_or_after_a_request() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     let (calls, manifest) = publish_burst(&stage);
-    install(&stage, &receiver, "orders", &manifest, &format!("{COMPUTE}\n{POST};\n{COMPUTE}\n{POST};"));
+    install(
+        &stage,
+        &receiver,
+        "orders",
+        &manifest,
+        &format!("{COMPUTE}\n{POST};\n{COMPUTE}\n{POST};"),
+    );
 
     let _relay = stage.relay();
 
@@ -35,7 +47,11 @@ fn batches_that_wait_for_a_core_do_not_time_out() {
     let body = format!("for (const message of messages) {POST};\n{COMPUTE}");
     install(&stage, &receiver, "orders", &format!("{manifest}\nbatch.count = 2"), &body);
     let file = stage.plugins().join("orders.js");
-    fs::write(&file, fs::read_to_string(&file).unwrap().replace("handle(message)", "handleBatch(messages)")).unwrap();
+    fs::write(
+        &file,
+        fs::read_to_string(&file).unwrap().replace("handle(message)", "handleBatch(messages)"),
+    )
+    .unwrap();
 
     let _relay = stage.relay();
 
@@ -70,6 +86,7 @@ fn a_version_that_loops_gives_its_slots_to_the_next_one() {
     install(&stage, &receiver, "orders", &manifest, "");
 
     wait_for_count(&stage, "orders", "delivered", calls as u64);
-    let released = "select count(*) from outbox where history like '%replaced while the call waited%'";
+    let released =
+        "select count(*) from outbox where history like '%replaced while the call waited%'";
     assert!(outboxd_test_support::sql::number(&stage.database, released) > calls as i64 / 2);
 }

@@ -14,20 +14,36 @@ fn a_dead_letter_publishes_one_redacted_event_that_causes_no_other() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     use_defaults(&stage, "secrets.api = { env = \"API_KEY\" }");
-    install(&stage, &receiver, "orders", EVENTS, "throw cancel(`rejected ${jsonOf(message).token}`);");
+    install(
+        &stage,
+        &receiver,
+        "orders",
+        EVENTS,
+        "throw cancel(`rejected ${jsonOf(message).token}`);",
+    );
     let passes_on = format!("{POST}; publish('alerts', {{}});");
-    install(&stage, &receiver, "dead", &format!("{EVENTS}grants.publish = [\"alerts\"]"), &passes_on);
+    install(
+        &stage,
+        &receiver,
+        "dead",
+        &format!("{EVENTS}grants.publish = [\"alerts\"]"),
+        &passes_on,
+    );
     install(&stage, &receiver, "alerts", EVENTS, "throw cancel('nobody listens');");
-    let id = stage.publish_lines_of_key("orders", "order-7", &[r#"{"token": "made-up-api-key"}"#.into()]).remove(0);
+    let id = stage
+        .publish_lines_of_key("orders", "order-7", &[r#"{"token": "made-up-api-key"}"#.into()])
+        .remove(0);
 
     let _relay = stage.relay_in(&[("API_KEY", "made-up-api-key")]);
 
     wait_for_count(&stage, "alerts", "dead", 1);
-    let data =
-        json!({ "id": id, "topic": "orders", "key": "order-7", "reason": "cancelled", "error": "rejected [secret]" });
+    let data = json!({ "id": id, "topic": "orders", "key": "order-7", "reason": "cancelled", "error": "rejected [secret]" });
     let event: Value = serde_json::from_slice(&receiver.received()[0].body).unwrap();
     assert_eq!(event, json!({ "type": "outboxd.message.dead", "data": data }));
-    assert_eq!(["delivered", "pending", "processing"].map(|state| count(&stage, "dead", state)), [1, 0, 0]);
+    assert_eq!(
+        ["delivered", "pending", "processing"].map(|state| count(&stage, "dead", state)),
+        [1, 0, 0]
+    );
 }
 
 #[test]
@@ -81,5 +97,7 @@ fn a_plugin_with_a_dead_letter_topic_needs_the_insert_privilege_to_load() {
     use_defaults(&stage, "");
     install(&stage, &receiver, "orders", EVENTS, "");
 
-    stage.relay().wait_for_log("[retry] dead_letter_topic needs a privilege that the relay's role lacks");
+    stage
+        .relay()
+        .wait_for_log("[retry] dead_letter_topic needs a privilege that the relay's role lacks");
 }

@@ -31,8 +31,12 @@ impl Application {
     pub fn execute(&mut self, sql: &str) -> u64 {
         let sql = sqlx::raw_sql(AssertSqlSafe(sql.to_owned()));
         match &mut self.0 {
-            Connection::Postgres(connection) => self.1.block_on(sql.execute(connection)).unwrap().rows_affected(),
-            Connection::MySql(connection) => self.1.block_on(sql.execute(connection)).unwrap().rows_affected(),
+            Connection::Postgres(connection) => {
+                self.1.block_on(sql.execute(connection)).unwrap().rows_affected()
+            }
+            Connection::MySql(connection) => {
+                self.1.block_on(sql.execute(connection)).unwrap().rows_affected()
+            }
         }
     }
 }
@@ -61,7 +65,13 @@ fn a_locked_row_stops_no_other_topic_and_repeats_no_call(stage: Stage, trigger: 
     application.execute("create table orders (payments integer); insert into orders values (0)");
     application.execute(trigger);
     use_defaults(&stage, "[relay]\nconcurrency = 2\nlease = \"6s\"");
-    install(&stage, &receiver, "pay", "grants.publish = [\"paid\"]", &format!("{POST}; publish('paid', {{}});"));
+    install(
+        &stage,
+        &receiver,
+        "pay",
+        "grants.publish = [\"paid\"]",
+        &format!("{POST}; publish('paid', {{}});"),
+    );
     install(&stage, &receiver, "other", "", POST);
     stage.publish_lines("pay", &many(60, "{}"));
     application.execute("begin; update orders set payments = 0");

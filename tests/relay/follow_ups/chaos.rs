@@ -1,5 +1,5 @@
-//! Relays are killed and frozen while orders go to two subscribers. One is ordered; the other works in two steps and
-//! publishes a follow-up. `OUTBOXD_CHAOS_MINUTES` makes the test longer.
+//! Relays are killed and frozen while orders go to two subscribers. One is ordered; the other works
+//! in two steps and publishes a follow-up. `OUTBOXD_CHAOS_MINUTES` makes the test longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
@@ -41,9 +41,11 @@ fn postgres_crashes_neither_lose_nor_repeat_a_copy_or_a_follow_up() {
     });
 }
 
-/// Kills relays amid their work. `extra_fault` happens after every tenth kill, and gets the other relay.
+/// Kills relays amid their work. `extra_fault` happens after every tenth kill, and gets the other
+/// relay.
 fn run_chaos(stage: &Stage, extra_fault: impl Fn(&RelayProcess, &mut Sums)) {
-    let mut run = ChaosRun::begin(&format!("follow-ups on {}", stage.database.split(':').next().unwrap()));
+    let mut run =
+        ChaosRun::begin(&format!("follow-ups on {}", stage.database.split(':').next().unwrap()));
     let receiver = Receiver::start();
     install(stage, &receiver);
     let mut dice = fastrand::Rng::with_seed(KILLS_MIN as u64);
@@ -53,10 +55,16 @@ fn run_chaos(stage: &Stage, extra_fault: impl Fn(&RelayProcess, &mut Sums)) {
         let kill = run.sums.kills;
         relays[0].wait_for_log("delivering from");
         stage.publish("verbs", r#"{"do": "loop"}"#);
-        let order =
-            |number| json!({ "do": "steps", "url": receiver.url(""), "order": kill * ORDERS + number }).to_string();
+        let order = |number| {
+            json!({ "do": "steps", "url": receiver.url(""), "order": kill * ORDERS + number })
+                .to_string()
+        };
         let amid = receiver.count() + dice.usize(..2 * ORDERS);
-        stage.publish_lines_of_key("orders", &kill.to_string(), &(0..ORDERS).map(order).collect::<Vec<_>>());
+        stage.publish_lines_of_key(
+            "orders",
+            &kill.to_string(),
+            &(0..ORDERS).map(order).collect::<Vec<_>>(),
+        );
         assert!(wait_for(PATIENCE, || receiver.count() >= amid), "the relays stand still");
         relays[0] = stage.relay();
         relays.reverse();
@@ -83,21 +91,32 @@ fn run_chaos(stage: &Stage, extra_fault: impl Fn(&RelayProcess, &mut Sums)) {
 fn install(stage: &Stage, receiver: &Receiver) {
     receiver.answer(|_| Answer::status(200).after(Duration::from_millis(15)));
     let config = std::fs::read_to_string(stage.config()).unwrap();
-    let config =
-        config.replace("max_attempts = 3", "max_attempts = 999").replace("[relay]", "[relay]\nmax_lapses = 100");
+    let config = config
+        .replace("max_attempts = 3", "max_attempts = 999")
+        .replace("[relay]", "[relay]\nmax_lapses = 100");
     std::fs::write(stage.config(), config).unwrap();
     stage.lease("2s");
-    install_publisher(stage, &format!("topics = [\"verbs\"]\nsubscribe = [\"orders\"]\nlimits.hops = {HOPS}"));
+    install_publisher(
+        stage,
+        &format!("topics = [\"verbs\"]\nsubscribe = [\"orders\"]\nlimits.hops = {HOPS}"),
+    );
     install_webhook(stage, "lake", "subscribe = [\"orders\"]\nordered = true", receiver);
     install_webhook(stage, "next", "", receiver);
 }
 
 /// The numbers of delivered, dead and other messages of each topic.
 fn counts(stage: &Stage) -> BTreeMap<String, Value> {
-    let stats: Vec<Value> = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).unwrap();
+    let stats: Vec<Value> =
+        serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).unwrap();
     let counted = stats.iter().map(|topic| {
-        let live: u64 = ["pending", "processing", "held"].iter().filter_map(|state| topic[state].as_u64()).sum();
-        (topic["topic"].as_str().unwrap().to_owned(), json!([topic["delivered"], topic["dead"], live]))
+        let live: u64 = ["pending", "processing", "held"]
+            .iter()
+            .filter_map(|state| topic[state].as_u64())
+            .sum();
+        (
+            topic["topic"].as_str().unwrap().to_owned(),
+            json!([topic["delivered"], topic["dead"], live]),
+        )
     });
     counted.collect()
 }
@@ -118,7 +137,15 @@ fn assert_each_came_under_one_id(received: &[Received], orders: usize) {
             "{path} of order {order} came before {before:?}"
         );
         let id = sent.header("idempotency-key").unwrap_or_else(|| sent.id());
-        assert_eq!(*ids.entry((path, order)).or_insert(id), id, "{path} of order {order} came under two ids");
+        assert_eq!(
+            *ids.entry((path, order)).or_insert(id),
+            id,
+            "{path} of order {order} came under two ids"
+        );
     }
-    assert_eq!(ids.values().collect::<BTreeSet<_>>().len(), 4 * orders, "each order makes four different requests");
+    assert_eq!(
+        ids.values().collect::<BTreeSet<_>>().len(),
+        4 * orders,
+        "each order makes four different requests"
+    );
 }

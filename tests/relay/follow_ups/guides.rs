@@ -15,7 +15,9 @@ fn paths_of(guide: &str) -> Vec<String> {
     let programs = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap().display();
 
     let mut shell = Command::new("sh");
-    shell.args(["-euc", &commands.replace("http://127.0.0.1:9000", &receiver.url(""))]).current_dir(stage.path());
+    shell
+        .args(["-euc", &commands.replace("http://127.0.0.1:9000", &receiver.url(""))])
+        .current_dir(stage.path());
     shell.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
     let output = shell.env("OUTBOXD_CACHE", cache()).output().unwrap();
 
@@ -33,5 +35,8 @@ fn one_event_reaches_three_services() {
 
 #[test]
 fn an_order_is_charged_booked_and_mailed() {
-    assert_eq!(paths_of(include_str!("../../../docs/guides/follow-ups.md")), ["/charges", "/bookings", "/mail"]);
+    assert_eq!(
+        paths_of(include_str!("../../../docs/guides/follow-ups.md")),
+        ["/charges", "/bookings", "/mail"]
+    );
 }

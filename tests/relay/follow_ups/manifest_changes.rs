@@ -1,4 +1,5 @@
-//! Changes of subscribers' manifests, and the fixes that `doctor` and the admin UI print for the copies left behind.
+//! Changes of subscribers' manifests, and the fixes that `doctor` and the admin UI print for the
+//! copies left behind.
 
 use std::io::{Read as _, Write as _};
 use std::path::Path;
@@ -20,7 +21,8 @@ fn run_once(stage: &Stage) {
 
 /// The advice of each of `doctor`'s findings about copies.
 fn advice(stage: &Stage) -> Vec<String> {
-    let findings: Vec<Value> = serde_json::from_str(&stage.outboxd(&["doctor", "--json"]).stdout).unwrap();
+    let findings: Vec<Value> =
+        serde_json::from_str(&stage.outboxd(&["doctor", "--json"]).stdout).unwrap();
     let about_copies = findings.iter().filter(|finding| finding["check"] == "copies");
     about_copies.map(|finding| finding["advice"].as_str().unwrap().to_owned()).collect()
 }
@@ -34,7 +36,8 @@ fn overview(address: &str) -> String {
 }
 
 #[test]
-fn a_misspelt_subscriber_gets_its_events_after_the_fix_and_the_printed_command_discards_the_surplus() {
+fn a_misspelt_subscriber_gets_its_events_after_the_fix_and_the_printed_command_discards_the_surplus()
+ {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     install_webhook(&stage, "lake", "subscribe = [\"*\"]", &receiver);
@@ -57,7 +60,13 @@ fn a_misspelt_subscriber_gets_its_events_after_the_fix_and_the_printed_command_d
     assert_eq!(messages(&stage, "crm/orders")[0]["state"], "delivered");
     assert_eq!(messages(&stage, "crm/it's users")[0]["reason"], "discarded");
     assert!(advice(&stage).is_empty());
-    assert!(!stage.outboxd(&["stats"]).ok().lines().any(|line| line.starts_with("lake/") && line.contains("unrouted")));
+    assert!(
+        !stage
+            .outboxd(&["stats"])
+            .ok()
+            .lines()
+            .any(|line| line.starts_with("lake/") && line.contains("unrouted"))
+    );
 }
 
 #[test]
@@ -73,7 +82,8 @@ fn doctor_reports_a_subscribe_key_that_is_inside_the_settings_table() {
 }
 
 #[test]
-fn copies_of_a_former_name_are_shown_and_reach_the_plugin_that_takes_them_over_with_their_original_topic() {
+fn copies_of_a_former_name_are_shown_and_reach_the_plugin_that_takes_them_over_with_their_original_topic()
+ {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     install_webhook(&stage, "crm", ORDERS, &receiver);
@@ -87,7 +97,9 @@ fn copies_of_a_former_name_are_shown_and_reach_the_plugin_that_takes_them_over_w
     let admin = relay.admin();
 
     assert_says(&advice(&stage)[0], "add \"crm/orders\" to topics");
-    assert!(wait_for(PATIENCE, || overview(&admin).contains("add &quot;crm/orders&quot; to topics")));
+    assert!(
+        wait_for(PATIENCE, || overview(&admin).contains("add &quot;crm/orders&quot; to topics"))
+    );
     install_publisher(&stage, &format!("{ORDERS}\ntopics = [\"crm/orders\"]"));
 
     assert!(wait_for(PATIENCE, || messages(&stage, "crm/orders")[0]["last_error"].is_string()));

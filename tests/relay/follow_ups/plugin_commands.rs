@@ -1,4 +1,5 @@
-//! Follow-ups and checkpoints without a database: `plugin invoke`, `plugin test` and `plugin check`.
+//! Follow-ups and checkpoints without a database: `plugin invoke`, `plugin test` and
+//! `plugin check`.
 
 use outboxd_test_support::receiver::Receiver;
 use serde_json::{Value, json};
@@ -22,7 +23,10 @@ fn invoke(stage: &Stage, payload: &Value, more: &[&str]) -> Finished {
 fn a_wrong_follow_up_or_checkpoint_ends_the_call_and_names_the_fix() {
     let stage = stage("");
     for (payload, words) in [
-        (json!({ "do": "publish", "topic": "other" }), "\"other\": it is not granted; add it to [grants] publish"),
+        (
+            json!({ "do": "publish", "topic": "other" }),
+            "\"other\": it is not granted; add it to [grants] publish",
+        ),
         (json!({ "do": "publish", "payload": "{" }), "the payload is not JSON"),
         (json!({ "do": "publish", "times": 101 }), "at most 100 messages (limits.publishes)"),
         (json!({ "do": "publish", "bytes": 1 << 20 }), "more than the 1048576 of payload_max"),
@@ -31,7 +35,8 @@ fn a_wrong_follow_up_or_checkpoint_ends_the_call_and_names_the_fix() {
         (json!({ "do": "save", "bytes": 65_537 }), "at most 65536 fit"),
         (json!({ "do": "save", "times": 65 }), "at most 64 times"),
     ] {
-        let said: Value = serde_json::from_str(&invoke(&stage, &payload, &["--json"]).stdout).unwrap();
+        let said: Value =
+            serde_json::from_str(&invoke(&stage, &payload, &["--json"]).stdout).unwrap();
 
         assert_eq!((&said["outcome"], &said["published"]), (&json!("fault"), &json!([])));
         assert_says(said["error"].as_str().unwrap(), words);
@@ -45,7 +50,9 @@ fn invoke_begins_at_a_checkpoint_and_prints_what_would_be_written() {
     let stage = stage("");
     let receiver = Receiver::start();
 
-    let said = invoke(&stage, &json!({ "do": "steps", "url": receiver.url("") }), &["--saved", "charged"]).ok();
+    let said =
+        invoke(&stage, &json!({ "do": "steps", "url": receiver.url("") }), &["--saved", "charged"])
+            .ok();
 
     assert_eq!(receiver.count(), 1);
     assert_says(&said, "saved     charged\npublish   next: {");
@@ -55,7 +62,10 @@ fn invoke_begins_at_a_checkpoint_and_prints_what_would_be_written() {
 fn check_names_the_topics_of_copies_and_of_follow_ups() {
     let said = stage("subscribe = [\"orders.*\"]").outboxd(&["plugin", "check", FILE]).ok();
 
-    assert_says(&said, "handles   verbs/orders.*\ngets      copies of orders.*\npublishes next verbs\n");
+    assert_says(
+        &said,
+        "handles   verbs/orders.*\ngets      copies of orders.*\npublishes next verbs\n",
+    );
 }
 
 #[test]
@@ -75,7 +85,8 @@ fn a_test_case_starts_from_a_checkpoint_and_reports_each_difference() {
         stage.outboxd(&["plugin", "test", FILE])
     };
 
-    play("charged", json!([{ "topic": "next", "key": "k", "payload": payload, "delay_ms": 0 }])).ok();
+    play("charged", json!([{ "topic": "next", "key": "k", "payload": payload, "delay_ms": 0 }]))
+        .ok();
     for (saved, published, words) in [
         ("other", json!([{ "topic": "next" }]), "unexpected checkpoint: charged"),
         ("charged", json!([]), "expected 0 published messages, got 1"),

@@ -14,13 +14,20 @@ on_every_database! {
 }
 
 fn bodies(receiver: &Receiver, path: &str) -> Vec<String> {
-    receiver.received().iter().filter(|sent| sent.path == path).map(|sent| sent.json().to_string()).collect()
+    receiver
+        .received()
+        .iter()
+        .filter(|sent| sent.path == path)
+        .map(|sent| sent.json().to_string())
+        .collect()
 }
 
 fn each_subscriber_has_its_own_copy_and_its_own_dead_letter(stage: Stage) {
     let receiver = Receiver::start();
     receiver.answer(|sent| Answer::status(if sent.path == "/mail" { 410 } else { 200 }));
-    for (name, head) in [("mail", ORDERS), ("lake", "subscribe = [\"*\"]"), ("other", "subscribe = [\"users\"]")] {
+    for (name, head) in
+        [("mail", ORDERS), ("lake", "subscribe = [\"*\"]"), ("other", "subscribe = [\"users\"]")]
+    {
         install_webhook(&stage, name, head, &receiver);
     }
     let id = stage.publish("orders.paid", "7");
@@ -33,7 +40,10 @@ fn each_subscriber_has_its_own_copy_and_its_own_dead_letter(stage: Stage) {
     assert_eq!(mail["state"], "dead");
     assert_eq!(mail["headers"]["outboxd-original"], *id);
     assert_eq!(stage.show(&id)["state"], "delivered");
-    assert_eq!(["/mail", "/lake", "/other"].map(|path| bodies(&receiver, path).join(" ")), ["7 7", "7", ""]);
+    assert_eq!(
+        ["/mail", "/lake", "/other"].map(|path| bodies(&receiver, path).join(" ")),
+        ["7 7", "7", ""]
+    );
 }
 
 #[test]
@@ -45,7 +55,9 @@ fn an_ordered_subscriber_gets_a_keys_messages_in_order() {
     let numbers: Vec<String> = (0..30).map(|number| number.to_string()).collect();
     stage.publish_lines("users", &numbers);
     // Without order the others would be copied before the first.
-    stage.outboxd(&["publish", "orders.paid", "--key", "k", "--payload", "0", "--delay", "2s"]).ok();
+    stage
+        .outboxd(&["publish", "orders.paid", "--key", "k", "--payload", "0", "--delay", "2s"])
+        .ok();
     stage.publish_lines_of_key("orders.paid", "k", &numbers[1..]);
 
     let _relays = [stage.relay(), stage.relay()];
@@ -63,7 +75,10 @@ fn a_subscriber_sees_the_original_topic_and_owns_nothing_else() {
 
     stage.outboxd(&["run", "--once"]).ok();
 
-    assert_says(messages(&stage, "verbs/orders.paid")[0]["last_error"].as_str().unwrap(), "\"orders.paid\"");
+    assert_says(
+        messages(&stage, "verbs/orders.paid")[0]["last_error"].as_str().unwrap(),
+        "\"orders.paid\"",
+    );
     assert_eq!(stage.show(&unowned)["state"], "pending");
 }
 
@@ -86,7 +101,10 @@ fn the_copies_of_a_subscriber_that_does_not_load_wait_for_it() {
     broken.iter().for_each(|(name, _)| install_webhook(&stage, name, ORDERS, &receiver));
     stage.outboxd(&["run", "--once"]).ok();
 
-    assert_eq!(["/lake", "/lone", "/wrong", "/slip"].map(|path| bodies(&receiver, path).len()), [1; 4]);
+    assert_eq!(
+        ["/lake", "/lone", "/wrong", "/slip"].map(|path| bodies(&receiver, path).len()),
+        [1; 4]
+    );
     assert!(messages(&stage, "_off/orders.paid").is_empty());
 }
 
@@ -121,7 +139,10 @@ fn no_subscriber_misses_a_copy_while_last_good_versions_replace_invalid_manifest
     run_with(&[("mail", "topics = [\"orders.paid\"]"), ("crm", "")]);
     stage.publish("orders.paid", "7");
 
-    assert_eq!(run_with(&[("mail", &format!("{ORDERS}\nlimits.cpu = 3")), ("lake", ORDERS)]), [0, 0, 0]);
+    assert_eq!(
+        run_with(&[("mail", &format!("{ORDERS}\nlimits.cpu = 3")), ("lake", ORDERS)]),
+        [0, 0, 0]
+    );
     assert_eq!(run_with(&[("mail", ORDERS), ("crm", "subscribe = \"orders.*\"")]), [1, 1, 0]);
     assert_eq!(run_with(&[("crm", ORDERS)]), [1, 1, 1]);
 }

@@ -7,7 +7,8 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection};
 use super::{assert_says, install_publisher, messages};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-const BACK_TO_VERSION_4: &str = "alter table outbox drop column checkpoint; drop table outbox_interventions;
+const BACK_TO_VERSION_4: &str =
+    "alter table outbox drop column checkpoint; drop table outbox_interventions;
     drop table outbox_tallies; delete from outbox_versions where version > 4";
 
 #[tokio::main(flavor = "current_thread")]
@@ -48,7 +49,8 @@ fn on_postgres_the_log_names_a_missing_grant_and_revoking_it_loses_nothing() {
     relay.signal(SIGHUP);
     stage.wait_until(&stage.publish("verbs", r#"{"do": "publish"}"#), "delivered");
     execute(&stage, "revoke insert on outbox from publisher");
-    let ids = stage.publish_lines("verbs", &[r#"{"do": "publish"}"#.into(), r#"{"do": "save"}"#.into()]);
+    let ids =
+        stage.publish_lines("verbs", &[r#"{"do": "publish"}"#.into(), r#"{"do": "save"}"#.into()]);
 
     let refused = stage.wait_until(&ids[0], "dead");
     assert_says(&refused["last_error"], "the database refuses its follow-ups: permission denied");
@@ -76,7 +78,8 @@ fn a_follow_up_that_postgres_rejects_fails_only_its_own_message() {
     let stage = Stage::postgres();
     execute(&stage, "alter table outbox add constraint lucky check (payload::text <> '13')");
     install_publisher(&stage, "");
-    let payloads: Vec<_> = (10..20).map(|number| format!(r#"{{"do": "publish", "payload": "{number}"}}"#)).collect();
+    let payloads: Vec<_> =
+        (10..20).map(|number| format!(r#"{{"do": "publish", "payload": "{number}"}}"#)).collect();
     let mut ids = stage.publish_lines("verbs", &payloads);
 
     let _relay = stage.relay();
@@ -97,7 +100,9 @@ fn a_role_that_may_not_migrate_postgres_delivers_on_version_4_and_checkpoints_wa
     relay.wait_for_log("stays at version 4");
     stage.wait_until(&stage.publish("verbs", "{}"), "delivered");
     let id = stage.publish("verbs", r#"{"do": "save"}"#);
-    assert!(wait_for(PATIENCE, || stage.show(&id)["last_error"].to_string().contains("outboxd migrate")));
+    assert!(wait_for(PATIENCE, || stage.show(&id)["last_error"]
+        .to_string()
+        .contains("outboxd migrate")));
     stage.outboxd(&["migrate"]).ok();
 
     stage.wait_until(&id, "delivered");
@@ -111,7 +116,9 @@ fn a_migration_from_version_4_keeps_messages_in_every_state_on_sqlite_and_postgr
         for state in ["pending", "processing", "held", "delivered", "dead"] {
             execute(
                 &stage,
-                &format!("insert into outbox (topic, key, payload, state) values ('a', 'k', '[1.10]', '{state}')"),
+                &format!(
+                    "insert into outbox (topic, key, payload, state) values ('a', 'k', '[1.10]', '{state}')"
+                ),
             );
         }
         let before = messages(&stage, "a");
@@ -137,7 +144,10 @@ fn a_role_on_postgres_works_on_version_4_and_its_changes_are_kept_after_the_migr
 
     let redriven = as_role(&["redrive", "--all"]);
 
-    assert_says(&redriven.stderr, "1 changed; the change was made, but is missing from the audit log");
+    assert_says(
+        &redriven.stderr,
+        "1 changed; the change was made, but is missing from the audit log",
+    );
     assert_eq!(redriven.ok(), "1 dead letter will be retried\n");
     stage.outboxd(&["migrate"]).ok();
     as_role(&["run", "--once"]).ok();

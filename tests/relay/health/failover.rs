@@ -44,16 +44,20 @@ fn fail_over(pair: Pair) {
     let receiver = Receiver::start();
     stage.install_webhook(&receiver.url("/"));
     stage.lease("3s");
-    let on_replica = |args: &[&str]| stage.outboxd(&[args, &["--database", &pair.replica_url]].concat());
+    let on_replica =
+        |args: &[&str]| stage.outboxd(&[args, &["--database", &pair.replica_url]].concat());
     let wait_on_replica = |id: &str, state: &str, within: Duration| {
-        let show = || serde_json::from_str::<Value>(&on_replica(&["messages", "show", id, "--json"]).stdout);
+        let show = || {
+            serde_json::from_str::<Value>(&on_replica(&["messages", "show", id, "--json"]).stdout)
+        };
         assert!(
             wait_for(within, || show().is_ok_and(|message| message["state"] == state)),
             "not {state}: {:?}",
             show()
         );
     };
-    // A relay that dies leaves a leased message behind. Its topic is paused until the failover, which keeps the other relay idle.
+    // A relay that dies leaves a leased message behind. Its topic is paused until the failover,
+    // which keeps the other relay idle.
     receiver.script([Answer::status(200).after(Duration::from_secs(3600))]);
     let leased = stage.publish("orders", "1");
     let doomed = stage.relay();
@@ -97,7 +101,10 @@ fn fail_over_postgres(old: OldPrimary, scenario: fn(Pair)) {
         stop_replication: &|| {
             standby.execute("alter system set primary_conninfo = ''");
             standby.execute("select pg_reload_conf()");
-            assert!(wait_for(PATIENCE, || number(&primary.url(), "select count(*) from pg_stat_replication") == 0));
+            assert!(wait_for(PATIENCE, || number(
+                &primary.url(),
+                "select count(*) from pg_stat_replication"
+            ) == 0));
         },
         end_primary: &|| match old {
             OldPrimary::Killed => primary.kill(),
@@ -118,7 +125,10 @@ fn fail_over_mariadb(old: OldPrimary, scenario: fn(Pair)) {
     let replica = TestMySql::start_with(&["server-id=2", "read-only=1"]);
     let name = Proxy::for_socket(primary.socket());
     let replication = Proxy::for_socket(primary.socket());
-    let source = format!("master_host = '127.0.0.1', master_port = {}, master_user = 'root'", replication.port());
+    let source = format!(
+        "master_host = '127.0.0.1', master_port = {}, master_user = 'root'",
+        replication.port()
+    );
     replica.execute(&format!("change master to {source}; start slave")).unwrap();
     let url = primary.database();
     let socket = |server: &TestMySql| server.socket().display().to_string();
@@ -132,7 +142,9 @@ fn fail_over_mariadb(old: OldPrimary, scenario: fn(Pair)) {
             OldPrimary::Killed => primary.kill(),
             OldPrimary::Demoted => primary.execute("set global read_only = 1").unwrap(),
         },
-        promote_replica: &|| replica.execute("stop slave; reset slave all; set global read_only = 0").unwrap(),
+        promote_replica: &|| {
+            replica.execute("stop slave; reset slave all; set global read_only = 0").unwrap()
+        },
     });
 }
 
@@ -173,14 +185,17 @@ fn mysql_password_in_a_url_file_is_rotated_without_a_restart() {
     let proxy = Proxy::for_socket(server.socket());
     let file = stage.path().join("url");
     let write_url = |password: &str| {
-        // The proxy leads to a Unix socket, where the driver can send MySQL 8 a new password only through TLS.
-        let url = TestMySql::url_through(&proxy, &stage.database).replace("=disabled", "=preferred");
+        // The proxy leads to a Unix socket, where the driver can send MySQL 8 a new password only
+        // through TLS.
+        let url =
+            TestMySql::url_through(&proxy, &stage.database).replace("=disabled", "=preferred");
         let url = url.replace("mysql://root", &format!("mysql+pymysql://rotated:{password}"));
         std::fs::write(&file, format!("{url}&charset=utf8\n")).unwrap();
     };
     write_url("first-canary");
     let config = std::fs::read_to_string(stage.config()).unwrap();
-    let config = config.replace(&format!("{:?}", stage.database), &format!("{{ file = {file:?} }}"));
+    let config =
+        config.replace(&format!("{:?}", stage.database), &format!("{{ file = {file:?} }}"));
     std::fs::write(stage.config(), config).unwrap();
     let relay = stage.relay();
     stage.wait_until(&stage.publish("orders", "1"), "delivered");
@@ -224,7 +239,8 @@ fn a_plugin_cannot_reach_the_address_that_postgres_has_moved_to() {
     let file = stage.path().join("url");
     std::fs::write(&file, old.postgres_url(name)).unwrap();
     let config = std::fs::read_to_string(stage.config()).unwrap();
-    let config = config.replace(&format!("{:?}", stage.database), &format!("{{ file = {file:?} }}"));
+    let config =
+        config.replace(&format!("{:?}", stage.database), &format!("{{ file = {file:?} }}"));
     std::fs::write(stage.config(), config).unwrap();
     let relay = stage.relay();
     relay.wait_for_log("delivering from");

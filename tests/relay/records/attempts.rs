@@ -10,7 +10,8 @@ crate::on_every_database! {
     a_result_is_written_whatever_bytes_the_response_contains,
 }
 
-const TWO_REQUESTS: &str = "const customer = o.saved() ?? o.post(url + '/customers', data).json().id;
+const TWO_REQUESTS: &str =
+    "const customer = o.saved() ?? o.post(url + '/customers', data).json().id;
     if (data.saves && !o.saved()) o.save(customer);
     o.log('billing');
     const response = await fetch(`${url}/${customer}/invoices`, { method: 'PUT', body: 'total=5' });
@@ -24,21 +25,29 @@ fn a_result_is_written_whatever_bytes_the_response_contains(stage: Stage) {
         br#""\ud800 \u0000 ?1""#.to_vec(),
         "€\x01😀".repeat(100_000).into_bytes(),
     ];
-    target.answer(move |request| Answer::status(200).body(bodies[request.json().as_u64().unwrap() as usize].clone()));
+    target.answer(move |request| {
+        Answer::status(200).body(bodies[request.json().as_u64().unwrap() as usize].clone())
+    });
     manifest(&stage, "plugins/orders", &target, &format!("{WEBHOOK}{FULL}"));
     let ids = stage.publish_lines("orders", &["0", "1", "2", "3"].map(String::from));
 
     run(&stage, "run --once");
 
     let kept = Vec::from_iter(ids.iter().map(|id| exchanges(&stage, id)[0].clone()));
-    let facts = Vec::from_iter(kept.iter().map(|one| json!([one["response"].is_string(), one["response_cut"]])));
+    let facts = Vec::from_iter(
+        kept.iter().map(|one| json!([one["response"].is_string(), one["response_cut"]])),
+    );
     assert_eq!(json!(facts), json!([[false, true], [false, true], [true, false], [true, true]]));
     assert_eq!(kept[2]["response"], r#""\ud800 \u0000 ?1""#);
-    assert!(
-        kept.iter().all(|one| one["destination"] == format!("POST {}", target.url("/in"))
-            && one["content"]["body_is_payload"] == true)
+    assert!(kept.iter().all(|one| one["destination"] == format!("POST {}", target.url("/in"))
+        && one["content"]["body_is_payload"] == true));
+    assert_eq!(
+        number(
+            &stage.database,
+            "select count(*) from outbox where length(concat(history)) < 34000"
+        ),
+        4
     );
-    assert_eq!(number(&stage.database, "select count(*) from outbox where length(concat(history)) < 34000"), 4);
 }
 
 #[test]
@@ -47,7 +56,8 @@ fn a_summary_is_small_and_a_failure_keeps_its_validation_error() {
     let stage = Stage::postgres();
     let target = Receiver::start();
     target.answer(|request| {
-        Answer::status(request.json().as_u64().unwrap() as u16).body(format!("{} iban is wrong", "x".repeat(1500)))
+        Answer::status(request.json().as_u64().unwrap() as u16)
+            .body(format!("{} iban is wrong", "x".repeat(1500)))
     });
     manifest(&stage, "plugins/orders", &target, &format!("{WEBHOOK}retry.max_attempts = 1"));
     let [delivered, dead] = ["200", "422"].map(|status| stage.publish("orders", status));
@@ -61,7 +71,10 @@ fn a_summary_is_small_and_a_failure_keeps_its_validation_error() {
         json!([200, null, null])
     );
     assert_eq!(exchange["response"], message["history"][0]["response"]);
-    assert_contains(&run(&stage, &format!("messages show {dead}")), &["/in -> 422 in ", "iban is wrong"]);
+    assert_contains(
+        &run(&stage, &format!("messages show {dead}")),
+        &["/in -> 422 in ", "iban is wrong"],
+    );
     assert_eq!(stage.show(&dead)["history"][0]["response"].as_str().unwrap().len(), 256);
     let added = "select pg_column_size(history)::bigint - pg_column_size(history #- '{0,exchanges}') from outbox where state = 'delivered'";
     assert!((1..=150).contains(&number(&stage.database, added)));
@@ -153,7 +166,9 @@ fn a_test_case_joins_the_steps_of_several_attempts() {
 
     let case: Value = serde_json::from_str(&run(&stage, &format!("messages record {id}"))).unwrap();
 
-    let bodies = Vec::from_iter(case["replies"].as_array().unwrap().iter().map(|reply| &reply["body"]["id"]));
+    let bodies = Vec::from_iter(
+        case["replies"].as_array().unwrap().iter().map(|reply| &reply["body"]["id"]),
+    );
     assert_eq!(json!(bodies), json!([1, 2]));
 }
 
@@ -171,9 +186,14 @@ fn a_test_case_has_the_requests_that_precede_the_reading_of_a_checkpoint() {
     handler(&stage, "plugins/billing", steps);
     let id = stage.publish("billing", "{}");
     let statuses = |expected: &str| {
-        let case: Value =
-            serde_json::from_str(&run(&stage, &format!("messages record {id} --expect {expected}"))).unwrap();
-        json!(Vec::from_iter(case["replies"].as_array().unwrap().iter().map(|reply| &reply["status"])))
+        let case: Value = serde_json::from_str(&run(
+            &stage,
+            &format!("messages record {id} --expect {expected}"),
+        ))
+        .unwrap();
+        json!(Vec::from_iter(
+            case["replies"].as_array().unwrap().iter().map(|reply| &reply["status"])
+        ))
     };
 
     run(&stage, "run --once");
@@ -209,7 +229,8 @@ fn a_response_header_cannot_pass_for_a_delivery() {
     run(&stage, "run --once");
 
     run(&stage, &format!("redrive {id}"));
-    // As if it had been held back. Discarding such a message undoes its replay, if it was ever delivered.
+    // As if it had been held back. Discarding such a message undoes its replay, if it was ever
+    // delivered.
     execute(&stage.database, "update outbox set reason = 'overload'");
     run(&stage, &format!("messages discard {id}"));
 
@@ -255,7 +276,11 @@ fn a_request_without_a_response_keeps_its_body_and_its_error() {
 
     let exchange = &exchanges(&stage, &id)[0];
     assert_eq!(
-        json!([exchange["error"].is_string(), exchange["http_status"], exchange["content"]["body"]]),
+        json!([
+            exchange["error"].is_string(),
+            exchange["http_status"],
+            exchange["content"]["body"]
+        ]),
         json!([true, null, "[7]"])
     );
 }
@@ -278,7 +303,10 @@ fn mail_server() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("smtp://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
-        listener.incoming().flatten().for_each(|stream| drop(std::thread::spawn(move || serve(stream))))
+        listener
+            .incoming()
+            .flatten()
+            .for_each(|stream| drop(std::thread::spawn(move || serve(stream))))
     });
     url
 }
@@ -290,20 +318,29 @@ fn an_email_is_recorded_with_its_own_recipients_also_in_a_batch() {
         "[brokers]\nmail = {{ url = '{}', tls = false, private_networks = ['127.0.0.1'] }}",
         mail_server()
     ));
-    write(&stage, "plugins/email.toml", &format!("{FULL}batch.count = 2\ngrants.brokers.mail = ['shop@a.test']"));
+    write(
+        &stage,
+        "plugins/email.toml",
+        &format!("{FULL}batch.count = 2\ngrants.brokers.mail = ['shop@a.test']"),
+    );
     let source = "import * as o from 'outboxd';
         const email = (message) => ({ id: message.id, destination: 'shop@a.test', body: { to: o.jsonOf(message), text: 'Shipped' } });
         export const handleBatch = (messages) => o.sendAllToBroker('mail', messages.map(email));";
     write(&stage, "plugins/email.js", source);
-    let batch = stage.publish_lines("email", &[r#""ann@a.test""#.into(), r#""robert@a.test""#.into()]);
+    let batch =
+        stage.publish_lines("email", &[r#""ann@a.test""#.into(), r#""robert@a.test""#.into()]);
     run(&stage, "run --once");
     let single = stage.publish("email", r#"["eve@a.test", "joe@a.test"]"#);
     run(&stage, "run --once");
 
     let shown = run(&stage, &format!("messages show {}", batch[0]));
     assert!(
-        shown.contains("send: mail ann@a.test (from shop@a.test) -> confirmed") && !shown.contains("robert"),
+        shown.contains("send: mail ann@a.test (from shop@a.test) -> confirmed")
+            && !shown.contains("robert"),
         "{shown}"
     );
-    assert_contains(&run(&stage, &format!("messages show {single}")), &["eve@a.test, joe@a.test (from", "Shipped"]);
+    assert_contains(
+        &run(&stage, &format!("messages show {single}")),
+        &["eve@a.test, joe@a.test (from", "Shipped"],
+    );
 }

@@ -21,7 +21,8 @@ fn deliver_orders(response: Value) -> (Stage, Receiver) {
 fn deliver_orders_with(old: &str, response: Value) -> (Stage, Receiver) {
     let stage = Stage::any();
     let target = Receiver::start();
-    target.answer(move |_| Answer::status(201).header("x-next", "page2").body(response.to_string()));
+    target
+        .answer(move |_| Answer::status(201).header("x-next", "page2").body(response.to_string()));
     manifest(&stage, "plugins/billing", &target, MANIFEST);
     manifest(&stage, "new", &target, MANIFEST);
     handler(&stage, "plugins/billing", old);
@@ -67,17 +68,25 @@ fn differences_are_grouped_and_an_idempotency_key_comes_first() {
 fn a_truncated_response_is_never_reported_as_the_same() {
     let (stage, _target) = deliver_orders(json!({ "id": 7, "note": "x".repeat(300) }));
 
-    assert_contains(&compare(&stage, OLD, 1), &["3 not compared: a response was not recorded whole", "0 same"]);
+    assert_contains(
+        &compare(&stage, OLD, 1),
+        &["3 not compared: a response was not recorded whole", "0 same"],
+    );
 }
 
 #[test]
 fn two_different_redacted_values_are_reported_as_a_difference() {
     let old = "o.post(url + '/use', {}, { 'x-user': o.post(url, {}).json().access_token });";
-    let (stage, _target) =
-        deliver_orders_with(old, json!({ "access_token": "first-value-1", "refresh_token": "other-value-2" }));
+    let (stage, _target) = deliver_orders_with(
+        old,
+        json!({ "access_token": "first-value-1", "refresh_token": "other-value-2" }),
+    );
 
     compare(&stage, old, 0);
-    assert_contains(&compare(&stage, &old.replace("access_", "refresh_"), 1), &["header.x-user` differs in 3 of 3"]);
+    assert_contains(
+        &compare(&stage, &old.replace("access_", "refresh_"), 1),
+        &["header.x-user` differs in 3 of 3"],
+    );
 }
 
 #[test]
@@ -85,7 +94,10 @@ fn the_steps_before_a_dead_letters_checkpoint_are_compared() {
     let old = "if (!o.saved()) { o.post(url, { total: data }); o.save(1); } o.post(url, {}); throw o.cancel('no');";
     let (stage, _target) = deliver_orders_with(old, json!({}));
 
-    assert_contains(&compare(&stage, &old.replace("data }", "data + 1 }"), 1), &["`body.total` differs in 3 of 3"]);
+    assert_contains(
+        &compare(&stage, &old.replace("data }", "data + 1 }"), 1),
+        &["`body.total` differs in 3 of 3"],
+    );
 }
 
 #[test]
@@ -97,7 +109,10 @@ fn a_summary_has_the_headers_that_a_later_request_depends_on() {
     compare(&stage, old, 0);
     assert_contains(&compare(&stage, &old.replace("total", "sum"), 1), &["0 same, 3 different"]);
     let other_header = old.replace("next ??", "null ??");
-    assert_contains(&compare(&stage, &other_header, 1), &["header.if-match` differs in 3 of 3", "page2"]);
+    assert_contains(
+        &compare(&stage, &other_header, 1),
+        &["header.if-match` differs in 3 of 3", "page2"],
+    );
 }
 
 #[test]
@@ -129,7 +144,8 @@ fn an_endpoints_delivery_is_compared_without_its_routing() {
     );
 }
 
-/// Logs in, reads an order, and bills it. With `CHANGED`, it changes the one thing that the payload names.
+/// Logs in, reads an order, and bills it. With `CHANGED`, it changes the one thing that the payload
+/// names.
 const BILLING: &str = "const is = (change) => CHANGED && data.change === change;
     const now = Date.now(), headers = { 'x-region': is('header') ? 'us' : 'eu' };
     if (data.logs_in) {
@@ -182,7 +198,8 @@ fn every_changed_request_is_reported_and_no_unchanged_one() {
     for name in ["OLD_KEY", "NEW_KEY"] {
         write(&stage, name, &name.to_lowercase().repeat(8));
     }
-    let secrets = ["OLD_KEY", "NEW_KEY"].map(|name| format!("{name} = {{ file = {:?} }}", stage.path().join(name)));
+    let secrets = ["OLD_KEY", "NEW_KEY"]
+        .map(|name| format!("{name} = {{ file = {:?} }}", stage.path().join(name)));
     stage.configure(&format!("[secrets]\n{}", secrets.join("\n")));
     let payloads = Vec::from_iter(CHANGES.iter().cycle().take(3 * CHANGES.len()).map(|change| {
         let logs_in = rng.bool() || ["no login", "other token"].contains(change);
@@ -194,14 +211,16 @@ fn every_changed_request_is_reported_and_no_unchanged_one() {
     let rng = std::sync::Mutex::new(rng);
     target.answer(move |request| {
         let [session, refresh] = [(); 2].map(|()| random_value(&mut rng.lock().unwrap()));
-        let order = orders.iter().find(|order| request.path.ends_with(order["order"].as_str().unwrap()));
+        let order =
+            orders.iter().find(|order| request.path.ends_with(order["order"].as_str().unwrap()));
         let response = match order {
             Some(order) => json!({ "customer": order["customer"] }),
             None => json!({ "session": session, "refresh": refresh }),
         };
         Answer::status(200).body(response.to_string())
     });
-    let grants = format!("topics = ['orders']\n{FULL}grants.secrets = {{ OLD_KEY = [], NEW_KEY = [] }}");
+    let grants =
+        format!("topics = ['orders']\n{FULL}grants.secrets = {{ OLD_KEY = [], NEW_KEY = [] }}");
     manifest(&stage, "plugins/billing", &target, &grants);
     manifest(&stage, "new", &target, &grants);
     handler(&stage, "plugins/billing", &BILLING.replace("CHANGED", "false"));
@@ -213,16 +232,23 @@ fn every_changed_request_is_reported_and_no_unchanged_one() {
     let changed = compare(&stage, &BILLING.replace("CHANGED", "true"), 1);
 
     assert_eq!(unchanged, "48 same, 0 different, 0 not compared; nothing was sent\n");
-    assert!(changed.ends_with("0 same, 48 different, 0 not compared; nothing was sent\n"), "{changed}");
+    assert!(
+        changed.ends_with("0 same, 48 different, 0 not compared; nothing was sent\n"),
+        "{changed}"
+    );
 }
 
 #[test]
 fn a_timestamp_does_not_hide_that_the_old_version_has_lost_a_masked_id() {
     let old = "const id = 'acct_1MtwBwLkdIwHu7ixQ2', fee = o.get(`${url}/${id}`).json().account === id ? 20 : 0;
         o.post(url, { total: 200 - fee, at: Date.now() });";
-    let (stage, _target) = deliver_orders_with(old, json!({ "account": "acct_1MtwBwLkdIwHu7ixQ2" }));
+    let (stage, _target) =
+        deliver_orders_with(old, json!({ "account": "acct_1MtwBwLkdIwHu7ixQ2" }));
 
-    assert_contains(&compare(&stage, &old.replace("? 20", "? 180"), 1), &["0 same", "3 not compared: an ID is masked"]);
+    assert_contains(
+        &compare(&stage, &old.replace("? 20", "? 180"), 1),
+        &["0 same", "3 not compared: an ID is masked"],
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Secrets and a person's address are planted everywhere. No secret is stored, and an erasure leaves only a follow-up.
+//! Secrets and a person's address are planted everywhere. No secret is stored, and an erasure
+//! leaves only a follow-up.
 
 use outboxd_test_support::http::{get, post, wait_until};
 use outboxd_test_support::receiver::Answer;
@@ -32,26 +33,25 @@ const HANDLER: &str = r#"const read = o.readSecret('READ');
 
 fn plant(stage: &Stage, target: &Receiver) {
     target.answer(|request| match request.path.as_str() {
-        "/in/login" => {
-            Answer::status(200).header("set-cookie", "id=canary-cookie").body(r#"{"access_token": "canary-token-1"}"#)
-        }
+        "/in/login" => Answer::status(200)
+            .header("set-cookie", "id=canary-cookie")
+            .body(r#"{"access_token": "canary-token-1"}"#),
         "/in/quiet" => Answer::status(204),
-        path => Answer::status(if path.starts_with("/in") { 200 } else { 500 }).header("x-path", path).body(format!(
-            "{} {path} {:?}",
-            request.json(),
-            request.headers
-        )),
+        path => Answer::status(if path.starts_with("/in") { 200 } else { 500 })
+            .header("x-path", path)
+            .body(format!("{} {path} {:?}", request.json(), request.headers)),
     });
     write(stage, "key", "canary-key-0123456789-0123456789-0123");
     write(stage, "read", "canary+read=9876543210");
     stage.configure("read_secrets = ['READ']\n[secrets]\nKEY.file = 'key'\nREAD.file = 'read'");
-    let grants =
-        "grants.read_secrets = ['READ']\ngrants.secrets.KEY = ['http://127.0.0.1:*']\ngrants.publish = ['receipts']";
+    let grants = "grants.read_secrets = ['READ']\ngrants.secrets.KEY = ['http://127.0.0.1:*']\ngrants.publish = ['receipts']";
     manifest(
         stage,
         "plugins/mail",
         target,
-        &format!("{FULL}subscribe = ['orders']\nordered = true\nretry.dead_letter_topic = 'dead'\n{grants}"),
+        &format!(
+            "{FULL}subscribe = ['orders']\nordered = true\nretry.dead_letter_topic = 'dead'\n{grants}"
+        ),
     );
     handler(stage, "plugins/mail", HANDLER);
     super::events::hooks(stage, target, &[], FULL);
@@ -63,15 +63,23 @@ fn plant(stage: &Stage, target: &Receiver) {
         ),
     );
 
-    let values = format!(r#"'orders', '{ADDRESS}', '{{"to": "{ADDRESS}"}}', '{ADDRESS}', '{{"tenant": "acme"}}'"#);
+    let values = format!(
+        r#"'orders', '{ADDRESS}', '{{"to": "{ADDRESS}"}}', '{ADDRESS}', '{{"tenant": "acme"}}'"#
+    );
     execute(
         &stage.database,
         &match stage.database.split(':').next() {
             Some("sqlite") => {
-                format!("insert into outbox_replace (topic, replace_key, payload, key, headers) values ({values})")
+                format!(
+                    "insert into outbox_replace (topic, replace_key, payload, key, headers) values ({values})"
+                )
             }
-            Some("mysql") => format!("begin; call outbox_replace({values}, null, null, null); commit"),
-            _ => format!("begin; create temp table orders (); select outbox_replace({values}); commit"),
+            Some("mysql") => {
+                format!("begin; call outbox_replace({values}, null, null, null); commit")
+            }
+            _ => format!(
+                "begin; create temp table orders (); select outbox_replace({values}); commit"
+            ),
         },
     );
     let payload = json!({ "to": ADDRESS, "fails": true });
@@ -85,8 +93,9 @@ fn plant(stage: &Stage, target: &Receiver) {
 }
 
 fn tables_with<'a>(dump: &'a str, text: &str) -> Vec<&'a str> {
-    let mut tables =
-        Vec::from_iter(dump.lines().filter(|row| row.contains(text)).filter_map(|row| row.split(' ').next()));
+    let mut tables = Vec::from_iter(
+        dump.lines().filter(|row| row.contains(text)).filter_map(|row| row.split(' ').next()),
+    );
     tables.dedup();
     tables
 }
@@ -95,15 +104,21 @@ fn no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up(stage: Stage) {
     let target = Receiver::start();
     plant(&stage, &target);
     let relay = stage.relay();
-    let unfinished =
-        "select count(*) from outbox where topic not in ('dead', 'receipts') and state not in ('delivered', 'dead')";
-    assert!(wait_for(PATIENCE, || number(&stage.database, unfinished) == 0), "{}", run(&stage, "ls"));
+    let unfinished = "select count(*) from outbox where topic not in ('dead', 'receipts') and state not in ('delivered', 'dead')";
+    assert!(
+        wait_for(PATIENCE, || number(&stage.database, unfinished) == 0),
+        "{}",
+        run(&stage, "ls")
+    );
     relay.terminate();
 
     let before = dump(&stage.database);
     assert_eq!(tables_with(&before, "canary"), ["outbox_endpoints"], "{before}");
-    let jwt =
-        target.received().iter().find_map(|request| request.json()["assertion"].as_str().map(String::from)).unwrap();
+    let jwt = target
+        .received()
+        .iter()
+        .find_map(|request| request.json()["assertion"].as_str().map(String::from))
+        .unwrap();
     for encoded in ["Y2FuYXJ5K3Jl", jwt.rsplit('.').next().unwrap()] {
         assert!(!before.contains(encoded), "{encoded}: {before}");
     }
@@ -138,7 +153,9 @@ fn no_record_has_a_credential_that_a_response_hands_out() {
     ];
     let stage = Stage::any();
     let target = Receiver::start();
-    target.answer(|request| Answer::status(200).body(RESPONSES[request.json().as_u64().unwrap() as usize]));
+    target.answer(|request| {
+        Answer::status(200).body(RESPONSES[request.json().as_u64().unwrap() as usize])
+    });
     for (name, record) in [("summary", ""), ("full", FULL)] {
         manifest(&stage, &format!("plugins/{name}"), &target, record);
         handler(&stage, &format!("plugins/{name}"), "for (let n = 0; n < 7; n++) o.post(url, n);");
@@ -148,13 +165,23 @@ fn no_record_has_a_credential_that_a_response_hands_out() {
     run(&stage, "run --once");
 
     let stored = dump(&stage.database);
-    assert!(target.count() == 14 && stored.matches("[secret]").count() >= 14 && !stored.contains("canary"), "{stored}");
+    assert!(
+        target.count() == 14
+            && stored.matches("[secret]").count() >= 14
+            && !stored.contains("canary"),
+        "{stored}"
+    );
 }
 
 fn the_audit_log_loses_the_filters_that_found_an_erased_message(stage: Stage) {
     const KEY: &str = "สมศักดิ์";
     let payload = json!({ "to": ADDRESS });
-    run(&stage, &format!("publish mail --key {KEY} --dedup-key hi-{NAME} --header cc=@{NAME} --payload {payload}"));
+    run(
+        &stage,
+        &format!(
+            "publish mail --key {KEY} --dedup-key hi-{NAME} --header cc=@{NAME} --payload {payload}"
+        ),
+    );
     for filter in [
         ["--key", KEY],
         ["--text", &format!("hi-{NAME}")],
@@ -168,7 +195,12 @@ fn the_audit_log_loses_the_filters_that_found_an_erased_message(stage: Stage) {
     run(&stage, &format!("purge --key {KEY} --include-waiting --yes"));
 
     let log = run(&stage, "changes --json");
-    assert!(log.matches("(erased)").count() == 4 && log.contains("somebody.else") && !log.contains(NAME), "{log}");
+    assert!(
+        log.matches("(erased)").count() == 4
+            && log.contains("somebody.else")
+            && !log.contains(NAME),
+        "{log}"
+    );
 }
 
 #[test]
@@ -194,7 +226,13 @@ fn the_api_erases_and_a_running_relay_forgets_the_errors() {
     let stage = Stage::any();
     stage.install_verbs("");
     for name in ["somebody.else", NAME] {
-        run(&stage, &format!("publish verbs --key {name} --payload {}", json!({ "do": "cancel", "reason": name })));
+        run(
+            &stage,
+            &format!(
+                "publish verbs --key {name} --payload {}",
+                json!({ "do": "cancel", "reason": name })
+            ),
+        );
     }
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let admin = relay.admin();
@@ -214,10 +252,14 @@ fn the_api_erases_and_a_running_relay_forgets_the_errors() {
     assert_contains(&erase(json!({ "key": NAME })), &[r#""count":1,"changed":1"#]);
 
     assert!(wait_for(PATIENCE, || !get(&admin, "/api/failures").contains(NAME)));
-    let shown = ["/", "/failures", "/api/causes", "/api/plugins"].map(|path| get(&admin, path)).concat()
-        + &dump(&stage.database);
+    let shown =
+        ["/", "/failures", "/api/causes", "/api/plugins"].map(|path| get(&admin, path)).concat()
+            + &dump(&stage.database);
     assert!(!shown.contains(NAME), "{shown}");
-    assert_contains(&get(&admin, "/api/activity"), &["cancelled: somebody.else", "cancelled (erased "]);
+    assert_contains(
+        &get(&admin, "/api/activity"),
+        &["cancelled: somebody.else", "cancelled (erased "],
+    );
 }
 
 #[test]
@@ -229,7 +271,10 @@ fn a_relay_that_stops_right_after_an_erasure_leaves_no_erased_error_in_the_count
         let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
         stage.wait_until(&id, "dead");
 
-        assert_contains(&post(&relay.admin(), "/api/erase", &json!({ "topic": "verbs" })), &[r#""changed":1"#]);
+        assert_contains(
+            &post(&relay.admin(), "/api/erase", &json!({ "topic": "verbs" })),
+            &[r#""changed":1"#],
+        );
         relay.terminate();
 
         let stored = dump(&stage.database);

@@ -12,7 +12,8 @@ crate::on_every_database! {
 
 /// Installs a plugin for endpoints, and adds one of the tenant `acme` for each path.
 pub fn hooks(stage: &Stage, target: &Receiver, paths: &[&str], more: &str) {
-    let routing = "subscribe = ['orders']\nendpoints.tenant = '{header.tenant}'\nretry.max_attempts = 1\n";
+    let routing =
+        "subscribe = ['orders']\nendpoints.tenant = '{header.tenant}'\nretry.max_attempts = 1\n";
     write(stage, "plugins/hooks.toml", &format!("{WEBHOOK}{LOOPBACK}{routing}{more}"));
     for path in paths {
         run(stage, &format!("endpoints add acme {}", target.url(path)));
@@ -22,7 +23,9 @@ pub fn hooks(stage: &Stage, target: &Receiver, paths: &[&str], more: &str) {
 fn an_event_has_one_row_with_its_recipients(stage: Stage) {
     let target = Receiver::start();
     target.answer(|request| {
-        Answer::status(if request.path == "/c" { 422 } else { 200 }).header("x-note", "<xss>").body("</pre><xss>")
+        Answer::status(if request.path == "/c" { 422 } else { 200 })
+            .header("x-note", "<xss>")
+            .body("</pre><xss>")
     });
     hooks(&stage, &target, &["/a", "/b", "/c"], FULL);
     let id = run(&stage, "publish orders --key ann --header tenant=acme --payload \"<xss>\"");
@@ -43,7 +46,10 @@ fn an_event_has_one_row_with_its_recipients(stage: Stage) {
     for path in ["/api/messages?topic=orders", "/api/search?key=ann"] {
         assert_contains(
             &get(&admin, path),
-            &[r#""recipients":{"delivered":2,"failing":0,"waiting":0,"dead":1,"unknown":0}"#, r#""state":"delivered""#],
+            &[
+                r#""recipients":{"delivered":2,"failing":0,"waiting":0,"dead":1,"unknown":0}"#,
+                r#""state":"delivered""#,
+            ],
         );
     }
 
@@ -58,18 +64,27 @@ fn routing_is_counted_apart_from_delivering() {
     hooks(&stage, &target, &["/a"], "");
     run(&stage, "publish orders --header tenant=acme --payload {}");
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
-    wait_until(&relay.admin(), "/metrics", "outboxd_settled_total{topic=\"hooks/@endpoints\",result=\"delivered\"} 1");
+    wait_until(
+        &relay.admin(),
+        "/metrics",
+        "outboxd_settled_total{topic=\"hooks/@endpoints\",result=\"delivered\"} 1",
+    );
     assert_contains(
         &get(&relay.admin(), "/metrics"),
-        &["outboxd_routed_total{topic=\"orders\"} 1", "outboxd_settled_total{topic=\"orders\",result=\"delivered\"} 1"],
+        &[
+            "outboxd_routed_total{topic=\"orders\"} 1",
+            "outboxd_settled_total{topic=\"orders\",result=\"delivered\"} 1",
+        ],
     );
     // A relay that stops writes its counts.
     relay.terminate();
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
 
     wait_until(&relay.admin(), "/", ">1 delivered message<");
-    let activity: Value = serde_json::from_str(get(&relay.admin(), "/api/activity").lines().last().unwrap()).unwrap();
-    let sum = |curve: &Value| curve.as_array().unwrap().iter().filter_map(Value::as_i64).sum::<i64>();
+    let activity: Value =
+        serde_json::from_str(get(&relay.admin(), "/api/activity").lines().last().unwrap()).unwrap();
+    let sum =
+        |curve: &Value| curve.as_array().unwrap().iter().filter_map(Value::as_i64).sum::<i64>();
     assert_eq!([sum(&activity["total"]["delivered"]), sum(&activity["routed"]["orders"])], [3, 1]);
 }
 
@@ -82,7 +97,9 @@ fn a_test_event_names_its_tenant_where_the_manifest_expects_it() {
         write(
             &stage,
             "plugins/hooks.toml",
-            &format!("{WEBHOOK}{LOOPBACK}endpoints.tenant = '{place}'\nsettings.'header.x-account' = '{place}'"),
+            &format!(
+                "{WEBHOOK}{LOOPBACK}endpoints.tenant = '{place}'\nsettings.'header.x-account' = '{place}'"
+            ),
         );
         let endpoints: Value = serde_json::from_str(&run(&stage, "endpoints list --json")).unwrap();
 

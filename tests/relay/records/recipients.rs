@@ -1,4 +1,5 @@
-//! Filters and actions agree with a simple model: an event has a topic, a key and a tenant, and each recipient has a state.
+//! Filters and actions agree with a simple model: an event has a topic, a key and a tenant, and
+//! each recipient has a state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,9 +55,9 @@ impl Recipient {
             "header" => *value == format!("tenant={}", self.event.tenant),
             "text" => *value == format!("payload.n={}", self.event.n),
             "state" => self.state == value,
-            "cause" => {
-                STATES[1..].iter().any(|(state, status)| self.state == *state && value[..3] == status.to_string())
-            }
+            "cause" => STATES[1..]
+                .iter()
+                .any(|(state, status)| self.state == *state && value[..3] == status.to_string()),
             "plugin" => self.plugin == value,
             "tenant" => self.endpoint.is_some() && self.event.tenant == value,
             _ => self.endpoint.as_ref() == Some(value),
@@ -76,7 +77,9 @@ impl Model {
     /// Delivers events whose payloads tell each recipient how to respond.
     fn new(stage: Stage) -> Model {
         let target = Receiver::start();
-        target.answer(|request| Answer::status(request.json()[&request.path[1..]].as_u64().unwrap() as u16));
+        target.answer(|request| {
+            Answer::status(request.json()[&request.path[1..]].as_u64().unwrap() as u16)
+        });
         for plugin in PLUGINS {
             let routing = match plugin {
                 "billing" => "topics = ['invoices']",
@@ -90,18 +93,22 @@ impl Model {
             let manifest = format!("{WEBHOOK}{LOOPBACK}{routing}\n{destination}\n{failures}");
             write(&stage, &format!("plugins/{plugin}.toml"), &manifest);
         }
-        let endpoints = Vec::from([("acme", "a"), ("acme", "b"), ("globex", "c")].map(|(tenant, path)| {
-            let added = run(&stage, &format!("endpoints add {tenant} {}/{path}", target.url("")));
-            (tenant, path, added.split_whitespace().nth(1).unwrap().to_owned())
-        }));
-        let mut model = Model { stage, target, rng: Rng::with_seed(1), endpoints, recipients: Vec::new() };
+        let endpoints =
+            Vec::from([("acme", "a"), ("acme", "b"), ("globex", "c")].map(|(tenant, path)| {
+                let added =
+                    run(&stage, &format!("endpoints add {tenant} {}/{path}", target.url("")));
+                (tenant, path, added.split_whitespace().nth(1).unwrap().to_owned())
+            }));
+        let mut model =
+            Model { stage, target, rng: Rng::with_seed(1), endpoints, recipients: Vec::new() };
         (0..EVENTS).for_each(|n| model.publish(n));
         run(&model.stage, "run --once");
         model
     }
 
     fn publish(&mut self, n: usize) {
-        let [topic, key, tenant] = [&TOPICS[..], &KEYS, &TENANTS].map(|values| *self.rng.choice(values).unwrap());
+        let [topic, key, tenant] =
+            [&TOPICS[..], &KEYS, &TENANTS].map(|values| *self.rng.choice(values).unwrap());
         let own = self.endpoints.iter().filter(|(owner, ..)| *owner == tenant);
         let mut places = vec![("crm", "crm", None), ("warehouse", "warehouse", None)];
         places.extend(own.map(|(_, path, id)| ("hooks", *path, Some(id.clone()))));
@@ -110,8 +117,14 @@ impl Model {
         }
         let states = Vec::from_iter(places.iter().map(|_| self.rng.choice(STATES).unwrap()));
         let mut payload = json!({ "n": n });
-        places.iter().zip(&states).for_each(|((_, path, _), (_, status))| payload[path] = json!(status));
-        let id = run(&self.stage, &format!("publish {topic} --key {key} --header tenant={tenant} --payload {payload}"));
+        places
+            .iter()
+            .zip(&states)
+            .for_each(|((_, path, _), (_, status))| payload[path] = json!(status));
+        let id = run(
+            &self.stage,
+            &format!("publish {topic} --key {key} --header tenant={tenant} --payload {payload}"),
+        );
         for ((plugin, _, endpoint), (state, _)) in places.into_iter().zip(states) {
             let event = Event { id: id.clone(), n, topic, key, tenant };
             self.recipients.push(Recipient { event, plugin, endpoint, state });
@@ -120,7 +133,9 @@ impl Model {
 
     /// Draws up to three of the filters `names`, which one of the recipients in `state` matches.
     fn draw(&mut self, names: &[&'static str], state: Option<&str>) -> Terms {
-        let candidates = Vec::from_iter(self.recipients.iter().filter(|one| state.is_none_or(|is| one.state == is)));
+        let candidates = Vec::from_iter(
+            self.recipients.iter().filter(|one| state.is_none_or(|is| one.state == is)),
+        );
         let one = self.rng.choice(candidates).unwrap();
         let status = if one.state == "dead" { 422 } else { 500 };
         let count = self.rng.usize(1..=3);
@@ -142,13 +157,16 @@ impl Model {
     }
 
     fn select(&self, terms: &Terms, state: Option<&str>) -> BTreeSet<Name> {
-        let is_selected = |one: &&Recipient| one.matches(terms) && state.is_none_or(|state| one.state == state);
+        let is_selected =
+            |one: &&Recipient| one.matches(terms) && state.is_none_or(|state| one.state == state);
         self.recipients.iter().filter(is_selected).map(Recipient::name).collect()
     }
 
     fn outboxd(&self, command: &str, terms: &Terms) -> String {
         let flags = Vec::from_iter(terms.iter().map(|(name, value)| format!("--{name}={value}")));
-        self.stage.outboxd(&Vec::from_iter(command.split(' ').chain(flags.iter().map(String::as_str)))).ok()
+        self.stage
+            .outboxd(&Vec::from_iter(command.split(' ').chain(flags.iter().map(String::as_str))))
+            .ok()
     }
 
     fn rows(&self, terms: &Terms) -> Vec<Value> {
@@ -163,7 +181,8 @@ impl Model {
         assert_eq!(count, Some(expected.len()), "{command} {terms:?}: {said}");
     }
 
-    /// Changes the model, and checks that the outbox has done the same. Without a `state`, they were deleted.
+    /// Changes the model, and checks that the outbox has done the same. Without a `state`, they
+    /// were deleted.
     #[track_caller]
     fn assert_changed(&mut self, names: &BTreeSet<Name>, state: Option<&'static str>) {
         self.recipients.retain_mut(|one| match (names.contains(&one.name()), state) {
@@ -198,7 +217,8 @@ fn body(response: &str) -> Value {
     serde_json::from_str(response.lines().last().unwrap()).expect(response)
 }
 
-const FILTERS: [&str; 9] = ["topic", "key", "header", "plugin", "tenant", "endpoint", "text", "cause", "state"];
+const FILTERS: [&str; 9] =
+    ["topic", "key", "header", "plugin", "tenant", "endpoint", "text", "cause", "state"];
 
 fn filters_and_actions_agree_with_the_model(stage: Stage) {
     let mut model = Model::new(stage);
@@ -219,7 +239,11 @@ fn filters_and_actions_agree_with_the_model(stage: Stage) {
     for _ in 0..6 {
         // With `--endpoint`, a replay also sends what that endpoint has missed.
         let terms = model.draw(&FILTERS[..5], Some("delivered"));
-        model.assert_counts("replay --include-recipients", &terms, &model.select(&terms, Some("delivered")));
+        model.assert_counts(
+            "replay --include-recipients",
+            &terms,
+            &model.select(&terms, Some("delivered")),
+        );
     }
 
     let terms = model.draw(&FILTERS[..8], Some("pending"));
@@ -229,7 +253,8 @@ fn filters_and_actions_agree_with_the_model(stage: Stage) {
 
     let is_dead_copy = |one: &&Recipient| one.state == "dead" && one.plugin != "billing";
     let event = model.recipients.iter().find(is_dead_copy).unwrap().event.clone();
-    let dead = model.select(&Terms::from([("text", format!("payload.n={}", event.n))]), Some("dead"));
+    let dead =
+        model.select(&Terms::from([("text", format!("payload.n={}", event.n))]), Some("dead"));
     run(&model.stage, &format!("redrive {}", event.id));
     model.assert_changed(&dead, Some("pending"));
 
@@ -247,7 +272,9 @@ fn filters_and_actions_agree_with_the_model(stage: Stage) {
 }
 
 fn check_the_api(model: &Model, admin: &str, terms: &Terms) {
-    let query = Vec::from_iter(terms.iter().map(|(name, value)| format!("{name}={}", value.replace(' ', "+"))));
+    let query = Vec::from_iter(
+        terms.iter().map(|(name, value)| format!("{name}={}", value.replace(' ', "+"))),
+    );
     let found = body(&get(admin, &format!("/api/search?limit=200&{}", query.join("&"))));
     let rows = found["messages"].as_array().unwrap();
     let mut listed = BTreeSet::from_iter(rows.iter().filter_map(name_of));
@@ -262,9 +289,14 @@ fn check_the_api(model: &Model, admin: &str, terms: &Terms) {
         return;
     }
     for (action, state) in [("redrive", "dead"), ("retry-now", "pending"), ("discard", "pending")] {
-        let request = json!({ "where": terms, "dry_run": true, "include_recipients": action == "discard" });
+        let request =
+            json!({ "where": terms, "dry_run": true, "include_recipients": action == "discard" });
         let counted = body(&post(admin, &format!("/api/messages/actions/{action}"), &request));
-        assert_eq!(counted["count"], model.select(terms, Some(state)).len(), "{action} {terms:?}: {counted}");
+        assert_eq!(
+            counted["count"],
+            model.select(terms, Some(state)).len(),
+            "{action} {terms:?}: {counted}"
+        );
     }
 }
 
@@ -275,7 +307,11 @@ fn discard_and_replay_by_key_leave_out_recipients_by_default_and_say_so() {
     target.answer(|request| Answer::status(if request.path == "/a" { 500 } else { 200 }));
     super::events::hooks(&stage, &target, &["/a", "/b"], "");
     let manifest = std::fs::read_to_string(stage.plugins().join("hooks.toml")).unwrap();
-    write(&stage, "plugins/hooks.toml", &manifest.replace("max_attempts = 1", "base = '1h'\nretry.max = '1h'"));
+    write(
+        &stage,
+        "plugins/hooks.toml",
+        &manifest.replace("max_attempts = 1", "base = '1h'\nretry.max = '1h'"),
+    );
     run(&stage, "publish orders --key ann --header tenant=acme --payload {}");
     run(&stage, "run --once");
 

@@ -11,15 +11,23 @@ crate::on_every_database! {
     a_rule_deletes_its_topic_with_the_copies_but_no_blocking_dead_letter,
 }
 
-const RULES: &str =
-    "[retention.topics]\n'*' = { delivered = '0s', dead = '0s' }\n'invoices.*' = { delivered = '7d', dead = 'never' }";
+const RULES: &str = "[retention.topics]\n'*' = { delivered = '0s', dead = '0s' }\n'invoices.*' = { delivered = '7d', dead = 'never' }";
 
 fn a_rule_deletes_its_topic_with_the_copies_but_no_blocking_dead_letter(stage: Stage) {
     let target = Receiver::start();
     target.answer(|_| Answer::status(422));
     super::events::hooks(&stage, &target, &["/a"], "");
-    write(&stage, "plugins/lake.toml", "component = 'builtin:print'\nsubscribe = ['invoices.sent', 'orders']");
-    manifest(&stage, "plugins/ordered", &target, &format!("{WEBHOOK}ordered = true\nretry.max_attempts = 1"));
+    write(
+        &stage,
+        "plugins/lake.toml",
+        "component = 'builtin:print'\nsubscribe = ['invoices.sent', 'orders']",
+    );
+    manifest(
+        &stage,
+        "plugins/ordered",
+        &target,
+        &format!("{WEBHOOK}ordered = true\nretry.max_attempts = 1"),
+    );
     // More than a page of messages that stay, which finished at the same moment.
     stage.publish_lines("invoices.old", &vec!["1".to_owned(); 1100]);
     execute(
@@ -34,8 +42,13 @@ fn a_rule_deletes_its_topic_with_the_copies_but_no_blocking_dead_letter(stage: S
 
     stage.relay().wait_for_log("purged 1 dead messages by [retention.topics]");
 
-    let count = |condition: &str| number(&stage.database, &format!("select count(*) from outbox where {condition}"));
-    assert_eq!([count("true"), count("topic like '%invoices.%'"), count("topic = 'ordered'")], [1103, 1102, 1]);
+    let count = |condition: &str| {
+        number(&stage.database, &format!("select count(*) from outbox where {condition}"))
+    };
+    assert_eq!(
+        [count("true"), count("topic like '%invoices.%'"), count("topic = 'ordered'")],
+        [1103, 1102, 1]
+    );
 }
 
 #[test]

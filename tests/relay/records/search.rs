@@ -13,8 +13,10 @@ fn a_search_finds_fields_and_text_as_it_is_shown(stage: Stage) {
         r#"{"order":70,"old":{"order":7},"id":25000000000000000001,"nul":"\u0000"}"#,
         r#"["payload.order=8"]"#,
     ];
-    let ids =
-        stage.publish_each(&["publish", "orders", "--header", "tenant=acme", "--lines"], &payloads.map(String::from));
+    let ids = stage.publish_each(
+        &["publish", "orders", "--header", "tenant=acme", "--lines"],
+        &payloads.map(String::from),
+    );
 
     for (text, expected) in [
         ("payload.order=7", &[0, 1][..]),
@@ -30,12 +32,17 @@ fn a_search_finds_fields_and_text_as_it_is_shown(stage: Stage) {
         ("payload.id=25000000000000000002", &[]),
         ("payload.x') or 1=1 --", &[]),
         (r#""order": "7","#, &[1]),
-        ("\"items\": [\n               {\n                 \"sku\": \"a\"\n               },", &[0]),
+        (
+            "\"items\": [\n               {\n                 \"sku\": \"a\"\n               },",
+            &[0],
+        ),
         (r#"{"tenant":"acme"}"#, &[0, 1, 2, 3]),
     ] {
         let found = list(&stage, &["--text", text]);
         assert_eq!(
-            Vec::from_iter((0..ids.len()).filter(|at| found.iter().any(|one| one["id"] == ids[*at]))),
+            Vec::from_iter(
+                (0..ids.len()).filter(|at| found.iter().any(|one| one["id"] == ids[*at]))
+            ),
             expected,
             "{text}"
         );

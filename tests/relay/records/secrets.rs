@@ -54,7 +54,8 @@ fn text(rng: &mut Rng, alphabet: &str, length: usize) -> String {
 const HEX: &str = "0123456789abcdef";
 const BASE62: &str = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-/// The formats that IDs and credentials share, so that the format never reveals which one a value is.
+/// The formats that IDs and credentials share, so that the format never reveals which one a value
+/// is.
 pub fn random_value(rng: &mut Rng) -> String {
     match rng.usize(..6) {
         0 => [8, 4, 4, 4, 12].map(|length| text(rng, HEX, length)).join("-"),
@@ -110,13 +111,19 @@ fn no_fetched_credential_is_kept_and_every_id_of_the_payload_is_readable() {
     for (credential, payload) in credentials.iter().zip(&payloads) {
         assert!(!kept.contains(&credential[4..18]), "{credential} of {payload} is kept");
     }
-    let with_checksum = Vec::from_iter(kept.match_indices(r#"sent"#).filter(|(at, _)| kept[..*at].ends_with('"')));
-    assert_eq!(with_checksum.len(), SOURCES.len() * (USES - 2), "a body with a credential has no checksum");
+    let with_checksum =
+        Vec::from_iter(kept.match_indices(r#"sent"#).filter(|(at, _)| kept[..*at].ends_with('"')));
+    assert_eq!(
+        with_checksum.len(),
+        SOURCES.len() * (USES - 2),
+        "a body with a credential has no checksum"
+    );
     for listed in list(&stage, &["--limit", "100"]) {
         let message = stage.show(listed["id"].as_str().unwrap());
         let payload: Value = serde_json::from_str(message["payload"].as_str().unwrap()).unwrap();
         // On a busy machine, a release may come first.
-        let record = message["records"].as_array().unwrap().last().unwrap()["exchanges"].to_string();
+        let record =
+            message["records"].as_array().unwrap().last().unwrap()["exchanges"].to_string();
         let recorded = if message["topic"] == "full" { 4 } else { 2 };
         for id in payload["ids"].as_array().unwrap().iter().take(recorded) {
             assert_contains(&record, &[id.as_str().unwrap()]);
@@ -133,7 +140,10 @@ fn a_password_is_masked_in_a_body_that_equals_the_payload() {
 
     run(&stage, "run --once");
 
-    assert_eq!(exchanges(&stage, &id)[0]["content"]["body"], r#"{"order":7,"password":"[secret]"}"#);
+    assert_eq!(
+        exchanges(&stage, &id)[0]["content"]["body"],
+        r#"{"order":7,"password":"[secret]"}"#
+    );
 }
 
 #[test]
@@ -141,11 +151,16 @@ fn a_compressed_response_is_decoded_and_redacted() {
     let stage = Stage::any();
     let target = Receiver::start();
     let gzip = "H4sIAAAAAAACA6tWSi0qyi9SslIqyS9JzFHILS0uUUhKVSjIL84sySxLVdJRKkgsLi7PL0oBqskozStJLTKCUkq1AF/OuEc+AAAA";
-    target.script([Answer::status(422).header("content-encoding", "gzip").body(STANDARD.decode(gzip).unwrap())]);
+    target.script([Answer::status(422)
+        .header("content-encoding", "gzip")
+        .body(STANDARD.decode(gzip).unwrap())]);
     manifest(&stage, "plugins/orders", &target, &format!("{WEBHOOK}retry.max_attempts = 1"));
     let id = stage.publish("orders", "{}");
 
     run(&stage, "run --once");
 
-    assert_eq!(exchanges(&stage, &id)[0]["response"], r#"{"error":"total must be positive","password":"[secret]"}"#);
+    assert_eq!(
+        exchanges(&stage, &id)[0]["response"],
+        r#"{"error":"total must be positive","password":"[secret]"}"#
+    );
 }

@@ -36,7 +36,11 @@ impl Moto {
 
     fn start(tool: PathBuf) -> Moto {
         let mut command = Command::new(tool.join("bin/python"));
-        command.args(["-c", include_str!("emulator.py")]).current_dir("/").stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .args(["-c", include_str!("emulator.py")])
+            .current_dir("/")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         // No key or setting of this machine is read.
         command.env_clear().env("HOME", "/nonexistent").env("AWS_EC2_METADATA_DISABLED", "true");
         unprivileged(&mut command);
@@ -60,5 +64,6 @@ impl Moto {
 }
 
 fn next_line<T: DeserializeOwned>(output: &mut impl BufRead) -> T {
-    serde_json::from_str(&output.lines().next().expect("moto answers").expect("text")).expect("JSON")
+    serde_json::from_str(&output.lines().next().expect("moto answers").expect("text"))
+        .expect("JSON")
 }

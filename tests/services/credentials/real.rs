@@ -1,4 +1,5 @@
-//! Credentials against servers that verify them with the vendors' libraries, and client certificates against nginx.
+//! Credentials against servers that verify them with the vendors' libraries, and client
+//! certificates against nginx.
 
 use std::time::{Duration, Instant};
 
@@ -11,14 +12,18 @@ use outboxd_test_support::nginx::Nginx;
 use outboxd_test_support::stage::Stage;
 
 fn oauth2(services: &Services, client: &str, more: &str) -> String {
-    format!("{client} = {{ oauth2 = '{}/token', client_id = '{client}', {more} }}\n", services.origin)
+    format!(
+        "{client} = {{ oauth2 = '{}/token', client_id = '{client}', {more} }}\n",
+        services.origin
+    )
 }
 
 /// Checks that each credential gets a token which the API of the same name accepts.
 fn assert_accepted(services: &Services, credentials: &str, names: &[&str]) {
     let stage = stage(credentials);
     let origin = &services.origin;
-    let grants: Vec<String> = names.iter().map(|name| format!("{name} = ['{origin}/api/{name}']")).collect();
+    let grants: Vec<String> =
+        names.iter().map(|name| format!("{name} = ['{origin}/api/{name}']")).collect();
     webhook(&stage, "orders", &grants.join("\n"), &format!("{origin}/api/{{key}}"));
     for name in names {
         stage.outboxd(&["publish", "orders", "--payload", "{}", "--key", name]).ok();
@@ -29,7 +34,11 @@ fn assert_accepted(services: &Services, credentials: &str, names: &[&str]) {
     stage.wait_until_delivered(names.len());
     for name in names {
         let activity = services.activity(name);
-        assert_eq!((activity.fetched.len(), activity.accepted.len(), activity.rejected.len()), (1, 1, 0), "{name}");
+        assert_eq!(
+            (activity.fetched.len(), activity.accepted.len(), activity.rejected.len()),
+            (1, 1, 0),
+            "{name}"
+        );
     }
 }
 
@@ -37,13 +46,14 @@ fn assert_accepted(services: &Services, credentials: &str, names: &[&str]) {
 fn authlib_accepts_a_secret_in_the_header_or_the_form_and_each_kind_of_assertion() {
     let services = Services::shared();
     let secret = format!("client_secret = {}", services.file("client-secret"));
-    let mut credentials =
-        oauth2(services, "header", &secret) + &oauth2(services, "form", &(secret + ", client_auth = 'form'"));
+    let mut credentials = oauth2(services, "header", &secret)
+        + &oauth2(services, "form", &(secret + ", client_auth = 'form'"));
     let algorithms = ["RS256", "PS256", "ES256", "ES384", "EdDSA"];
     for name in algorithms {
         let chosen = if name == "PS256" { ", algorithm = 'PS256'" } else { "" };
         let key = services.file(&format!("{name}.key"));
-        credentials += &oauth2(services, name, &format!("private_key = {key}, key_id = 'key-1'{chosen}"));
+        credentials +=
+            &oauth2(services, name, &format!("private_key = {key}, key_id = 'key-1'{chosen}"));
     }
 
     assert_accepted(services, &credentials, &[&["header", "form"][..], &algorithms[..]].concat());
@@ -88,7 +98,11 @@ fn a_wrong_secret_loses_no_message_and_a_corrected_file_resumes_delivery() {
 /// Publishes `count` messages evenly over `seconds`, with tokens that last five seconds.
 fn deliver_with_brief_tokens(client: &str, count: usize, seconds: u64) {
     let services = Services::shared();
-    let stage = stage(&oauth2(services, client, &format!("client_secret = {}", services.file("client-secret"))));
+    let stage = stage(&oauth2(
+        services,
+        client,
+        &format!("client_secret = {}", services.file("client-secret")),
+    ));
     let origin = &services.origin;
     webhook(
         &stage,
@@ -117,7 +131,8 @@ fn deliver_with_brief_tokens(client: &str, count: usize, seconds: u64) {
     );
     assert_eq!((activity.accepted.len(), activity.rejected.len()), (count, 0));
     assert!(
-        activity.fetched.len() >= 2 && activity.fetched.windows(3).all(|three| three[2] - three[0] > 5.0),
+        activity.fetched.len() >= 2
+            && activity.fetched.windows(3).all(|three| three[2] - three[0] > 5.0),
         "{:?}",
         activity.fetched
     );
@@ -144,25 +159,39 @@ fn botocore_accepts_the_new_signature_of_each_kind_of_upload_through_a_role() {
     ));
     write(&stage, "pod-token", "canary-pod-token");
     verbs(&stage, &format!("pod = {{ hosts = ['{origin}'], services = ['s3'] }}"));
-    let lambda = format!("vm = {{ hosts = ['{origin}'], services = ['lambda'], region = 'eu-west-1' }}");
+    let lambda =
+        format!("vm = {{ hosts = ['{origin}'], services = ['lambda'], region = 'eu-west-1' }}");
     webhook(&stage, "orders", &lambda, &format!("{origin}/aws/a%20b?z=1&a=%2F"));
     let _relay = stage.relay_in(&[("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "pod-token")]);
-    let recorded = std::fs::read_to_string(services.path("sdk-requests.json")).expect("the SDK's requests");
-    assert!(recorded.contains("\"STREAMING-UNSIGNED-PAYLOAD-TRAILER\"") && recorded.contains("\"UNSIGNED-PAYLOAD\""));
+    let recorded =
+        std::fs::read_to_string(services.path("sdk-requests.json")).expect("the SDK's requests");
+    assert!(
+        recorded.contains("\"STREAMING-UNSIGNED-PAYLOAD-TRAILER\"")
+            && recorded.contains("\"UNSIGNED-PAYLOAD\"")
+    );
 
     for upload in serde_json::from_str::<Vec<Value>>(&recorded).expect("JSON") {
         let response = request(&stage, upload.clone());
 
-        assert_eq!((&response["status"], &response["body"]), (&json!(200), &json!("uploaded")), "{upload}");
-        assert_eq!(response["headers"]["content-length"], "8", "the names of signed headers are not redacted");
+        assert_eq!(
+            (&response["status"], &response["body"]),
+            (&json!(200), &json!("uploaded")),
+            "{upload}"
+        );
+        assert_eq!(
+            response["headers"]["content-length"], "8",
+            "the names of signed headers are not redacted"
+        );
     }
     stage.wait_until(&stage.publish("orders", "{}"), "delivered");
 }
 
-/// Starts nginx, which responds with the subject of the client's certificate and requires one below `/bank`. It
-/// passes `/token` on to `token_endpoint`. The stage gets `client.pem` and `client.key`.
+/// Starts nginx, which responds with the subject of the client's certificate and requires one below
+/// `/bank`. It passes `/token` on to `token_endpoint`. The stage gets `client.pem` and
+/// `client.key`.
 fn bank(services: &Services, stage: &Stage, client: &str, token_endpoint: &str) -> (Nginx, String) {
-    let [ca, certificate, key] = ["ca.pem", "server.pem", "server.key"].map(|name| services.path(name));
+    let [ca, certificate, key] =
+        ["ca.pem", "server.pem", "server.key"].map(|name| services.path(name));
     let required = "if ($ssl_client_verify != SUCCESS) { return 403; }";
     let server = format!(
         "ssl_certificate {certificate:?}; ssl_certificate_key {key:?}; ssl_client_certificate {ca:?};\n\
@@ -180,7 +209,11 @@ fn bank(services: &Services, stage: &Stage, client: &str, token_endpoint: &str) 
 }
 
 fn install(services: &Services, stage: &Stage, client: &str, kind: &str) {
-    write(stage, &format!("client.{kind}"), std::fs::read(services.path(&format!("{client}.{kind}"))).expect("a file"));
+    write(
+        stage,
+        &format!("client.{kind}"),
+        std::fs::read(services.path(&format!("{client}.{kind}"))).expect("a file"),
+    );
 }
 
 fn with_certificate(services: &Services, stage: &Stage, more: &str) {
@@ -197,18 +230,29 @@ fn a_certificate_is_presented_only_within_its_grant_and_is_renewed_in_place() {
     with_certificate(services, &stage, "");
     verbs(&stage, &format!("bank = ['{origin}/bank']"));
     let relay = stage.relay();
-    let subject = |path: &str| request(&stage, json!({ "url": format!("{origin}{path}") }))["body"].clone();
+    let subject =
+        |path: &str| request(&stage, json!({ "url": format!("{origin}{path}") }))["body"].clone();
     assert_eq!(["/", "/bank", "/", "/bank"].map(subject), ["[]", "[CN=first]", "[]", "[CN=first]"]);
 
     install(services, &stage, "second", "pem");
     relay.wait_for_log("its old files stay in use: key does not match certificate");
     assert_eq!(subject("/bank"), "[CN=first]");
-    assert!(stage.outboxd(&["run", "--check"]).fails(2).contains("credentials.bank: key does not match certificate"));
+    assert!(
+        stage
+            .outboxd(&["run", "--check"])
+            .fails(2)
+            .contains("credentials.bank: key does not match certificate")
+    );
     install(services, &stage, "second", "key");
     relay.wait_for_log("was reloaded from its files");
 
     assert_eq!(subject("/bank"), "[CN=second]");
-    assert!(stage.outboxd(&["doctor"]).stdout.contains("warn  credential      bank (client certificate)"));
+    assert!(
+        stage
+            .outboxd(&["doctor"])
+            .stdout
+            .contains("warn  credential      bank (client certificate)")
+    );
 }
 
 #[test]
@@ -219,10 +263,17 @@ fn messages_wait_for_an_expired_certificate_which_also_authenticates_at_the_toke
     endpoint.answer(|_| Answer::status(200).body(r#"{"access_token": "bound"}"#));
     let (_nginx, origin) = bank(services, &stage, "expired", &endpoint.url(""));
     with_certificate(services, &stage, &format!(", oauth2 = '{origin}/token', client_id = 'shop'"));
-    webhook(&stage, "orders", &format!("bank = ['{origin}']\n[retry]\nmax_attempts = 1"), &format!("{origin}/bank"));
+    webhook(
+        &stage,
+        "orders",
+        &format!("bank = ['{origin}']\n[retry]\nmax_attempts = 1"),
+        &format!("{origin}/bank"),
+    );
     let id = stage.publish("orders", "{}");
     let relay = stage.relay();
-    relay.wait_for_log("without using an attempt: denied: credential \"bank\": its certificate expired on ");
+    relay.wait_for_log(
+        "without using an attempt: denied: credential \"bank\": its certificate expired on ",
+    );
 
     ["pem", "key"].iter().for_each(|kind| install(services, &stage, "first", kind));
 

@@ -46,9 +46,19 @@ impl Services {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let starter = Starter::new();
         let mut child = starter.start(command).expect("Python starts");
-        let line = BufReader::new(child.stdout.take().expect("a pipe")).lines().next().expect("a line").expect("text");
+        let line = BufReader::new(child.stdout.take().expect("a pipe"))
+            .lines()
+            .next()
+            .expect("a line")
+            .expect("text");
         let (origin, metadata) = line.split_once(' ').expect("two origins");
-        Services { origin: origin.into(), metadata: metadata.into(), folder, _child: child, _starter: starter }
+        Services {
+            origin: origin.into(),
+            metadata: metadata.into(),
+            folder,
+            _child: child,
+            _starter: starter,
+        }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -61,7 +71,8 @@ impl Services {
     }
 
     pub fn activity(&self, client: &str) -> ClientActivity {
-        let mut stream = TcpStream::connect(self.origin.trim_start_matches("http://")).expect("the server runs");
+        let mut stream =
+            TcpStream::connect(self.origin.trim_start_matches("http://")).expect("the server runs");
         stream.write_all(format!("GET /seen/{client} HTTP/1.0\r\n\r\n").as_bytes()).expect("sent");
         let mut response = String::new();
         stream.read_to_string(&mut response).expect("a response");

@@ -1,7 +1,8 @@
-//! The rules of the failure policy as invariants, with the default settings and hours of virtual time.
+//! The rules of the failure policy as invariants, with the default settings and hours of virtual
+//! time.
 //!
-//! Relays and the database never fail here. Payloads, targets, credentials and deploys do, and healthy messages must
-//! still arrive on time.
+//! Relays and the database never fail here. Payloads, targets, credentials and deploys do, and
+//! healthy messages must still arrive on time.
 
 mod plan;
 mod plugin;
@@ -25,7 +26,9 @@ const SEEDS_MIN: u64 = 12;
 
 fn run(plan: Plan) -> Totals {
     let totals = std::panic::catch_unwind(|| world::run(&plan));
-    totals.unwrap_or_else(|_| panic!("{plan:?} failed; replay a random plan with OUTBOXD_SIM_SEED={}", plan.seed))
+    totals.unwrap_or_else(|_| {
+        panic!("{plan:?} failed; replay a random plan with OUTBOXD_SIM_SEED={}", plan.seed)
+    })
 }
 
 #[test]
@@ -35,10 +38,23 @@ fn the_failure_policy_holds_for_random_plans() {
 
 #[test]
 fn bad_payloads_delay_no_valid_message_and_are_dead_lettered_on_schedule() {
-    for (bad, order) in [(Kind::ThrowsEarly, Order::None), (Kind::ThrowsLate, Order::None), (Kind::Rejected, LIMITED)] {
-        let totals = run(Plan { bad: Some(bad), order, traffic: MINUTE, quiet: 14 * HOUR, ..Plan::default() });
+    for (bad, order) in [
+        (Kind::ThrowsEarly, Order::None),
+        (Kind::ThrowsLate, Order::None),
+        (Kind::Rejected, LIMITED),
+    ] {
+        let totals = run(Plan {
+            bad: Some(bad),
+            order,
+            traffic: MINUTE,
+            quiet: 14 * HOUR,
+            ..Plan::default()
+        });
 
-        assert!(totals.dead > 0 && totals.waiting == 0, "{bad:?} is never dead-lettered: {totals:?}");
+        assert!(
+            totals.dead > 0 && totals.waiting == 0,
+            "{bad:?} is never dead-lettered: {totals:?}"
+        );
     }
 }
 
@@ -73,20 +89,33 @@ fn retries_that_hang_leave_slots_for_first_attempts() {
 #[test]
 fn retries_that_hang_leave_one_of_two_or_three_slots() {
     for concurrency in [2, 3] {
-        run(Plan { incident: Incident::Burst(Kind::HangsWhenRetried), concurrency, quiet: MINUTE, ..Plan::default() });
+        run(Plan {
+            incident: Incident::Burst(Kind::HangsWhenRetried),
+            concurrency,
+            quiet: MINUTE,
+            ..Plan::default()
+        });
     }
 }
 
 #[test]
 fn an_outage_costs_few_requests_and_delivery_resumes_by_itself() {
     for (relays, restart) in [(1, Restart::Never), (3, Restart::Never), (1, Restart::Rolling)] {
-        let plan =
-            Plan { incident: Incident::Outage(4 * MINUTE), relays, restart, every: MINUTE / 240, ..Plan::default() };
+        let plan = Plan {
+            incident: Incident::Outage(4 * MINUTE),
+            relays,
+            restart,
+            every: MINUTE / 240,
+            ..Plan::default()
+        };
 
         let totals = run(Plan { traffic: 4 * MINUTE, ..plan });
 
         let most = if relays == 1 && restart == Restart::Never { 1.5 } else { 2.0 };
-        assert!(totals.failed_calls as f64 <= most * totals.delayed as f64, "too many requests: {totals:?}");
+        assert!(
+            totals.failed_calls as f64 <= most * totals.delayed as f64,
+            "too many requests: {totals:?}"
+        );
         assert!(totals.longest_recovery <= MINUTE / 2, "a slow recovery: {totals:?}");
     }
 }
@@ -118,14 +147,23 @@ fn a_restart_does_not_retry_all_bad_messages_at_once() {
 
 #[test]
 fn a_bad_deploy_dead_letters_nothing_even_with_a_single_attempt() {
-    let totals = run(Plan { incident: Incident::BadDeploy(HOUR), max_attempts: 1, ..Plan::default() });
+    let totals =
+        run(Plan { incident: Incident::BadDeploy(HOUR), max_attempts: 1, ..Plan::default() });
 
-    assert!(totals.delayed > 0 && totals.longest_recovery <= MINUTE / 6, "a slow recovery: {totals:?}");
+    assert!(
+        totals.delayed > 0 && totals.longest_recovery <= MINUTE / 6,
+        "a slow recovery: {totals:?}"
+    );
 }
 
 #[test]
 fn recoveries_never_dead_letter_a_message_sooner() {
-    let plan = Plan { bad: Some(Kind::Rejected), incident: Incident::Flapping, max_attempts: 9, ..Plan::default() };
+    let plan = Plan {
+        bad: Some(Kind::Rejected),
+        incident: Incident::Flapping,
+        max_attempts: 9,
+        ..Plan::default()
+    };
 
     let totals = run(Plan { jitter: Some(1.0), relays: 2, quiet: HOUR, ..plan });
 

@@ -110,7 +110,8 @@ impl Default for Plan {
 impl Plan {
     pub fn draw(seed: u64) -> Plan {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let bad = [Kind::ThrowsEarly, Kind::ThrowsLate, Kind::Rejected, Kind::RejectedAndThrown][rng.usize(..4)];
+        let bad = [Kind::ThrowsEarly, Kind::ThrowsLate, Kind::Rejected, Kind::RejectedAndThrown]
+            [rng.usize(..4)];
         let lasts = [MINUTE / 2, 4 * MINUTE, HOUR][rng.usize(..3)];
         let incidents = [
             Incident::Burst(bad),
@@ -124,7 +125,8 @@ impl Plan {
         let incident = incidents[rng.usize(..incidents.len())];
         // The traffic may stop before the incident does. Only probes can then notice its end.
         let traffic = (incident.lasts() + MINUTE).mul_f64(if rng.bool() { 1.0 } else { 0.4 });
-        let order = [Order::None, Order::None, LIMITED, Order::ByKey { on_dead: OnDead::Skip }][rng.usize(..4)];
+        let order = [Order::None, Order::None, LIMITED, Order::ByKey { on_dead: OnDead::Skip }]
+            [rng.usize(..4)];
         Plan {
             seed,
             relays: rng.usize(1..=3),
@@ -137,7 +139,11 @@ impl Plan {
             bad: rng.bool().then_some(bad),
             incident,
             quiet: 20 * MINUTE,
-            concurrency: if rng.bool() { RelayOptions::AUTOMATIC } else { Plan::default().concurrency },
+            concurrency: if rng.bool() {
+                RelayOptions::AUTOMATIC
+            } else {
+                Plan::default().concurrency
+            },
             ..Plan::default()
         }
     }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_base::plugins::pacing::Paced;
-use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler, PluginLimits, Route, Scaling};
+use outboxd_base::plugins::{
+    CallControl, CallResult, Handled, Handler, PluginLimits, Route, Scaling,
+};
 use outboxd_core::failure::{Contacts, Dependency, Fault, Previous};
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{BatchLimits, Blame, Claim, Health, Outcome, Reason, Target};
@@ -37,9 +39,15 @@ struct Version {
 
 impl VersionedPlugin {
     pub fn new(journal: Arc<Journal>) -> VersionedPlugin {
-        let version =
-            |digest: &str| Version { digest: digest.into(), journal: journal.clone(), health: Mutex::default() };
-        VersionedPlugin { versions: ["old", "broken", "fixed"].map(|digest| Arc::new(version(digest))), journal }
+        let version = |digest: &str| Version {
+            digest: digest.into(),
+            journal: journal.clone(),
+            health: Mutex::default(),
+        };
+        VersionedPlugin {
+            versions: ["old", "broken", "fixed"].map(|digest| Arc::new(version(digest))),
+            journal,
+        }
     }
 
     fn current(&self) -> &Arc<Version> {
@@ -63,15 +71,24 @@ impl Routes for VersionedPlugin {
             policy: Arc::new(plan.policy()),
             limits: PluginLimits {
                 concurrency: CONCURRENCY,
-                scaling: (!plan.has_batches).then_some(Scaling { deadline: DEADLINE, instance_bytes: 1 }),
+                scaling: (!plan.has_batches)
+                    .then_some(Scaling { deadline: DEADLINE, instance_bytes: 1 }),
                 // Each message of such a batch makes a request of its own.
                 pacing: plan.has_batches.then_some(false),
-                batch: plan.has_batches.then_some(BatchLimits { count: 10, bytes: 1 << 20, wait: Duration::ZERO }),
+                batch: plan.has_batches.then_some(BatchLimits {
+                    count: 10,
+                    bytes: 1 << 20,
+                    wait: Duration::ZERO,
+                }),
                 ..PluginLimits::default()
             },
             order: plan.order,
             spacing: Duration::ZERO,
-            admission: version.health.lock().expect("not poisoned").admission(Instant::now().into_std()),
+            admission: version
+                .health
+                .lock()
+                .expect("not poisoned")
+                .admission(Instant::now().into_std()),
         })
     }
 
@@ -86,15 +103,27 @@ impl Handler for Version {
         None
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, Previous { past, .. }: &Previous, control: CallControl) -> CallResult {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        Previous { past, .. }: &Previous,
+        control: CallControl,
+    ) -> CallResult {
         let at = self.journal.now();
         let (kind, partner) = self.journal.message(claim.message.id);
         let kind = if kind == Kind::HangsWhenRetried && past.is_retry { Kind::Hangs } else { kind };
-        let incident = if partner == 0 { self.journal.plan.incident.at(at) } else { Incident::None };
-        let thrown = Fault { is_new_message: past.is_new_to(&self.digest), ..Fault::on(claim.message.id) };
+        let incident =
+            if partner == 0 { self.journal.plan.incident.at(at) } else { Incident::None };
+        let thrown =
+            Fault { is_new_message: past.is_new_to(&self.digest), ..Fault::on(claim.message.id) };
         let mut paced_request = None;
         if let Some(pacing) = &control.pacing {
-            let to = Destination::new(Dependency::origin(&partner), None, "", claim.message.key.as_deref());
+            let to = Destination::new(
+                Dependency::origin(&partner),
+                None,
+                "",
+                claim.message.key.as_deref(),
+            );
             tokio::select! {
                 biased;
                 request = pacing.begin(to, true, DEADLINE / 2) => paced_request = Some((pacing, request)),
@@ -102,13 +131,16 @@ impl Handler for Version {
             }
         }
         let mut contacts = Contacts::default();
-        let (handled, had_effects) = self.call(kind, partner, incident, thrown, &mut contacts).await;
+        let (handled, had_effects) =
+            self.call(kind, partner, incident, thrown, &mut contacts).await;
         if handled.outcome == Outcome::Success {
             self.health.lock().expect("not poisoned").succeeded();
         }
         let succeeded = handled.outcome == Outcome::Success;
         let retry_after = handled.retry_after;
-        let reply = handled.http_status.map_or(Reply::Other, |status| Reply::of_http(status, retry_after.is_some()));
+        let reply = handled
+            .http_status
+            .map_or(Reply::Other, |status| Reply::of_http(status, retry_after.is_some()));
         let paced = paced_request
             .inspect(|(pacing, request)| pacing.end(*request, reply))
             .map(|(pacing, _)| pacing.finish(false))
@@ -121,7 +153,12 @@ impl Handler for Version {
             retry_after,
         };
         self.journal.called(claim.message.id, call);
-        CallResult { contacts, had_effects, paced, ..Handled { digest: Some(self.digest.clone()), ..handled }.into() }
+        CallResult {
+            contacts,
+            had_effects,
+            paced,
+            ..Handled { digest: Some(self.digest.clone()), ..handled }.into()
+        }
     }
 }
 
@@ -138,7 +175,10 @@ impl Version {
         let fault = |reason, blame| Outcome::Fault { reason, error: "failed".into(), blame };
         let throw = |had_effects, target_failed| {
             let thrown = Fault { had_effects, target_failed, ..thrown };
-            fault(Reason::Trap, self.health.lock().expect("not poisoned").record(thrown, Instant::now().into_std()))
+            fault(
+                Reason::Trap,
+                self.health.lock().expect("not poisoned").record(thrown, Instant::now().into_std()),
+            )
         };
         if kind == Kind::ThrowsEarly || &*self.digest == "broken" {
             sleep(CALL / 20).await;

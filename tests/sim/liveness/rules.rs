@@ -76,7 +76,13 @@ impl Journal {
     }
 
     pub fn called(&self, id: MessageId, call: Call) {
-        self.messages.lock().expect("not poisoned").get_mut(&id).expect("it was published").calls.push(call);
+        self.messages
+            .lock()
+            .expect("not poisoned")
+            .get_mut(&id)
+            .expect("it was published")
+            .calls
+            .push(call);
     }
 
     /// Checks the rules at the end of a run. `dead` lists its dead letters.
@@ -88,7 +94,8 @@ impl Journal {
         let mut key_free_at: BTreeMap<&str, Option<Duration>> = BTreeMap::new();
         for (id, message) in messages.iter() {
             let delivered_at = message.calls.iter().find(|call| call.succeeded).map(|call| call.at);
-            let free_at = key_free_at.insert(&message.key, delivered_at).unwrap_or(Some(Duration::ZERO));
+            let free_at =
+                key_free_at.insert(&message.key, delivered_at).unwrap_or(Some(Duration::ZERO));
             let ready_at = if let Order::ByKey { .. } = plan.order {
                 free_at.map(|at| at.max(message.at))
             } else {
@@ -100,15 +107,23 @@ impl Journal {
             }
             totals.early_calls += self.check_schedule(message);
             let sent = message.calls.iter().filter(|call| call.had_effects).count();
-            assert!(sent <= plan.max_attempts as usize, "a message was sent {sent} times: {message:?}");
+            assert!(
+                sent <= plan.max_attempts as usize,
+                "a message was sent {sent} times: {message:?}"
+            );
             let Some(ready_at) = ready_at.filter(|_| message.kind == Kind::Valid) else { continue };
             self.check_first_attempt(message, ready_at);
             if dead.contains(id) {
-                assert!(sent == plan.max_attempts as usize, "a valid message was dead-lettered: {message:?}");
+                assert!(
+                    sent == plan.max_attempts as usize,
+                    "a valid message was dead-lettered: {message:?}"
+                );
                 continue;
             }
-            let delivered_at = delivered_at.unwrap_or_else(|| panic!("a valid message never arrived: {message:?}"));
-            let waited = delivered_at.saturating_sub(ready_at.max(INCIDENT_START + plan.incident.lasts()));
+            let delivered_at = delivered_at
+                .unwrap_or_else(|| panic!("a valid message never arrived: {message:?}"));
+            let waited =
+                delivered_at.saturating_sub(ready_at.max(INCIDENT_START + plan.incident.lasts()));
             assert!(
                 waited <= self.recovery_max(message),
                 "a valid message waited {waited:?} after the recovery: {message:?}"
@@ -124,11 +139,16 @@ impl Journal {
     fn check_first_attempt(&self, message: &Published, ready_at: Duration) {
         let plan = &self.plan;
         let pauses_keys =
-            matches!(plan.incident, Incident::Unreachable(_) | Incident::Maintenance(_)) && plan.order != Order::None;
-        if pauses_keys && message.partner == 0 && ready_at < INCIDENT_START + plan.incident.lasts() + MINUTE {
+            matches!(plan.incident, Incident::Unreachable(_) | Incident::Maintenance(_))
+                && plan.order != Order::None;
+        if pauses_keys
+            && message.partner == 0
+            && ready_at < INCIDENT_START + plan.incident.lasts() + MINUTE
+        {
             return;
         }
-        let first = message.calls.first().filter(|first| first.at <= ready_at + FIRST_ATTEMPT_WITHIN);
+        let first =
+            message.calls.first().filter(|first| first.at <= ready_at + FIRST_ATTEMPT_WITHIN);
         assert!(first.is_some(), "the first attempt of a valid message was held back: {message:?}");
     }
 
@@ -149,18 +169,29 @@ impl Journal {
     fn check_schedule(&self, message: &Published) -> usize {
         for pair in message.calls.windows(2) {
             let requested = pair[0].retry_after.unwrap_or_default();
-            assert!(pair[1].at + ROUNDING >= pair[0].at + requested, "a requested delay was shortened: {message:?}");
+            assert!(
+                pair[1].at + ROUNDING >= pair[0].at + requested,
+                "a requested delay was shortened: {message:?}"
+            );
         }
-        let (Some(jitter), Some(first)) = (self.plan.jitter, message.calls.first()) else { return 0 };
+        let (Some(jitter), Some(first)) = (self.plan.jitter, message.calls.first()) else {
+            return 0;
+        };
         let policy = self.plan.policy();
-        let delays = |attempt| (1..attempt).map(|before| policy.backoff.delay(Attempt(before), Jitter::new(jitter)));
+        let delays = |attempt| {
+            (1..attempt).map(|before| policy.backoff.delay(Attempt(before), Jitter::new(jitter)))
+        };
         let plain = |attempt: u32| first.at + delays(attempt).sum::<Duration>();
-        // The head of an ordered key is its only probe, so it waits at most for half of the outage so far.
-        let next_probe = |outage: Duration, delay: Duration| outage + delay.min(PROBE_EVERY.max(outage / 2));
+        // The head of an ordered key is its only probe, so it waits at most for half of the outage
+        // so far.
+        let next_probe =
+            |outage: Duration, delay: Duration| outage + delay.min(PROBE_EVERY.max(outage / 2));
         for call in &message.calls {
             let earliest = match self.plan.order {
                 _ if call.attempt == policy.max_attempts => plain(call.attempt),
-                Order::ByKey { .. } => first.at + delays(call.attempt - 1).fold(Duration::ZERO, next_probe),
+                Order::ByKey { .. } => {
+                    first.at + delays(call.attempt - 1).fold(Duration::ZERO, next_probe)
+                }
                 _ => plain(call.attempt - 1),
             };
             assert!(

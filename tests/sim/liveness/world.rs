@@ -21,7 +21,8 @@ const BURST: usize = 200;
 pub fn run(plan: &Plan) -> Totals {
     simulate(async {
         let store = Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete));
-        let world = World { store, journal: Arc::new(Journal::new(*plan)), random: Random::new(plan.seed) };
+        let world =
+            World { store, journal: Arc::new(Journal::new(*plan)), random: Random::new(plan.seed) };
         let (ids, ()) = tokio::join!(world.publish(), world.serve());
         let mut dead = Vec::new();
         for id in ids {
@@ -51,16 +52,23 @@ impl World {
             sleep(at - self.journal.now()).await;
             relays.iter_mut().for_each(|relay| std::mem::replace(relay, self.start()).cancel());
         }
-        sleep(INCIDENT_START + plan.traffic.max(plan.incident.lasts()) + plan.quiet - self.journal.now()).await;
+        sleep(
+            INCIDENT_START + plan.traffic.max(plan.incident.lasts()) + plan.quiet
+                - self.journal.now(),
+        )
+        .await;
     }
 
     fn start(&self) -> CancellationToken {
         let random = self.random.clone();
         let jitter = self.journal.plan.jitter;
-        let jitter = Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| random.draw(|rng| rng.f64()))));
-        let options = RelayOptions { concurrency: self.journal.plan.concurrency, ..RelayOptions::default() };
+        let jitter =
+            Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| random.draw(|rng| rng.f64()))));
+        let options =
+            RelayOptions { concurrency: self.journal.plan.concurrency, ..RelayOptions::default() };
         let plugins = Arc::new(Routed(VersionedPlugin::new(self.journal.clone())));
-        let relay = Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), jitter).relay(self.store.clone(), None);
+        let relay = Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), jitter)
+            .relay(self.store.clone(), None);
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         tokio::spawn(async move { relay.run(token).await });
@@ -86,11 +94,17 @@ impl World {
     fn put(&self, kind: Kind, partner: u8) -> outboxd_core::MessageId {
         let keys = if let Order::ByKey { .. } = self.journal.plan.order { 100 } else { 2 };
         let key = format!("{partner}/{}", self.random.draw(|rng| rng.u8(..keys)));
-        let topic = format!("orders.{}", self.random.draw(|rng| rng.u8(..self.journal.plan.topics)));
+        let topic =
+            format!("orders.{}", self.random.draw(|rng| rng.u8(..self.journal.plan.topics)));
         let payload = b"{}".to_vec();
         let expires = Some(100 * HOUR);
-        let id =
-            self.store.put(MemoryMessage { topic, key: Some(key.clone()), payload, expires, ..Default::default() });
+        let id = self.store.put(MemoryMessage {
+            topic,
+            key: Some(key.clone()),
+            payload,
+            expires,
+            ..Default::default()
+        });
         self.journal.published(id, kind, partner, key);
         id
     }

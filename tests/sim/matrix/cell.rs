@@ -50,7 +50,8 @@ pub enum Shape {
     Batches,
 }
 
-pub const SHAPES: [Shape; 5] = [Shape::Plain, Shape::Ordered, Shape::Limited, Shape::Endpoints, Shape::Batches];
+pub const SHAPES: [Shape; 5] =
+    [Shape::Plain, Shape::Ordered, Shape::Limited, Shape::Endpoints, Shape::Batches];
 
 #[derive(Clone, Copy, Debug)]
 pub struct Cell {
@@ -92,16 +93,22 @@ impl Cell {
     }
 
     pub fn all() -> Vec<Cell> {
-        fn vary<T: Copy>(cells: Vec<Cell>, values: &[T], set: impl Fn(Cell, T) -> Cell + Copy) -> Vec<Cell> {
-            cells.into_iter().flat_map(|cell| values.iter().map(move |value| set(cell, *value))).collect()
+        fn vary<T: Copy>(
+            cells: Vec<Cell>,
+            values: &[T],
+            set: impl Fn(Cell, T) -> Cell + Copy,
+        ) -> Vec<Cell> {
+            cells
+                .into_iter()
+                .flat_map(|cell| values.iter().map(move |value| set(cell, *value)))
+                .collect()
         }
         let cells = TARGETS.split_whitespace().map(Cell::of).collect();
         let cells = vary(cells, &SHAPES, |cell, shape| Cell { shape, ..cell });
-        let cells = vary(cells, &[(None, 400), (Some(1), 60), (Some(2), 60)], |cell, (slots, messages)| Cell {
-            slots,
-            messages,
-            ..cell
-        });
+        let cells =
+            vary(cells, &[(None, 400), (Some(1), 60), (Some(2), 60)], |cell, (slots, messages)| {
+                Cell { slots, messages, ..cell }
+            });
         let cells = vary(cells, &[0.02, 0.2, 2.0, 20.0, 60.0], |cell, call| Cell { call, ..cell });
         let cells = vary(cells, &[false, true], |cell, is_stream| Cell { is_stream, ..cell });
         vary(cells, &[1, 3], |cell, relays| Cell { relays, ..cell })

@@ -1,4 +1,5 @@
-//! Targets that are small, slow or refuse a part of the messages. Each test fails without one of the scheduler's mechanisms.
+//! Targets that are small, slow or refuse a part of the messages. Each test fails without one of
+//! the scheduler's mechanisms.
 
 use std::time::Duration;
 
@@ -42,24 +43,36 @@ fn a_receiver_with_one_worker_recovers_from_a_burst() {
 
 #[test]
 fn retries_do_not_keep_a_target_overloaded_once_no_first_attempt_is_left() {
-    check(Cell { call: 60.0, relays: 3, messages: 400, ..Cell::of("single") }, |figures| figures.timeouts < 1.0);
+    check(Cell { call: 60.0, relays: 3, messages: 400, ..Cell::of("single") }, |figures| {
+        figures.timeouts < 1.0
+    });
 }
 
 #[test]
 fn a_target_that_becomes_slower_does_not_stay_overloaded() {
-    check(Cell { call: 2.0, relays: 3, messages: 400, ..Cell::of("chokes") }, |figures| figures.timeouts < 0.5);
+    check(Cell { call: 2.0, relays: 3, messages: 400, ..Cell::of("chokes") }, |figures| {
+        figures.timeouts < 0.5
+    });
 }
 
 #[test]
 fn calls_that_take_most_of_their_timeout_get_their_slots_back_after_an_overload() {
-    let cell = Cell { shape: Shape::Limited, call: 60.0, is_stream: true, messages: 400, ..Cell::of("chokes") };
+    let cell = Cell {
+        shape: Shape::Limited,
+        call: 60.0,
+        is_stream: true,
+        messages: 400,
+        ..Cell::of("chokes")
+    };
 
     check(cell, |figures| figures.mean < 2000.0);
 }
 
 #[test]
 fn a_few_messages_that_hang_do_not_slow_the_others() {
-    check(Cell { is_stream: true, messages: 400, ..Cell::of("tenant-hangs") }, |figures| figures.p99 < 5.0);
+    check(Cell { is_stream: true, messages: 400, ..Cell::of("tenant-hangs") }, |figures| {
+        figures.p99 < 5.0
+    });
 }
 
 #[test]
@@ -75,7 +88,9 @@ fn slow_customers_and_slow_hosts_take_no_slots_from_the_others() {
 #[test]
 fn a_tenant_that_always_gets_429_delays_no_other() {
     for relays in [1, 3] {
-        check(Cell { is_stream: true, relays, ..Cell::of("tenant-hidden-wide-429") }, |figures| figures.p99 < 5.0);
+        check(Cell { is_stream: true, relays, ..Cell::of("tenant-hidden-wide-429") }, |figures| {
+            figures.p99 < 5.0
+        });
     }
 }
 
@@ -119,7 +134,9 @@ fn a_target_that_takes_four_requests_at_a_time_refuses_few() {
 
 #[test]
 fn a_backlog_is_sent_at_the_rate_of_a_quota() {
-    check(Cell { relays: 3, ..Cell::of("second-ra") }, |figures| figures.p99 < 130.0 && figures.refusals < 1.4);
+    check(Cell { relays: 3, ..Cell::of("second-ra") }, |figures| {
+        figures.p99 < 130.0 && figures.refusals < 1.4
+    });
     check(Cell::of("minute-ra"), |figures| figures.p99 < 250.0 && figures.refusals < 1.2);
 }
 

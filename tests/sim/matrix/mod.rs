@@ -79,18 +79,21 @@ fn messages_are_no_later_than_in_a_plain_queue() {
     let mut cells = Cell::all();
     fastrand::Rng::with_seed(1).shuffle(&mut cells);
     match std::env::var("OUTBOXD_MATRIX") {
-        Ok(words) => {
-            cells.retain(|cell| words.split_whitespace().all(|word| cell.to_string().split(' ').any(|own| own == word)))
-        }
+        Ok(words) => cells.retain(|cell| {
+            words.split_whitespace().all(|word| cell.to_string().split(' ').any(|own| own == word))
+        }),
         Err(_) => cells.truncate(SAMPLE),
     }
     assert!(!cells.is_empty(), "no cell has these words");
     let mut new_losses = Vec::new();
     for cell in cells {
-        let both = |seed| (simulate(plain::run(Cell { seed, ..cell })), simulate(run(Cell { seed, ..cell })));
+        let both = |seed| {
+            (simulate(plain::run(Cell { seed, ..cell })), simulate(run(Cell { seed, ..cell })))
+        };
         let (plain, ours) = both(1);
         // Backoff is random, so a cell is lost only if another seed agrees.
-        let is_lost = is_later(ours, plain) && (2..4).map(both).any(|(plain, ours)| is_later(ours, plain));
+        let is_lost =
+            is_later(ours, plain) && (2..4).map(both).any(|(plain, ours)| is_later(ours, plain));
         let verdict = if is_lost {
             "lost"
         } else if is_later(plain, ours) {

@@ -37,7 +37,10 @@ async fn has_held_back(store: &MemoryStore) -> bool {
 }
 
 fn with_one_attempt(target: &Arc<Target>) -> Route {
-    Route { policy: Arc::new(RetryPolicy { max_attempts: 1, ..RetryPolicy::default() }), ..route("shop", target) }
+    Route {
+        policy: Arc::new(RetryPolicy { max_attempts: 1, ..RetryPolicy::default() }),
+        ..route("shop", target)
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,17 +73,26 @@ fn a_relay_with_full_slots_does_not_keep_waking_what_another_holds_back() {
 
 #[test]
 fn probes_do_not_lengthen_the_backoff_of_an_ordered_key_once_its_target_accepts_others() {
-    let cell = Cell { shape: Shape::Ordered, call: 60.0, relays: 3, slots: Some(2), messages: 60, ..Cell::of("four") };
+    let cell = Cell {
+        shape: Shape::Ordered,
+        call: 60.0,
+        relays: 3,
+        slots: Some(2),
+        messages: 60,
+        ..Cell::of("four")
+    };
 
     let figures = simulate(run(cell));
 
-    // The target is busy for about 20 minutes, and a head that it refuses then waits at most as long again.
+    // The target is busy for about 20 minutes, and a head that it refuses then waits at most as
+    // long again.
     assert!(figures.p99 < 2400.0, "{figures:?}");
 }
 
 #[test]
 fn held_back_batches_wait_in_the_table_and_are_sent_as_full_batches() {
-    let figures = simulate(run(Cell { shape: Shape::Batches, messages: 600, ..Cell::of("trickle-ra") }));
+    let figures =
+        simulate(run(Cell { shape: Shape::Batches, messages: 600, ..Cell::of("trickle-ra") }));
 
     assert!(figures.p99 < 130.0 && figures.holds <= 5.0, "{figures:?}");
 }
@@ -89,7 +101,8 @@ fn held_back_batches_wait_in_the_table_and_are_sent_as_full_batches() {
 fn a_throttled_call_uses_no_attempt_while_its_destination_accepts_others() {
     for shape in SHAPES {
         let figures = simulate(async {
-            let (target, store) = backlog(Cell { shape, call: 0.1, messages: 250, ..Cell::of("bucket-ra") }).await;
+            let (target, store) =
+                backlog(Cell { shape, call: 0.1, messages: 250, ..Cell::of("bucket-ra") }).await;
             start(with_one_attempt(&target), &store, &Random::new(1));
             let figures = target.figures().await;
             assert_eq!(target.state().lateness.len(), 250, "{shape:?}");
@@ -110,7 +123,10 @@ fn a_message_that_is_always_refused_gets_at_most_ten_repeats_and_none_after_a_ba
 
             let bad = (0..50).filter(|number| target.is_bad(*number)).count();
             assert_eq!(stats(&store).await.unwrap().dead as usize, bad, "{name}");
-            assert!(calls.contains(&(target.state().requests.len() - (50 - bad)).div_ceil(bad)), "{name}");
+            assert!(
+                calls.contains(&(target.state().requests.len() - (50 - bad)).div_ceil(bad)),
+                "{name}"
+            );
         });
     }
 }
@@ -127,7 +143,11 @@ async fn run_once_waits_for_the_messages_that_an_earlier_relay_has_held_back() {
     relay.run_once(CancellationToken::new()).await.unwrap();
 
     let state = target.state();
-    assert!(state.holds > 400 && state.lateness.len() > 380, "{} were delivered", state.lateness.len());
+    assert!(
+        state.holds > 400 && state.lateness.len() > 380,
+        "{} were delivered",
+        state.lateness.len()
+    );
 }
 
 #[test]
@@ -137,11 +157,18 @@ fn run_once_ends_during_an_outage_and_the_next_run_continues_with_its_held_back_
             // Batches must still be failing when the first retries are due.
             let messages = if shape == Shape::Batches { 4000 } else { 200 };
             let (target, store) = backlog(Cell { shape, messages, ..Cell::of("outage") }).await;
-            let relay = || dispatcher_for(vec![route("shop", &target)], &Random::new(1)).relay(store.clone(), None);
+            let relay = || {
+                dispatcher_for(vec![route("shop", &target)], &Random::new(1))
+                    .relay(store.clone(), None)
+            };
 
             relay().run_once(CancellationToken::new()).await.unwrap();
 
-            assert!(target.started.elapsed() < 150 * SECOND, "{shape:?}: {:?}", target.started.elapsed());
+            assert!(
+                target.started.elapsed() < 150 * SECOND,
+                "{shape:?}: {:?}",
+                target.started.elapsed()
+            );
             assert!(has_held_back(&store).await, "none is held back: {shape:?}");
             sleep(130 * SECOND).await;
             relay().run_once(CancellationToken::new()).await.unwrap();
@@ -153,7 +180,8 @@ fn run_once_ends_during_an_outage_and_the_next_run_continues_with_its_held_back_
 #[test]
 fn an_ordered_key_resumes_within_half_of_its_outage() {
     for seed in 0..5 {
-        let figures = simulate(run(Cell { shape: Shape::Ordered, messages: 1, seed, ..Cell::of("outage") }));
+        let figures =
+            simulate(run(Cell { shape: Shape::Ordered, messages: 1, seed, ..Cell::of("outage") }));
 
         assert!(figures.p99 <= 1.5 * 240.0, "seed {seed}: {figures:?}");
     }

@@ -1,5 +1,6 @@
-//! The reference: a queue that takes the oldest due message, backs off, and has no protections. It keeps the limits that the
-//! user or the target asks for: the slots, a key's order or slots, and `Retry-After`.
+//! The reference: a queue that takes the oldest due message, backs off, and has no protections. It
+//! keeps the limits that the user or the target asks for: the slots, a key's order or slots, and
+//! `Retry-After`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -38,7 +39,10 @@ async fn deliver(target: &Target) {
     let mut waiting = BTreeSet::new();
     let mut keys: BTreeMap<usize, Key> = BTreeMap::new();
     let key_of = |number: usize| {
-        messages[number].key.filter(|_| !matches!(cell.shape, Shape::Plain | Shape::Batches)).unwrap_or(number)
+        messages[number]
+            .key
+            .filter(|_| !matches!(cell.shape, Shape::Plain | Shape::Batches))
+            .unwrap_or(number)
     };
     for (number, message) in messages.iter().enumerate() {
         waiting.insert((*started + Duration::from_secs_f64(message.published), number));
@@ -51,7 +55,8 @@ async fn deliver(target: &Target) {
         let mut batch = Vec::new();
         while has_slot
             && batch.len() < if cell.shape == Shape::Batches { BATCH } else { 1 }
-            && let Some((due, number)) = waiting.first().copied().filter(|(due, _)| *due <= Instant::now())
+            && let Some((due, number)) =
+                waiting.first().copied().filter(|(due, _)| *due <= Instant::now())
         {
             waiting.pop_first();
             let key = keys.entry(key_of(number)).or_default();
@@ -71,7 +76,10 @@ async fn deliver(target: &Target) {
             });
             continue;
         }
-        let next_due = waiting.first().filter(|_| has_slot).map_or(Instant::now() + cell.timeout(), |(due, _)| *due);
+        let next_due = waiting
+            .first()
+            .filter(|_| has_slot)
+            .map_or(Instant::now() + cell.timeout(), |(due, _)| *due);
         let (response, batch) = tokio::select! {
             biased;
             Some(ended) = calls.next() => ended,
@@ -80,14 +88,19 @@ async fn deliver(target: &Target) {
         for number in batch {
             let key = keys.entry(key_of(number)).or_default();
             key.running -= 1;
-            key.paused_until = key.paused_until.max(response.retry_after.map(|wait| Instant::now() + wait));
+            key.paused_until =
+                key.paused_until.max(response.retry_after.map(|wait| Instant::now() + wait));
             waiting.extend(std::mem::take(&mut key.held));
             attempts[number] += 1;
             if response.status == Some(200) && !target.is_bad(number) {
                 key.unfinished.pop_front();
             } else {
-                let backoff = Backoff::default().delay(Attempt(attempts[number]), Jitter::new(rng.f64()));
-                waiting.insert((Instant::now() + backoff.max(response.retry_after.unwrap_or_default()), number));
+                let backoff =
+                    Backoff::default().delay(Attempt(attempts[number]), Jitter::new(rng.f64()));
+                waiting.insert((
+                    Instant::now() + backoff.max(response.retry_after.unwrap_or_default()),
+                    number,
+                ));
             }
         }
     }

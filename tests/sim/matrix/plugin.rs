@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_base::plugins::pacing::CallPacing;
-use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler, PluginLimits, Route, Scaling};
+use outboxd_base::plugins::{
+    CallControl, CallResult, Handled, Handler, PluginLimits, Route, Scaling,
+};
 use outboxd_core::failure::{Dependency, Previous};
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{Admission, BatchLimits, Claim, Outcome, RetryPolicy, Target as Health};
@@ -32,14 +34,22 @@ type Member = (usize, oneshot::Sender<CallResult>);
 /// Returns the plugin `name` of one relay.
 pub fn route(name: &str, target: &Arc<Target>) -> Route {
     let cell = target.cell;
-    let batch =
-        (cell.shape == Shape::Batches).then_some(BatchLimits { count: BATCH, bytes: 1 << 20, wait: BATCH_WAIT });
-    let scaling = Scaling { deadline: cell.timeout() + Duration::from_secs(2), instance_bytes: 1 << 20 };
+    let batch = (cell.shape == Shape::Batches).then_some(BatchLimits {
+        count: BATCH,
+        bytes: 1 << 20,
+        wait: BATCH_WAIT,
+    });
+    let scaling =
+        Scaling { deadline: cell.timeout() + Duration::from_secs(2), instance_bytes: 1 << 20 };
     let scaling = cell.is_automatic().then_some(scaling);
     let batch_calls = Semaphore::new(cell.first_slots());
     Route {
         plugin: name.into(),
-        handler: Arc::new(Plugin { target: target.clone(), collected: Default::default(), batch_calls }),
+        handler: Arc::new(Plugin {
+            target: target.clone(),
+            collected: Default::default(),
+            batch_calls,
+        }),
         policy: Arc::new(RetryPolicy::default()),
         limits: PluginLimits {
             concurrency: cell.first_slots(),
@@ -56,7 +66,11 @@ pub fn route(name: &str, target: &Arc<Target>) -> Route {
 
 /// Publishes each of the target's messages on time, for the plugin `name`.
 pub async fn publish(name: &'static str, target: Arc<Target>, store: Arc<MemoryStore>) {
-    let topic = if target.cell.shape == Shape::Endpoints { outboxd_core::endpoint_topic(name) } else { name.into() };
+    let topic = if target.cell.shape == Shape::Endpoints {
+        outboxd_core::endpoint_topic(name)
+    } else {
+        name.into()
+    };
     for (number, message) in target.messages.iter().enumerate() {
         if message.published > 0.0 {
             sleep_until(target.started + Duration::from_secs_f64(message.published)).await;
@@ -73,13 +87,20 @@ pub async fn publish(name: &'static str, target: Arc<Target>, store: Arc<MemoryS
 
 #[async_trait]
 impl Handler for Plugin {
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
-        let number = String::from_utf8_lossy(claim.message.payload.as_bytes()).parse().expect("a number");
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
+        let number =
+            String::from_utf8_lossy(claim.message.payload.as_bytes()).parse().expect("a number");
         let pacing = call.pacing.as_ref().expect("a new project is paced");
         if self.target.cell.shape != Shape::Batches {
             return self.call(&[number], claim.message.key.as_deref(), pacing).await;
         }
-        let collected = || self.collected[usize::from(previous.past.is_retry)].lock().expect("not poisoned");
+        let collected =
+            || self.collected[usize::from(previous.past.is_retry)].lock().expect("not poisoned");
         let (respond, mut response) = oneshot::channel();
         collected().push((number, respond));
         sleep(BATCH_WAIT).await;
@@ -94,12 +115,14 @@ impl Handler for Plugin {
             }
             let count = collected().len().min(BATCH);
             let (numbers, senders): (Vec<_>, Vec<_>) = collected().drain(..count).unzip();
-            let result =
-                match futures::future::OptionFuture::from(call.batch_gate.as_ref().map(|gate| gate.enter(count))).await
-                {
-                    Some(Err(outcome)) => Handled::new(outcome).into(),
-                    _permit => self.call(&numbers, None, &pacing.for_batch()).await,
-                };
+            let result = match futures::future::OptionFuture::from(
+                call.batch_gate.as_ref().map(|gate| gate.enter(count)),
+            )
+            .await
+            {
+                Some(Err(outcome)) => Handled::new(outcome).into(),
+                _permit => self.call(&numbers, None, &pacing.for_batch()).await,
+            };
             for (number, respond) in numbers.into_iter().zip(senders) {
                 let mut result = result.clone();
                 if self.target.is_bad(number) && result.handled.outcome == Outcome::Success {
@@ -118,22 +141,29 @@ impl Handler for Plugin {
 impl Plugin {
     async fn call(&self, numbers: &[usize], key: Option<&str>, pacing: &CallPacing) -> CallResult {
         let cell = &self.target.cell;
-        let has_own_path = cell.has("tenant") && !cell.has("hidden") && cell.shape != Shape::Batches;
+        let has_own_path =
+            cell.has("tenant") && !cell.has("hidden") && cell.shape != Shape::Batches;
         let tenant = self.target.messages[numbers[0]].tenant;
         let path = if has_own_path { tenant.to_string() } else { String::new() };
-        let (server, to) = match key.filter(|_| cell.shape == Shape::Endpoints).map(Dependency::endpoint) {
-            Some(endpoint) => (endpoint, Destination::endpoint(endpoint)),
-            None => {
-                let origin = Dependency::origin(&if cell.has("hosts") { tenant } else { 0 });
-                (origin, Destination::new(origin, None, &path, key))
-            }
-        };
+        let (server, to) =
+            match key.filter(|_| cell.shape == Shape::Endpoints).map(Dependency::endpoint) {
+                Some(endpoint) => (endpoint, Destination::endpoint(endpoint)),
+                None => {
+                    let origin = Dependency::origin(&if cell.has("hosts") { tenant } else { 0 });
+                    (origin, Destination::new(origin, None, &path, key))
+                }
+            };
         let patience = cell.timeout() / 2;
         let send = async {
             sleep(START).await;
             if cell.has("twice") {
-                let first =
-                    pacing.begin(Destination::new(Dependency::origin(&"crm"), None, "", key), true, patience).await;
+                let first = pacing
+                    .begin(
+                        Destination::new(Dependency::origin(&"crm"), None, "", key),
+                        true,
+                        patience,
+                    )
+                    .await;
                 sleep(FAST_RESPONSE).await;
                 pacing.end(first, Reply::Accepted);
             }
@@ -141,7 +171,9 @@ impl Plugin {
             let response = self.target.request(numbers).await;
             pacing.end(
                 request,
-                response.status.map_or(Reply::Other, |status| Reply::of_http(status, response.retry_after.is_some())),
+                response.status.map_or(Reply::Other, |status| {
+                    Reply::of_http(status, response.retry_after.is_some())
+                }),
             );
             response
         };
@@ -153,8 +185,10 @@ impl Plugin {
                 Response { status: None, retry_after: None }
             }
         };
-        let target = retry_after
-            .map_or(if matches!(status, Some(..500)) { Health::Answered } else { Health::Failed }, Health::AsksForRest);
+        let target = retry_after.map_or(
+            if matches!(status, Some(..500)) { Health::Answered } else { Health::Failed },
+            Health::AsksForRest,
+        );
         let outcome = if status == Some(200) { Outcome::Success } else { retry() };
         let handled = Handled { http_status: status, target, retry_after, ..Handled::new(outcome) };
         let mut result = CallResult { paced: pacing.finish(false), ..handled.into() };

@@ -77,7 +77,10 @@ struct Process {
 
 /// Returns a shared limit. Zero turns the rate or the concurrency off.
 fn limit(rate: f64, concurrency: usize) -> SharedLimit {
-    SharedLimit { rate: Rate::per_second(rate), concurrency: (concurrency > 0).then_some(concurrency) }
+    SharedLimit {
+        rate: Rate::per_second(rate),
+        concurrency: (concurrency > 0).then_some(concurrency),
+    }
 }
 
 fn route_with_shared_limit(name: &str, target: &Arc<Target>) -> Route {
@@ -108,7 +111,13 @@ impl Vendor {
         self.start_for(&self.store, None, routes, is_once)
     }
 
-    fn start_for(&self, store: &Arc<MemoryStore>, outbox: Option<&str>, routes: Vec<Route>, is_once: bool) -> Process {
+    fn start_for(
+        &self,
+        store: &Arc<MemoryStore>,
+        outbox: Option<&str>,
+        routes: Vec<Route>,
+        is_once: bool,
+    ) -> Process {
         let dispatcher = dispatcher_for(routes, &self.row.random);
         dispatcher.set_limits([("vendor".into(), self.limit)].into());
         let relay = dispatcher.relay(store.clone(), outbox.map(Into::into));
@@ -133,7 +142,8 @@ impl Vendor {
     /// Checks that the limit was never exceeded, and returns what share of it was used. That share
     /// leaves out the first and the last fifth of the requests.
     fn check(&self, targets: &[&Target], what: &str) -> f64 {
-        let mut times = Vec::from_iter(targets.iter().flat_map(|target| target.state().requests.clone()));
+        let mut times =
+            Vec::from_iter(targets.iter().flat_map(|target| target.state().requests.clone()));
         times.sort_by(f64::total_cmp);
         let mut allowed = f64::INFINITY;
         if let Some(rate) = self.limit.rate {
@@ -141,7 +151,11 @@ impl Vendor {
             let mut bucket = 1.0;
             for pair in times.windows(2) {
                 bucket = f64::max(bucket - (pair[1] - pair[0]) * allowed, 0.0) + 1.0;
-                assert!(bucket <= 2.0 + allowed / 8.0, "{what}: a burst of {bucket} at {} s", pair[1]);
+                assert!(
+                    bucket <= 2.0 + allowed / 8.0,
+                    "{what}: a burst of {bucket} at {} s",
+                    pair[1]
+                );
             }
         }
         if let Some(concurrency) = self.limit.concurrency {
@@ -163,9 +177,10 @@ fn drain(limit: SharedLimit, cell: Cell) -> f64 {
     let used = simulate(async {
         let vendor = Vendor::new(limit);
         let target = vendor.publish("shop", cell);
-        for process in
-            Vec::from_iter((0..cell.relays).map(|_| vendor.start(vec![route_with_shared_limit("shop", &target)], true)))
-        {
+        for process in Vec::from_iter(
+            (0..cell.relays)
+                .map(|_| vendor.start(vec![route_with_shared_limit("shop", &target)], true)),
+        ) {
             process.task.await.unwrap();
         }
         assert_eq!(target.state().lateness.len(), cell.messages, "{what}");
@@ -188,10 +203,15 @@ fn a_backlog_uses_its_limit_and_never_exceeds_it() {
         (limit(0.0, 10), backlog(0.2, 400)),
         (limit(40.0, 10), backlog(0.1, 400)),
     ];
-    let shaped = limits.into_iter().flat_map(|(limit, cell)| SHAPES.map(|shape| (limit, Cell { shape, ..cell })));
-    let all = shaped.flat_map(|(limit, cell)| [1, 2, 3, 5].map(|relays| (limit, Cell { relays, ..cell })));
+    let shaped = limits
+        .into_iter()
+        .flat_map(|(limit, cell)| SHAPES.map(|shape| (limit, Cell { shape, ..cell })));
+    let all = shaped
+        .flat_map(|(limit, cell)| [1, 2, 3, 5].map(|relays| (limit, Cell { relays, ..cell })));
     let mut underused = Vec::new();
-    for (limit, mut cell) in all.step_by(if std::env::var_os("OUTBOXD_MATRIX").is_some() { 1 } else { 11 }) {
+    for (limit, mut cell) in
+        all.step_by(if std::env::var_os("OUTBOXD_MATRIX").is_some() { 1 } else { 11 })
+    {
         if cell.shape == Shape::Batches {
             // That many batches a second are more than the memory store can simulate.
             if cell.messages > 400 {
@@ -206,7 +226,9 @@ fn a_backlog_uses_its_limit_and_never_exceeds_it() {
 
 #[test]
 fn a_rate_is_used_although_some_relays_have_few_of_the_slots() {
-    for (relays, slots, call) in [(5, None, 0.1), (2, Some(6), 0.2), (3, Some(4), 0.25), (5, Some(2), 0.1)] {
+    for (relays, slots, call) in
+        [(5, None, 0.1), (2, Some(6), 0.2), (3, Some(4), 0.25), (5, Some(2), 0.1)]
+    {
         let cell = Cell { relays, slots, ..backlog(call, 400) };
 
         let used = drain(limit(40.0, 10), cell);
@@ -221,9 +243,12 @@ fn a_trickle_on_other_relays_is_on_time_and_leaves_the_rest_to_a_backlog() {
         simulate(async {
             let vendor = Vendor::new(limit);
             let news = vendor.publish("news", backlog(0.4, 600));
-            let resets = vendor.publish("resets", Cell { is_stream: true, slots: Some(1), ..backlog(0.4, 50) });
+            let resets = vendor
+                .publish("resets", Cell { is_stream: true, slots: Some(1), ..backlog(0.4, 50) });
             vendor.start(vec![route_with_shared_limit("news", &news)], false);
-            (0..4).for_each(|_| _ = vendor.start(vec![route_with_shared_limit("resets", &resets)], false));
+            (0..4).for_each(|_| {
+                _ = vendor.start(vec![route_with_shared_limit("resets", &resets)], false)
+            });
 
             news.figures().await;
 
@@ -236,18 +261,25 @@ fn a_trickle_on_other_relays_is_on_time_and_leaves_the_rest_to_a_backlog() {
 
 #[test]
 fn a_single_message_waits_for_at_most_one_call_of_another_plugins_backlog() {
-    for (limit, call) in
-        [(limit(1.0 / 60.0, 0), 0.2), (limit(10.0, 0), 0.2), (limit(0.0, 1), 20.0), (limit(0.0, 2), 0.1)]
-    {
+    for (limit, call) in [
+        (limit(1.0 / 60.0, 0), 0.2),
+        (limit(10.0, 0), 0.2),
+        (limit(0.0, 1), 20.0),
+        (limit(0.0, 2), 0.1),
+    ] {
         for has_own_relay in [false, true] {
             simulate(async {
                 let vendor = Vendor::new(limit);
                 let news = vendor.publish("news", backlog(call, 300));
                 let resets = Arc::new(Target::new(backlog(call, 1)));
                 for relay in 0..3 {
-                    let mut routes =
-                        vec![route_with_shared_limit("news", &news), route_with_shared_limit("resets", &resets)];
-                    routes.retain(|route| !has_own_relay || (relay == 2) == (&*route.plugin == "resets"));
+                    let mut routes = vec![
+                        route_with_shared_limit("news", &news),
+                        route_with_shared_limit("resets", &resets),
+                    ];
+                    routes.retain(|route| {
+                        !has_own_relay || (relay == 2) == (&*route.plugin == "resets")
+                    });
                     vendor.start(routes, false);
                 }
                 sleep(5 * SECOND).await;
@@ -255,8 +287,12 @@ fn a_single_message_waits_for_at_most_one_call_of_another_plugins_backlog() {
                 publish("resets", resets.clone(), vendor.store.clone()).await;
 
                 let at = resets.figures().await.mean;
-                let passed = news.state().requests.iter().filter(|time| (5.0..at).contains(*time)).count();
-                assert!(at <= 7.0 || passed <= 1, "{limit:?}, {has_own_relay}: at {at} s, after {passed} others");
+                let passed =
+                    news.state().requests.iter().filter(|time| (5.0..at).contains(*time)).count();
+                assert!(
+                    at <= 7.0 || passed <= 1,
+                    "{limit:?}, {has_own_relay}: at {at} s, after {passed} others"
+                );
             });
         }
     }
@@ -268,10 +304,20 @@ fn a_backlog_in_one_relays_outbox_does_not_starve_the_same_plugin_in_anothers() 
         simulate(async {
             let vendor = Vendor::new(limit);
             let eu = vendor.publish("shop", backlog(0.2, 600));
-            vendor.start_for(&vendor.store, Some("eu"), vec![route_with_shared_limit("shop", &eu)], false);
+            vendor.start_for(
+                &vendor.store,
+                Some("eu"),
+                vec![route_with_shared_limit("shop", &eu)],
+                false,
+            );
             let us = Arc::new(Target::new(backlog(0.2, 1)));
             let us_store = store();
-            vendor.start_for(&us_store, Some("us"), vec![route_with_shared_limit("shop", &us)], false);
+            vendor.start_for(
+                &us_store,
+                Some("us"),
+                vec![route_with_shared_limit("shop", &us)],
+                false,
+            );
             sleep(5 * SECOND).await;
 
             publish("shop", us.clone(), us_store).await;

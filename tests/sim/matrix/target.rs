@@ -86,7 +86,10 @@ impl Target {
             refusal_rngs: messages.iter().map(|_| parent_rng.fork()).collect(),
             servers: BTreeMap::new(),
             onset: f64::INFINITY,
-            expected: messages.iter().filter(|message| message.tenant != 0 || !cell.has("tenant")).count(),
+            expected: messages
+                .iter()
+                .filter(|message| message.tenant != 0 || !cell.has("tenant"))
+                .count(),
             lateness: BTreeMap::new(),
             requests: Vec::new(),
             in_flight: 0,
@@ -95,7 +98,13 @@ impl Target {
             timeouts: 0,
             holds: 0,
         };
-        Target { cell, messages, started: Instant::now(), done: CancellationToken::new(), state: Mutex::new(state) }
+        Target {
+            cell,
+            messages,
+            started: Instant::now(),
+            done: CancellationToken::new(),
+            state: Mutex::new(state),
+        }
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
@@ -111,9 +120,15 @@ impl Target {
     pub async fn request(&self, numbers: &[usize]) -> Response {
         let now = self.started.elapsed().as_secs_f64();
         let is_bad = numbers.iter().all(|number| self.is_bad(*number));
-        let admitted = self.state().admit(&self.cell, &self.messages[numbers[0]], numbers, is_bad, now);
-        let refusal = if self.cell.has("late") { Duration::from_secs_f64(self.cell.call) } else { FAST_RESPONSE };
-        let took = admitted.map_or(refusal, |(queued, work)| Duration::from_secs_f64(queued + work));
+        let admitted =
+            self.state().admit(&self.cell, &self.messages[numbers[0]], numbers, is_bad, now);
+        let refusal = if self.cell.has("late") {
+            Duration::from_secs_f64(self.cell.call)
+        } else {
+            FAST_RESPONSE
+        };
+        let took =
+            admitted.map_or(refusal, |(queued, work)| Duration::from_secs_f64(queued + work));
         sleep(took.min(self.cell.timeout())).await;
         let mut state = self.state();
         state.in_flight -= 1;
@@ -131,7 +146,10 @@ impl Target {
             }
             Ok((queued, _)) => {
                 for number in numbers.iter().filter(|number| !self.is_bad(**number)) {
-                    state.lateness.entry(*number).or_insert(now + queued - self.messages[*number].published);
+                    state
+                        .lateness
+                        .entry(*number)
+                        .or_insert(now + queued - self.messages[*number].published);
                 }
                 Response { status: Some(200), retry_after: None }
             }
@@ -178,7 +196,8 @@ impl State {
         if self.requests.len() * numbers.len() >= cell.messages / 5 {
             self.onset = self.onset.min(now);
         }
-        let server = self.servers.entry(message.key.filter(|_| cell.shape == Shape::Endpoints)).or_default();
+        let server =
+            self.servers.entry(message.key.filter(|_| cell.shape == Shape::Endpoints)).or_default();
         let kind = cell.target.split('-').next().unwrap_or_default();
         server.free_at.resize(cell.workers(), 0.0);
         server.check_quota(kind, self.phase, now).map_err(|wait| (429, wait))?;
@@ -215,7 +234,8 @@ impl State {
 }
 
 impl Server {
-    /// Quotas are 1 or 10 a second, or 300 a minute. The error is the time until the next request is allowed.
+    /// Quotas are 1 or 10 a second, or 300 a minute. The error is the time until the next request
+    /// is allowed.
     fn check_quota(&mut self, kind: &str, phase: f64, now: f64) -> Result<(), f64> {
         let (period, quota) = match kind {
             "second" | "lockout" => (1.0, 10),
@@ -234,7 +254,8 @@ impl Server {
             if self.used <= quota {
                 return Ok(());
             }
-            self.locked_until = if kind == "lockout" { now + 30.0 } else { (window + 1.0 - phase) * period };
+            self.locked_until =
+                if kind == "lockout" { now + 30.0 } else { (window + 1.0 - phase) * period };
         }
         Err((self.locked_until - now).max(0.001))
     }

@@ -1,4 +1,5 @@
-//! New connections follow a changed address, password or certificate, and old ones are replaced and closed properly.
+//! New connections follow a changed address, password or certificate, and old ones are replaced and
+//! closed properly.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
@@ -6,7 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use outboxd_store::{
-    Notify, Store, StoreError, StoreOptions, Verdict, Wake, check_version, examine, migrate, primary_url,
+    Notify, Store, StoreError, StoreOptions, Verdict, Wake, check_version, examine, migrate,
+    primary_url,
 };
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
@@ -52,7 +54,8 @@ async fn a_relay_leaves_a_server_that_still_works(old: TestStore, new: TestStore
 
     file.lock().unwrap().clone_from(&new.options.url);
 
-    let claim = async || relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claim =
+        async || relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
     until("the new server's message is claimed", async || !claim().await.is_empty()).await;
     relay
 }
@@ -60,14 +63,17 @@ async fn a_relay_leaves_a_server_that_still_works(old: TestStore, new: TestStore
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn mysql_connections_are_replaced_at_their_maximum_age() {
-    a_relay_leaves_a_server_that_still_works(TestStore::mysql().await, TestStore::mysql().await).await;
+    a_relay_leaves_a_server_that_still_works(TestStore::mysql().await, TestStore::mysql().await)
+        .await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_connections_and_the_listener_are_replaced_at_their_maximum_age() {
-    let new = TestStore::postgres().await.reconnect(|options| options.notify = Notify::PollOnly).await;
-    let old = TestStore::postgres().await.reconnect(|options| options.notify = Notify::Listen).await;
+    let new =
+        TestStore::postgres().await.reconnect(|options| options.notify = Notify::PollOnly).await;
+    let old =
+        TestStore::postgres().await.reconnect(|options| options.notify = Notify::Listen).await;
     let mut observer = new.postgres_connection().await;
     let notify = format!("notify \"{}\"", new.options.table.channel());
 
@@ -109,20 +115,31 @@ async fn postgres_hosts_in_a_list_are_skipped_if_silent_down_or_read_only() {
     silent.behave(Behavior::Blackhole);
     let down = Proxy::for_socket(read_only.socket_folder().join("missing"));
     let options = |proxies: &[&Proxy]| {
-        let hosts: Vec<_> = proxies.iter().map(|proxy| format!("127.0.0.1:{}", proxy.port())).collect();
-        let url = format!("postgresql://postgres@{}/postgres?target_session_attrs=read-write", hosts.join(","));
+        let hosts: Vec<_> =
+            proxies.iter().map(|proxy| format!("127.0.0.1:{}", proxy.port())).collect();
+        let url = format!(
+            "postgresql://postgres@{}/postgres?target_session_attrs=read-write",
+            hosts.join(",")
+        );
         StoreOptions { url, ..StoreOptions::default() }
     };
 
-    let chosen = primary_url(&options(&[&silent, &down, &to_read_only, &to_primary])).await.unwrap();
+    let chosen =
+        primary_url(&options(&[&silent, &down, &to_read_only, &to_primary])).await.unwrap();
     let findings = examine(&options(&[&down, &to_read_only]), Duration::MAX).await.unwrap();
     let no_primary = primary_url(&options(&[&down, &to_read_only])).await.unwrap_err();
     let error = primary_url(&options(&[&down, &down])).await.unwrap_err();
 
     assert_eq!(chosen, format!("postgres://postgres@127.0.0.1:{}/postgres", to_primary.port()));
-    assert!(findings[0].verdict == Verdict::Fail && findings[0].found.contains("read-only"), "{findings:?}");
+    assert!(
+        findings[0].verdict == Verdict::Fail && findings[0].found.contains("read-only"),
+        "{findings:?}"
+    );
     assert!(no_primary.to_string().contains("the server is read-only"), "{no_primary}");
-    assert!(matches!(&error, StoreError::Unavailable(text) if text.contains("no server")), "{error}");
+    assert!(
+        matches!(&error, StoreError::Unavailable(text) if text.contains("no server")),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -149,11 +166,20 @@ async fn postgres_connections_are_not_replaced_by_read_only_ones() {
 #[ignore = "needs PostgreSQL"]
 async fn postgres_standby_serves_reads_while_the_primary_is_silent() {
     let store = TestStore::postgres().await;
-    let [silent, standby] = [(); 2].map(|()| Proxy::for_postgres(TestPostgres::shared().socket_folder()));
+    let [silent, standby] =
+        [(); 2].map(|()| Proxy::for_postgres(TestPostgres::shared().socket_folder()));
     silent.behave(Behavior::Blackhole);
     let hosts = format!("127.0.0.1:{},127.0.0.1:{}", silent.port(), standby.port());
-    let url = format!("postgres://postgres@{hosts}/{}?options[default_transaction_read_only]=on", database(&store));
-    let options = StoreOptions { url, notify: Notify::PollOnly, statement_timeout: LEASE, ..store.options.clone() };
+    let url = format!(
+        "postgres://postgres@{hosts}/{}?options[default_transaction_read_only]=on",
+        database(&store)
+    );
+    let options = StoreOptions {
+        url,
+        notify: Notify::PollOnly,
+        statement_timeout: LEASE,
+        ..store.options.clone()
+    };
 
     assert!(Store::connect(&options).await.unwrap().admin.stats().await.unwrap().is_empty());
 }
@@ -161,20 +187,31 @@ async fn postgres_standby_serves_reads_while_the_primary_is_silent() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_parameters_without_an_effect_are_reported() {
-    let url = format!("{}&schema=app&connection_limit=5&channel_binding=require", TestPostgres::shared().database());
-    let options = StoreOptions { url: url.replace("postgres:", "postgresql+psycopg:"), ..StoreOptions::default() };
+    let url = format!(
+        "{}&schema=app&connection_limit=5&channel_binding=require",
+        TestPostgres::shared().database()
+    );
+    let options = StoreOptions {
+        url: url.replace("postgres:", "postgresql+psycopg:"),
+        ..StoreOptions::default()
+    };
     migrate(&options).await.unwrap();
 
     let findings = examine(&options, Duration::MAX).await.unwrap();
 
     let found = |check| &findings.iter().find(|finding| finding.check == check).expect(check).found;
-    assert!(found("url").contains("channel_binding") && !found("url").contains("limit"), "{findings:?}");
+    assert!(
+        found("url").contains("channel_binding") && !found("url").contains("limit"),
+        "{findings:?}"
+    );
     assert!(found("search path").contains("\"app\""), "{findings:?}");
 }
 
-/// Starts a server with one of the tests' certificates. The folder contains its copy, and the authority's.
+/// Starts a server with one of the tests' certificates. The folder contains its copy, and the
+/// authority's.
 fn server_with_certificate(path: &str) -> (TestPostgres, TempDir) {
-    let folder = tempfile::Builder::new().permissions(PermissionsExt::from_mode(0o755)).tempdir().unwrap();
+    let folder =
+        tempfile::Builder::new().permissions(PermissionsExt::from_mode(0o755)).tempdir().unwrap();
     let owner = TestPostgres::shared().socket_folder().metadata().unwrap().uid();
     let [certificate, key, _] =
         [format!("{path}.pem"), format!("{path}.key"), "sandbox/tls/ca.pem".into()].map(|path| {
@@ -196,7 +233,8 @@ fn over_tcp(server: &TestPostgres, parameters: &str) -> StoreOptions {
     StoreOptions { url, notify: Notify::PollOnly, ..StoreOptions::default() }
 }
 
-/// `openssl x509 -req -signkey` makes such a certificate before OpenSSL 3.2. This one protects nothing.
+/// `openssl x509 -req -signkey` makes such a certificate before OpenSSL 3.2. This one protects
+/// nothing.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_with_a_version_1_certificate_works_unless_tls_is_required() {
@@ -205,7 +243,10 @@ async fn postgres_with_a_version_1_certificate_works_unless_tls_is_required() {
     migrate(&over_tcp(&server, "")).await.unwrap();
     let error = check_version(&over_tcp(&server, "sslmode=require")).await.unwrap_err().to_string();
 
-    assert!(error.contains("issue a version 3 certificate") && !error.contains("Other("), "{error}");
+    assert!(
+        error.contains("issue a version 3 certificate") && !error.contains("Other("),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -214,7 +255,8 @@ async fn postgres_certificate_files_are_read_again_for_each_connection() {
     let (server, folder) = server_with_certificate("sandbox/tls/good");
     migrate(&over_tcp(&server, "")).await.unwrap();
     let authority = folder.path().join("authority.pem");
-    let options = over_tcp(&server, &format!("sslmode=verify-ca&sslrootcert={}", authority.display()));
+    let options =
+        over_tcp(&server, &format!("sslmode=verify-ca&sslrootcert={}", authority.display()));
     let relay = Store::connect(&options).await.unwrap();
     let trust = |file: &Path| std::fs::copy(file, &authority).unwrap();
 
@@ -224,7 +266,10 @@ async fn postgres_certificate_files_are_read_again_for_each_connection() {
     trust(&folder.path().join("ca.pem"));
 
     relay.outbox.due_topics().await.unwrap();
-    assert!(missing.contains("cannot read sslrootcert") && missing.contains("authority.pem"), "{missing}");
+    assert!(
+        missing.contains("cannot read sslrootcert") && missing.contains("authority.pem"),
+        "{missing}"
+    );
     assert!(unknown.contains("unknown authority"), "{unknown}");
 }
 
@@ -233,10 +278,16 @@ async fn postgres_certificate_files_are_read_again_for_each_connection() {
 async fn postgres_counts_no_abandoned_session() {
     let store = TestStore::postgres().await;
     let mut observer = store.postgres_connection().await;
-    let sessions = |column| format!("select {column} from pg_stat_database where datname = '{}'", database(&store));
+    let sessions = |column| {
+        format!("select {column} from pg_stat_database where datname = '{}'", database(&store))
+    };
     let before = count(&mut observer, &sessions("sessions")).await;
     let abandoned = count(&mut observer, &sessions("sessions_abandoned")).await;
-    let options = StoreOptions { connection_age_max: SHORT_AGE, notify: Notify::Listen, ..store.options.clone() };
+    let options = StoreOptions {
+        connection_age_max: SHORT_AGE,
+        notify: Notify::Listen,
+        ..store.options.clone()
+    };
     let relay = Store::connect(&options).await.unwrap();
 
     let were_replaced = async || {

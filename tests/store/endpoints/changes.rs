@@ -8,12 +8,15 @@ use outboxd_client::Outbox;
 use outboxd_client::endpoints::{EndpointError, Settings};
 use outboxd_core::{Draft, MessageId, endpoint_rules as rules};
 use outboxd_store::{
-    Endpoint, EndpointChange, EndpointFilter, EndpointState, MessageFilter, NewEndpoint, new_endpoint_secret,
+    Endpoint, EndpointChange, EndpointFilter, EndpointState, MessageFilter, NewEndpoint,
+    new_endpoint_secret,
 };
 use serde_json::{Value, json};
 
 use super::{By, URL, add, new_endpoint, target, with_client};
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, lane, on_every_database, on_every_store};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, lane, on_every_database, on_every_store,
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -49,7 +52,12 @@ fn disable(reason: &str) -> EndpointChange {
 }
 
 fn notification() -> Draft {
-    Draft { topic: TOPIC.into(), key: Some("acme".into()), payload: r#"{"a": "ü"}"#.into(), ..Draft::default() }
+    Draft {
+        topic: TOPIC.into(),
+        key: Some("acme".into()),
+        payload: r#"{"a": "ü"}"#.into(),
+        ..Draft::default()
+    }
 }
 
 fn ids(endpoints: Vec<Endpoint>) -> Vec<String> {
@@ -63,32 +71,58 @@ async fn messages(store: &TestStore) -> usize {
 async fn an_update_changes_only_what_is_given(store: TestStore) {
     for by in By::all(&store) {
         let headers = BTreeMap::from([("x-key".to_owned(), "a \"b\" \\".to_owned())]);
-        let new = NewEndpoint { topics: vec!["ü.*".into(), "a,\"b\"".into()], headers, ..new_endpoint("Äcme") };
+        let new = NewEndpoint {
+            topics: vec!["ü.*".into(), "a,\"b\"".into()],
+            headers,
+            ..new_endpoint("Äcme")
+        };
         let id = by.add(&store, &new).await.unwrap();
 
-        assert_eq!(by.change(&store, "Äcme", &id, &new_url("https://acme.example/HOOKS")).await, Ok(true));
+        assert_eq!(
+            by.change(&store, "Äcme", &id, &new_url("https://acme.example/HOOKS")).await,
+            Ok(true)
+        );
 
         let found = target(&store, &id).await;
-        assert_eq!((found.endpoint.url.as_str(), found.endpoint.revision), ("https://acme.example/HOOKS", 2));
-        assert_eq!((found.endpoint.topics, found.headers, found.secrets), (new.topics, new.headers, vec![new.secret]));
+        assert_eq!(
+            (found.endpoint.url.as_str(), found.endpoint.revision),
+            ("https://acme.example/HOOKS", 2)
+        );
+        assert_eq!(
+            (found.endpoint.topics, found.headers, found.secrets),
+            (new.topics, new.headers, vec![new.secret])
+        );
 
-        let rest = EndpointChange::Update { url: None, topics: Some(vec!["b".into()]), headers: Some(BTreeMap::new()) };
+        let rest = EndpointChange::Update {
+            url: None,
+            topics: Some(vec!["b".into()]),
+            headers: Some(BTreeMap::new()),
+        };
         by.change(&store, "Äcme", &id, &rest).await.unwrap();
 
         let found = target(&store, &id).await;
         assert_eq!((found.endpoint.topics, found.headers.len()), (vec!["b".to_owned()], 0));
-        assert_eq!((found.endpoint.url.as_str(), found.endpoint.revision), ("https://acme.example/HOOKS", 2));
+        assert_eq!(
+            (found.endpoint.url.as_str(), found.endpoint.revision),
+            ("https://acme.example/HOOKS", 2)
+        );
     }
 }
 
 async fn only_an_attempt_reads_secrets_and_header_values(store: TestStore) {
-    let new = NewEndpoint { headers: [("authorization".into(), "hunter2".into())].into(), ..new_endpoint("acme") };
+    let new = NewEndpoint {
+        headers: [("authorization".into(), "hunter2".into())].into(),
+        ..new_endpoint("acme")
+    };
     let id = store.admin.add_endpoint(&new).await.unwrap();
 
     let shown = store.admin.endpoint(&id).await.unwrap().unwrap();
 
     let all = format!("{} {:?} {new:?}", json!(shown), target(&store, &id).await);
-    assert!(all.contains("authorization") && !all.contains("hunter2") && !all.contains("whsec_"), "{all}");
+    assert!(
+        all.contains("authorization") && !all.contains("hunter2") && !all.contains("whsec_"),
+        "{all}"
+    );
 }
 
 async fn the_previous_secret_signs_until_its_grace_period_ends(store: TestStore) {
@@ -110,7 +144,8 @@ async fn the_previous_secret_signs_until_its_grace_period_ends(store: TestStore)
             let found = target(&store, &id).await;
             assert_eq!(Vec::from_iter(&found.secrets), signing, "{by:?}");
             let ends_at_ms = found.endpoint.previous_secret_expires_at_ms;
-            let left_minutes = ends_at_ms.map_or(0, |at_ms| (at_ms - found.now_ms + 300_000) / 600_000 * 10);
+            let left_minutes =
+                ends_at_ms.map_or(0, |at_ms| (at_ms - found.now_ms + 300_000) / 600_000 * 10);
             assert_eq!(left_minutes as u64, grace.as_secs() / 60);
         }
     }
@@ -124,7 +159,10 @@ async fn disabling_enabling_and_deleting_can_be_repeated(store: TestStore) {
             assert_eq!(by.change(&store, "acme", &id, &change).await, Ok(true));
         }
         let off = target(&store, &id).await.endpoint;
-        assert_eq!((off.state, off.disabled_reason.as_deref()), (EndpointState::Disabled, Some("unpaid ☃")));
+        assert_eq!(
+            (off.state, off.disabled_reason.as_deref()),
+            (EndpointState::Disabled, Some("unpaid ☃"))
+        );
         assert!(off.failing_since_ms.is_some() && off.disabled_at_ms.is_some(), "{off:?}");
 
         for _ in 0..2 {
@@ -151,10 +189,14 @@ async fn tenants_are_compared_exactly(store: TestStore) {
     }
 
     for (tenant, id) in tenants.iter().zip(&added) {
-        assert_eq!(ids(store.admin.endpoints_of(std::slice::from_ref(tenant)).await.unwrap()), [id.as_str()]);
+        assert_eq!(
+            ids(store.admin.endpoints_of(std::slice::from_ref(tenant)).await.unwrap()),
+            [id.as_str()]
+        );
     }
     assert_eq!(ids(store.admin.endpoints_of(&tenants).await.unwrap()), added);
-    let odd = ["acme\0".to_owned(), String::new(), format!("{} ", added[0]), "' or 1 --".repeat(500)];
+    let odd =
+        ["acme\0".to_owned(), String::new(), format!("{} ", added[0]), "' or 1 --".repeat(500)];
     assert!(store.admin.endpoints_of(&odd).await.unwrap().is_empty());
     assert!(store.admin.endpoints_of(&[]).await.unwrap().is_empty());
     assert!(store.admin.endpoint_targets(&odd).await.unwrap().is_empty());
@@ -169,14 +211,22 @@ async fn a_result_for_an_earlier_url_or_state_has_no_effect(store: TestStore) {
         store.admin.record_endpoint_failure(&id, 1, "sec\0ond ☃").await.unwrap();
         by.change(&store, "acme", &id, &new_url(URL)).await.unwrap();
         let same = target(&store, &id).await.endpoint;
-        assert_eq!((same.failing_since_ms, same.last_error.as_deref()), (Some(since_ms), Some("second ☃")));
+        assert_eq!(
+            (same.failing_since_ms, same.last_error.as_deref()),
+            (Some(since_ms), Some("second ☃"))
+        );
 
         by.change(&store, "acme", &id, &new_url("https://new.example")).await.unwrap();
         store.admin.record_endpoint_failure(&id, 1, "late").await.unwrap();
-        assert!(!store.admin.disable_failing_endpoint(&id, 1, "gone", &notification()).await.unwrap());
+        assert!(
+            !store.admin.disable_failing_endpoint(&id, 1, "gone", &notification()).await.unwrap()
+        );
 
         let moved = target(&store, &id).await.endpoint;
-        assert_eq!((moved.state, moved.failing_since_ms, messages(&store).await), (EndpointState::Enabled, None, 0));
+        assert_eq!(
+            (moved.state, moved.failing_since_ms, messages(&store).await),
+            (EndpointState::Enabled, None, 0)
+        );
 
         store.admin.record_endpoint_failure(&id, 2, "new").await.unwrap();
         store.admin.record_endpoint_success(&id, 1).await.unwrap();
@@ -191,8 +241,10 @@ async fn one_of_many_relays_disables_an_endpoint_and_publishes_the_notification(
     let relays = join_all((0..4).map(|_| store.another_relay())).await;
     let message = notification();
 
-    let tries = relays.iter().map(|relay| relay.admin.disable_failing_endpoint(&id, 1, "gone", &message));
-    let won = join_all(tries).await.into_iter().map(Result::unwrap).filter(|has_won| *has_won).count();
+    let tries =
+        relays.iter().map(|relay| relay.admin.disable_failing_endpoint(&id, 1, "gone", &message));
+    let won =
+        join_all(tries).await.into_iter().map(Result::unwrap).filter(|has_won| *has_won).count();
 
     assert_eq!((won, messages(&store).await), (1, 1));
     assert_eq!(store.claim_one().await.message.key, message.key);
@@ -224,9 +276,17 @@ async fn endpoints_are_listed_in_pages(store: TestStore) {
     ] {
         let filter = EndpointFilter { tenant: tenant.map(str::to_owned), state };
 
-        let page = store.admin.list_endpoints(&filter, after.map(|at: usize| all[at].as_str()), 2).await.unwrap();
+        let page = store
+            .admin
+            .list_endpoints(&filter, after.map(|at: usize| all[at].as_str()), 2)
+            .await
+            .unwrap();
 
-        assert_eq!(ids(page), Vec::from_iter(expected.into_iter().map(|at: usize| all[at].clone())), "{filter:?}");
+        assert_eq!(
+            ids(page),
+            Vec::from_iter(expected.into_iter().map(|at: usize| all[at].clone())),
+            "{filter:?}"
+        );
     }
 }
 
@@ -237,13 +297,17 @@ async fn concurrent_additions_stop_at_the_limit(store: TestStore) {
     }
     let new = new_endpoint("acme");
 
-    let results = join_all(By::all(&store).iter().cycle().take(6).map(|by| by.add(&store, &new))).await;
+    let results =
+        join_all(By::all(&store).iter().cycle().take(6).map(|by| by.add(&store, &new))).await;
 
     assert_eq!(Vec::from_iter(results.into_iter().filter_map(Result::err)), [rules::TOO_MANY; 4]);
     add(&store, "other").await;
     store.admin.change_endpoint(&first, &EndpointChange::Delete).await.unwrap();
     By::all(&store).last().unwrap().add(&store, &new).await.unwrap();
-    assert_eq!(store.admin.endpoints_of(&["acme".into()]).await.unwrap().len(), rules::ENDPOINTS_PER_TENANT_MAX);
+    assert_eq!(
+        store.admin.endpoints_of(&["acme".into()]).await.unwrap().len(),
+        rules::ENDPOINTS_PER_TENANT_MAX
+    );
 }
 
 async fn a_test_event_names_its_endpoint(store: TestStore) {
@@ -251,16 +315,22 @@ async fn a_test_event_names_its_endpoint(store: TestStore) {
     for by in By::all(&store) {
         let id = add(&store, "Äcme").await;
         let send = async || match by {
-            By::Operator => store.admin.send_test_event(&id).await.map(Option::unwrap).map_err(super::refusal),
+            By::Operator => {
+                store.admin.send_test_event(&id).await.map(Option::unwrap).map_err(super::refusal)
+            }
             By::Application => {
-                let sent = with_client!(store, true, |open| outbox.endpoints("Äcme").send_test(open, &id).await);
+                let sent = with_client!(store, true, |open| outbox
+                    .endpoints("Äcme")
+                    .send_test(open, &id)
+                    .await);
                 sent.map(MessageId).map_err(|error| error.to_string())
             }
         };
 
         let sent = send().await.unwrap();
 
-        let mut claimed = store.outbox.claim(&[lane(rules::TEST_TOPIC, 9)], LEASE, LAPSES_MAX).await.unwrap();
+        let mut claimed =
+            store.outbox.claim(&[lane(rules::TEST_TOPIC, 9)], LEASE, LAPSES_MAX).await.unwrap();
         let message = claimed.claims.pop().unwrap().message;
         let headers = BTreeMap::from_iter(message.headers);
         assert_eq!((message.id, headers[rules::TENANT_HEADER].as_str()), (sent, "Äcme"));
@@ -295,7 +365,9 @@ async fn a_rollback_undoes_every_change(store: TestStore) {
     let old = seen.iter().find(|endpoint| endpoint.id == id).unwrap();
     assert_eq!((seen.len(), old.disabled_reason.as_deref()), (2, Some("unpaid")));
     assert_eq!(old.created_at_ms, before.endpoint.created_at_ms);
-    assert!(seen.iter().any(|endpoint| endpoint.headers.get("a").is_some_and(|value| value == "b")));
+    assert!(
+        seen.iter().any(|endpoint| endpoint.headers.get("a").is_some_and(|value| value == "b"))
+    );
     assert_eq!(store.admin.endpoints_of(&["Äcme".into()]).await.unwrap(), [before.endpoint]);
     assert_eq!((target(&store, &id).await.secrets, messages(&store).await), (before.secrets, 0));
 }
@@ -307,14 +379,27 @@ async fn an_application_cannot_reach_another_tenants_endpoint(store: TestStore) 
     let rotate = EndpointChange::Rotate { secret: new_endpoint_secret(), grace: HOUR };
 
     for tenant in ["ACME", "acme "] {
-        for change in
-            [new_url("https://b.example"), rotate.clone(), disable("x"), EndpointChange::Enable, EndpointChange::Delete]
-        {
-            assert_eq!(By::Application.change(&store, tenant, &id, &change).await, Ok(false), "{change:?}");
+        for change in [
+            new_url("https://b.example"),
+            rotate.clone(),
+            disable("x"),
+            EndpointChange::Enable,
+            EndpointChange::Delete,
+        ] {
+            assert_eq!(
+                By::Application.change(&store, tenant, &id, &change).await,
+                Ok(false),
+                "{change:?}"
+            );
         }
-        let sent = with_client!(store, true, |open| outbox.endpoints(tenant).send_test(open, &id).await);
+        let sent =
+            with_client!(store, true, |open| outbox.endpoints(tenant).send_test(open, &id).await);
         assert!(matches!(sent, Err(EndpointError::NotFound)), "{sent:?}");
-        assert_eq!(with_client!(store, true, |open| outbox.endpoints(tenant).get(open, &id).await).unwrap(), None);
+        assert_eq!(
+            with_client!(store, true, |open| outbox.endpoints(tenant).get(open, &id).await)
+                .unwrap(),
+            None
+        );
     }
 
     assert_eq!(target(&store, &id).await.endpoint, before);

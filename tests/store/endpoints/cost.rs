@@ -6,10 +6,16 @@ use crate::backend::TestStore;
 
 macro_rules! statement {
     ($database:literal, $name:literal) => {
-        include_str!(concat!("../../../host/store/src/", $database, "/sql/endpoints/", $name, ".sql"))
-            .replace("{endpoint_columns}", "url")
-            .replace("{endpoints}", "outbox_endpoints")
-            .replace("{table}", "outbox")
+        include_str!(concat!(
+            "../../../host/store/src/",
+            $database,
+            "/sql/endpoints/",
+            $name,
+            ".sql"
+        ))
+        .replace("{endpoint_columns}", "url")
+        .replace("{endpoints}", "outbox_endpoints")
+        .replace("{table}", "outbox")
     };
 }
 
@@ -34,8 +40,10 @@ async fn postgres_reads_only_the_rows_that_it_returns() {
 
     let plans = lines(&store.options.url, &script).await.unwrap().join("\n");
 
-    let mut counts =
-        plans.split("rows=").skip(1).map(|rest| rest.split([' ', '.']).next().unwrap().parse::<u32>().unwrap());
+    let mut counts = plans
+        .split("rows=")
+        .skip(1)
+        .map(|rest| rest.split([' ', '.']).next().unwrap().parse::<u32>().unwrap());
     assert!(counts.all(|rows| (1..=2).contains(&rows)) && !plans.contains("Removed"), "{plans}");
     assert!(plans.contains("outbox_by_endpoint"), "{plans}");
     let indexed = lines(
@@ -53,9 +61,16 @@ async fn sqlite_searches_an_index_and_sorts_nothing() {
         (statement!("sqlite", "endpoints_with_secrets"), "PRIMARY KEY (id=?)"),
         (statement!("sqlite", "endpoint_deliveries"), "outbox_by_endpoint (key=? AND id<?)"),
     ] {
-        let select = select.replace("?1", "'[]'").replace("?2", "'f'").replace("?3", "2").replace("?4", "'acme'");
+        let select = select
+            .replace("?1", "'[]'")
+            .replace("?2", "'f'")
+            .replace("?3", "2")
+            .replace("?4", "'acme'");
 
-        let plan = lines(&store.options.url, &format!("explain query plan {select}")).await.unwrap().join("\n");
+        let plan = lines(&store.options.url, &format!("explain query plan {select}"))
+            .await
+            .unwrap()
+            .join("\n");
 
         assert!(plan.contains(search) && !plan.contains("ORDER BY"), "{plan}");
     }
@@ -77,12 +92,15 @@ async fn mysql_reads_only_the_rows_that_it_returns() {
         (statement!("mysql", "endpoints_with_secrets"), "x'65705f31323334'", 1),
     ] {
         let select = select.replace("?1", value);
-        let counted = "show session status where variable_name in ('Handler_read_key', 'Handler_read_next')";
+        let counted =
+            "show session status where variable_name in ('Handler_read_key', 'Handler_read_next')";
 
         let found = lines(&store.options.url, &format!("{select}; {counted}")).await.unwrap();
 
-        let reads: usize =
-            found[rows..].iter().map(|line| line.split_once('|').unwrap().1.parse::<usize>().unwrap()).sum();
+        let reads: usize = found[rows..]
+            .iter()
+            .map(|line| line.split_once('|').unwrap().1.parse::<usize>().unwrap())
+            .sum();
         assert!(found.len() == rows + 2 && (1..100).contains(&reads), "{found:?}");
     }
 }

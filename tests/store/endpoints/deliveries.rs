@@ -6,7 +6,9 @@ use outboxd_core::{AttemptRecord, MessageId, Settlement, Transition};
 use outboxd_store::EndpointDelivery;
 
 use super::{block_after, is_memory, lines};
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, on_every_store, retry, settlement};
+use crate::backend::{
+    LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, on_every_store, retry, settlement,
+};
 
 const COPIES: &str = "hooks/@endpoints";
 
@@ -15,25 +17,33 @@ on_every_store! {
 }
 
 async fn copy(store: &TestStore, endpoint: &str, original: &str) -> MessageId {
-    let headers = [("outboxd-tenant", "acme"), ("outboxd-topic", "ü.paid"), ("outboxd-original", original)];
+    let headers =
+        [("outboxd-tenant", "acme"), ("outboxd-topic", "ü.paid"), ("outboxd-original", original)];
     store.publish_one(draft(COPIES).key(endpoint).headers(&headers)).await
 }
 
 async fn attempt(store: &TestStore, transition: Transition, status: u16, response: &str) {
-    let claim = store.outbox.claim(&[lane(COPIES, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.remove(0);
+    let claim =
+        store.outbox.claim(&[lane(COPIES, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.remove(0);
     let http_status = Some(status);
     let response_excerpt = Some(response.into());
-    let record = AttemptRecord { http_status, response_excerpt, ..AttemptRecord::of(claim.attempt) };
+    let record =
+        AttemptRecord { http_status, response_excerpt, ..AttemptRecord::of(claim.attempt) };
     store.outbox.settle(&[Settlement { record, ..settlement(&claim, transition) }]).await.unwrap();
 }
 
 /// The columns that the test selects from the view.
 fn line(one: &EndpointDelivery) -> String {
     let [original, topic, response, reason] =
-        [&one.message_id, &one.topic, &one.response, &one.reason].map(|text| text.clone().unwrap_or_default());
+        [&one.message_id, &one.topic, &one.response, &one.reason]
+            .map(|text| text.clone().unwrap_or_default());
     let status = one.http_status.map(|status| status.to_string()).unwrap_or_default();
-    let [last, next] = [one.last_attempt_at_ms, one.next_attempt_at_ms].map(|at_ms| u8::from(at_ms.is_some()));
-    format!("{original}|{topic}|{}|{}|{status}|{response}|{reason}|{last}|{next}", one.status, one.attempts)
+    let [last, next] =
+        [one.last_attempt_at_ms, one.next_attempt_at_ms].map(|at_ms| u8::from(at_ms.is_some()));
+    format!(
+        "{original}|{topic}|{}|{}|{status}|{response}|{reason}|{last}|{next}",
+        one.status, one.attempts
+    )
 }
 
 async fn an_endpoints_deliveries_show_their_last_attempts(store: TestStore) {
@@ -59,8 +69,14 @@ async fn an_endpoints_deliveries_show_their_last_attempts(store: TestStore) {
         Vec::from_iter(all.iter().map(|one| one.id.clone())),
         [waiting, failed, delivered].map(|id| id.to_string())
     );
-    assert_eq!((all[1].next_attempt_at_ms.unwrap() - all[1].last_attempt_at_ms.unwrap() + 500) / 1000, 3600);
-    assert_eq!(store.admin.endpoint_deliveries("ep_1", "acme", Some(waiting), 1).await.unwrap(), all[1..2]);
+    assert_eq!(
+        (all[1].next_attempt_at_ms.unwrap() - all[1].last_attempt_at_ms.unwrap() + 500) / 1000,
+        3600
+    );
+    assert_eq!(
+        store.admin.endpoint_deliveries("ep_1", "acme", Some(waiting), 1).await.unwrap(),
+        all[1..2]
+    );
 
     let url = &store.options.url;
     // Memory has no view.
@@ -72,6 +88,12 @@ async fn an_endpoints_deliveries_show_their_last_attempts(store: TestStore) {
                 case when last_attempt_at is null then 0 else 1 end, case when next_attempt_at is null then 0 else 1 end
             from outbox_endpoint_deliveries where endpoint_id = 'ep_1' and tenant = 'acme' order by id desc";
         assert_eq!(lines(url, select).await.unwrap(), expected);
-        assert_eq!(lines(url, &block_after("## The view of deliveries").replace('…', "1")).await.unwrap().len(), 3);
+        assert_eq!(
+            lines(url, &block_after("## The view of deliveries").replace('…', "1"))
+                .await
+                .unwrap()
+                .len(),
+            3
+        );
     }
 }

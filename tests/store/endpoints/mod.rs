@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 
 use outboxd_client::Outbox;
 use outboxd_client::endpoints::{EndpointError, Settings};
-use outboxd_store::{EndpointChange, EndpointTarget, NewEndpoint, StoreError, StoreOptions, new_endpoint_secret};
+use outboxd_store::{
+    EndpointChange, EndpointTarget, NewEndpoint, StoreError, StoreOptions, new_endpoint_secret,
+};
 use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 
 use crate::backend::TestStore;
@@ -19,7 +21,8 @@ use crate::backend::TestStore;
 const PAGE: &str = include_str!("../../../docs/reference/endpoints-sql.md");
 const URL: &str = "https://acme.example/hooks";
 
-/// Runs a client's function in a transaction on a new connection. It commits if the function succeeds and `$commits`.
+/// Runs a client's function in a transaction on a new connection. It commits if the function
+/// succeeds and `$commits`.
 macro_rules! with_client {
     ($store:expr, $commits:expr, |$open:ident| $call:expr) => {
         match $store.options.url.split(':').next() {
@@ -39,7 +42,8 @@ macro_rules! with_client {
 }
 use with_client;
 
-/// Who changes an endpoint: the store's statements, or the database's routines through the Rust client.
+/// Who changes an endpoint: the store's statements, or the database's routines through the Rust
+/// client.
 #[derive(Clone, Copy, Debug)]
 enum By {
     Operator,
@@ -59,12 +63,19 @@ impl By {
         let outbox = Outbox::of(store.options.table.clone());
         let settings = Settings::new().url(&new.url).topics(&new.topics).headers(&new.headers);
         let tenant = outbox.endpoints(&new.tenant);
-        let added = with_client!(store, true, |open| tenant.add(open, settings, Some(&new.secret)).await);
+        let added =
+            with_client!(store, true, |open| tenant.add(open, settings, Some(&new.secret)).await);
         added.map(|added| added.id).map_err(|error| error.to_string())
     }
 
     /// Returns whether the endpoint existed.
-    async fn change(self, store: &TestStore, tenant: &str, id: &str, change: &EndpointChange) -> Result<bool, String> {
+    async fn change(
+        self,
+        store: &TestStore,
+        tenant: &str,
+        id: &str,
+        change: &EndpointChange,
+    ) -> Result<bool, String> {
         if let By::Operator = self {
             return store.admin.change_endpoint(id, change).await.map_err(refusal);
         }
@@ -73,10 +84,13 @@ impl By {
         let changed = with_client!(store, true, |open| match change {
             EndpointChange::Update { url, topics, headers } => {
                 let settings = url.iter().fold(Settings::new(), Settings::url);
-                let settings = headers.iter().fold(topics.iter().fold(settings, Settings::topics), Settings::headers);
+                let settings = headers
+                    .iter()
+                    .fold(topics.iter().fold(settings, Settings::topics), Settings::headers);
                 tenant.update(open, id, settings).await
             }
-            EndpointChange::Rotate { secret, grace } => tenant.rotate(open, id, *grace, Some(secret)).await.map(drop),
+            EndpointChange::Rotate { secret, grace } =>
+                tenant.rotate(open, id, *grace, Some(secret)).await.map(drop),
             EndpointChange::Disable { reason } => tenant.disable(open, id, reason).await,
             EndpointChange::Enable => tenant.enable(open, id).await,
             EndpointChange::Delete => tenant.delete(open, id).await,
@@ -101,7 +115,13 @@ fn refusal(error: StoreError) -> String {
 fn new_endpoint(tenant: &str) -> NewEndpoint {
     let topics = vec!["*".to_owned()];
     let headers = BTreeMap::new();
-    NewEndpoint { tenant: tenant.into(), url: URL.into(), topics, headers, secret: new_endpoint_secret() }
+    NewEndpoint {
+        tenant: tenant.into(),
+        url: URL.into(),
+        topics,
+        headers,
+        secret: new_endpoint_secret(),
+    }
 }
 
 async fn add(store: &TestStore, tenant: &str) -> String {
@@ -119,7 +139,8 @@ fn block_after(text: &str) -> &'static str {
     block.split_once('\n').unwrap().1
 }
 
-/// Runs statements on a new connection to `url`, and returns each row's columns as text with `|` between them.
+/// Runs statements on a new connection to `url`, and returns each row's columns as text with `|`
+/// between them.
 async fn lines(url: &str, sql: &str) -> sqlx::Result<Vec<String>> {
     macro_rules! on {
         ($connection:ty, $sql:expr) => {{
@@ -127,7 +148,8 @@ async fn lines(url: &str, sql: &str) -> sqlx::Result<Vec<String>> {
             let rows = sqlx::raw_sql(AssertSqlSafe($sql)).fetch_all(&mut connection).await?;
             let mut lines = Vec::new();
             for row in rows {
-                let columns = (0..row.len()).map(|at| row.get_unchecked::<Option<String>, _>(at).unwrap_or_default());
+                let columns = (0..row.len())
+                    .map(|at| row.get_unchecked::<Option<String>, _>(at).unwrap_or_default());
                 lines.push(columns.collect::<Vec<_>>().join("|"));
             }
             Ok(lines)

@@ -26,7 +26,9 @@ impl Role {
         let url = &store.options.url;
         let name = format!("{kind}_{}", uuid::Uuid::new_v4().simple())[..24].to_owned();
         let (create, url) = match store.is_mysql() {
-            true => (format!("create user {name}@localhost"), url.replace("root@", &format!("{name}@"))),
+            true => {
+                (format!("create user {name}@localhost"), url.replace("root@", &format!("{name}@")))
+            }
             false => (
                 format!("create role {name} login; grant usage on schema shop to {name}"),
                 url.replace("user=postgres", &format!("user={name}")),
@@ -34,7 +36,13 @@ impl Role {
         };
         store.execute(&create).await.unwrap();
         let name = if store.is_mysql() { format!("{name}@localhost") } else { name };
-        Role { name, store: TestStore::another_connection(store).await.reconnect(|options| options.url = url).await }
+        Role {
+            name,
+            store: TestStore::another_connection(store)
+                .await
+                .reconnect(|options| options.url = url)
+                .await,
+        }
     }
 
     async fn producer(store: &TestStore) -> Role {
@@ -45,10 +53,16 @@ impl Role {
 
     /// Runs the grants that a page lists for `kind` on this database.
     async fn grant(&self, store: &TestStore, page: &str, kind: &str) {
-        for line in page.lines().filter(|line| line.starts_with("grant ") && line.contains("'@'") == store.is_mysql()) {
+        for line in page
+            .lines()
+            .filter(|line| line.starts_with("grant ") && line.contains("'@'") == store.is_mysql())
+        {
             let (grant, grantees) = line.rsplit_once(" to ").unwrap();
             if grantees.contains(kind) && grantees.ends_with(';') {
-                store.execute(&format!("{} to {}", grant.replace("shop.", ""), self.name)).await.unwrap();
+                store
+                    .execute(&format!("{} to {}", grant.replace("shop.", ""), self.name))
+                    .await
+                    .unwrap();
             }
         }
     }
@@ -70,7 +84,8 @@ async fn the_documented_grants_let_a_manager_and_a_relay_work(store: TestStore) 
     let relay = Role::new(&store, "relay").await;
     manager.grant(&store, PAGE, "manager").await;
     relay.grant(&store, SQL_PAGE, "relay").await;
-    let missing = relay.store.admin.missing_endpoint_grant().await.unwrap().expect("no migration grants it");
+    let missing =
+        relay.store.admin.missing_endpoint_grant().await.unwrap().expect("no migration grants it");
     let findings = examine(&relay.store.options, Duration::MAX).await.unwrap();
     assert!(findings.iter().any(|finding| finding.found.contains(&missing)), "{findings:?}");
     store.execute(&missing).await.unwrap();
@@ -81,10 +96,21 @@ async fn the_documented_grants_let_a_manager_and_a_relay_work(store: TestStore) 
         let id = by.add(role, &new_endpoint("acme")).await.unwrap();
         let notification = Draft { topic: TOPIC.into(), payload: "{}".into(), ..Draft::default() };
         relay.store.admin.send_test_event(&id).await.unwrap();
-        assert!(relay.store.admin.disable_failing_endpoint(&id, 1, "gone", &notification).await.unwrap());
+        assert!(
+            relay
+                .store
+                .admin
+                .disable_failing_endpoint(&id, 1, "gone", &notification)
+                .await
+                .unwrap()
+        );
         for change in [
             EndpointChange::Enable,
-            EndpointChange::Update { url: Some("https://b.example".into()), topics: None, headers: None },
+            EndpointChange::Update {
+                url: Some("https://b.example".into()),
+                topics: None,
+                headers: None,
+            },
             EndpointChange::Rotate { secret: new_endpoint("acme").secret, grace: Duration::ZERO },
             EndpointChange::Disable { reason: "manual".into() },
             EndpointChange::Delete,
@@ -100,7 +126,10 @@ async fn the_documented_grants_let_a_manager_and_a_relay_work(store: TestStore) 
 async fn default_privileges_do_not_reach_the_secrets_and_the_view_needs_the_outbox() {
     let store = TestStore::postgres().await;
     let reader = Role::new(&store, "reader").await;
-    let defaults = format!("alter default privileges in schema shop grant all on tables to {}, public", reader.name);
+    let defaults = format!(
+        "alter default privileges in schema shop grant all on tables to {}, public",
+        reader.name
+    );
     store.execute(&defaults).await.unwrap();
     let table = outboxd_store::TableName::parse("shop.second").unwrap();
 

@@ -30,7 +30,11 @@ fn headers(count: usize) -> Value {
 fn cases() -> [(&'static str, Value, Value); 5] {
     let long_url = |length: usize| format!("https://a.example/{}", "x".repeat(length - 18));
     [
-        ("tenant", json!(["Äcme ☃", "o'neil\\ ", "x".repeat(255)]), json!(["", "a\n", "a\u{7f}", "é".repeat(128)])),
+        (
+            "tenant",
+            json!(["Äcme ☃", "o'neil\\ ", "x".repeat(255)]),
+            json!(["", "a\n", "a\u{7f}", "é".repeat(128)]),
+        ),
         (
             "URL",
             json!([
@@ -155,7 +159,9 @@ async fn the_routines_accept_and_reject_what_the_store_does(store: TestStore) {
 
                 assert_eq!(error.is_none(), is_valid, "{value}: {error:?}");
                 assert!(
-                    error.iter().all(|error| error.starts_with(&format!("invalid endpoint {name}: "))),
+                    error
+                        .iter()
+                        .all(|error| error.starts_with(&format!("invalid endpoint {name}: "))),
                     "{error:?}"
                 );
                 assert_eq!(add_in_sql(&store, at, value).await, error, "{value}");
@@ -165,16 +171,27 @@ async fn the_routines_accept_and_reject_what_the_store_does(store: TestStore) {
 }
 
 async fn json_of_the_wrong_shape_is_rejected(store: TestStore) {
-    let mut cases = vec![(2, json!([null])), (3, json!([])), (3, json!({ "a": 1 })), (3, json!({ "a": null }))];
+    let mut cases =
+        vec![(2, json!([null])), (3, json!([])), (3, json!({ "a": 1 })), (3, json!({ "a": null }))];
     // PostgreSQL's types rule these out.
     if !store.options.url.starts_with("postgres") {
-        cases.extend([(2, json!([1])), (2, json!({})), (2, json!("orders.*")), (2, json!(["a\0b"])), (3, json!("{"))]);
+        cases.extend([
+            (2, json!([1])),
+            (2, json!({})),
+            (2, json!("orders.*")),
+            (2, json!(["a\0b"])),
+            (3, json!("{")),
+        ]);
     }
     for (at, value) in cases {
         let error = add_in_sql(&store, at, &value).await.unwrap_or_default();
 
         assert!(
-            error.starts_with(if at == 2 { "invalid endpoint topics" } else { "invalid endpoint headers" }),
+            error.starts_with(if at == 2 {
+                "invalid endpoint topics"
+            } else {
+                "invalid endpoint headers"
+            }),
             "{value}: {error}"
         );
     }
@@ -192,7 +209,10 @@ async fn the_documented_example_generates_a_new_secret_each_time(store: TestStor
 
         let (id, secret) = line.split_once('|').unwrap();
         let found = target(&store, id).await;
-        assert_eq!((found.secrets, found.endpoint.topics), (vec![secret.to_owned()], vec!["orders.*".to_owned()]));
+        assert_eq!(
+            (found.secrets, found.endpoint.topics),
+            (vec![secret.to_owned()], vec!["orders.*".to_owned()])
+        );
         assert_eq!(rules::check_secret(secret), Ok(()));
         assert!(secrets.insert(secret.to_owned()));
     }
@@ -216,7 +236,13 @@ async fn a_change_is_checked_too(store: TestStore) {
     };
     for (sql, change) in [
         (update, EndpointChange::Update { url: Some("x".into()), topics: None, headers: None }),
-        (rotate, EndpointChange::Rotate { secret: secret(24), grace: Duration::from_secs(31 * 24 * 3600) }),
+        (
+            rotate,
+            EndpointChange::Rotate {
+                secret: secret(24),
+                grace: Duration::from_secs(31 * 24 * 3600),
+            },
+        ),
     ] {
         let expected = By::Operator.change(&store, "acme", &id, &change).await.unwrap_err();
 

@@ -30,7 +30,11 @@ async fn indexes(store: &TestStore) -> Option<usize> {
 
 async fn doctor_says(store: &TestStore) -> String {
     let findings = examine(&store.options, Duration::MAX).await.unwrap();
-    findings.into_iter().filter(|finding| finding.check == "endpoints").map(|finding| finding.found).collect()
+    findings
+        .into_iter()
+        .filter(|finding| finding.check == "endpoints")
+        .map(|finding| finding.found)
+        .collect()
 }
 
 async fn endpoints_are_off_until_the_command_builds_their_index(store: TestStore) {
@@ -53,7 +57,10 @@ async fn endpoints_are_off_until_the_command_builds_their_index(store: TestStore
 }
 
 async fn features_of_schema_6_stay_enabled(store: TestStore) {
-    store.execute("drop table outbox_endpoints; delete from outbox_versions where version >= 7").await.unwrap();
+    store
+        .execute("drop table outbox_endpoints; delete from outbox_versions where version >= 7")
+        .await
+        .unwrap();
 
     assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 6, to: 8 });
 
@@ -61,12 +68,19 @@ async fn features_of_schema_6_stay_enabled(store: TestStore) {
 }
 
 async fn somebody_elses_table_of_endpoints_is_refused(store: TestStore) {
-    let theirs = "drop table outbox_endpoints; create table outbox_endpoints (id integer primary key)";
-    store.execute(&format!("{theirs}; delete from outbox_versions where version >= 7")).await.unwrap();
+    let theirs =
+        "drop table outbox_endpoints; create table outbox_endpoints (id integer primary key)";
+    store
+        .execute(&format!("{theirs}; delete from outbox_versions where version >= 7"))
+        .await
+        .unwrap();
 
     let error = migrate(&store.options).await.unwrap_err().to_string();
 
-    assert!(error.contains("outbox_endpoints") && error.contains("outboxd did not create it"), "{error}");
+    assert!(
+        error.contains("outbox_endpoints") && error.contains("outboxd did not create it"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -78,7 +92,10 @@ async fn producers_continue_during_the_upgrade_and_an_interrupted_index_build_is
     let mut slow = store.postgres_connection().await;
     let mut watcher = store.postgres_connection().await;
     let mut slow = slow.begin().await.unwrap();
-    sqlx::query("insert into shop.outbox (topic, payload) values ('a', '1')").execute(&mut *slow).await.unwrap();
+    sqlx::query("insert into shop.outbox (topic, payload) values ('a', '1')")
+        .execute(&mut *slow)
+        .await
+        .unwrap();
 
     migrate(&store.options).await.unwrap();
     let options = store.options.clone();
@@ -103,12 +120,22 @@ async fn producers_continue_during_the_upgrade_and_an_interrupted_index_build_is
 async fn outdated_routines_are_replaced_and_newer_ones_are_not() {
     let store = TestStore::postgres().await;
     for (revision, count) in [(99, 0), (0, 1)] {
-        let comment = format!("comment on view outbox_endpoint_deliveries is 'outboxd revision {revision}'");
-        store.execute(&format!("drop function if exists outbox_endpoint_test; {comment}")).await.unwrap();
+        let comment =
+            format!("comment on view outbox_endpoint_deliveries is 'outboxd revision {revision}'");
+        store
+            .execute(&format!("drop function if exists outbox_endpoint_test; {comment}"))
+            .await
+            .unwrap();
 
         migrate(&store.options).await.unwrap();
 
-        assert_eq!(store.execute("select from pg_proc where proname = 'outbox_endpoint_test'").await.unwrap(), count);
+        assert_eq!(
+            store
+                .execute("select from pg_proc where proname = 'outbox_endpoint_test'")
+                .await
+                .unwrap(),
+            count
+        );
     }
 
     let store = TestStore::sqlite().await;

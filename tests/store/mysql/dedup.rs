@@ -16,21 +16,28 @@ enum By {
 impl By {
     /// Publishes with the dedup key "k" and returns the message's id.
     async fn publish(self, transaction: &mut Transaction<'_, MySql>) -> String {
-        let call = format!("call outbox_publish_with('{TOPIC}', '2', null, null, 'k', null, null); select @outbox_id");
+        let call = format!(
+            "call outbox_publish_with('{TOPIC}', '2', null, null, 'k', null, null); select @outbox_id"
+        );
         let message = NewMessage::from_json(TOPIC, "2").dedup_key("k");
         match self {
             By::Procedure => texts(transaction, &call).await.remove(0),
-            By::Client => publish(transaction, &Outbox::default(), message).await.unwrap().id.to_string(),
+            By::Client => {
+                publish(transaction, &Outbox::default(), message).await.unwrap().id.to_string()
+            }
         }
     }
 }
 
 /// Each publisher, with and without a later message, which decides how the key's holder is locked.
-const CASES: [(By, usize); 4] = [(By::Procedure, 0), (By::Procedure, 1), (By::Client, 0), (By::Client, 1)];
+const CASES: [(By, usize); 4] =
+    [(By::Procedure, 0), (By::Procedure, 1), (By::Client, 0), (By::Client, 1)];
 
 /// Publishes on another connection, and fails if that has to wait for a lock.
 async fn publish_beside(store: &TestStore, dedup_key: &str) {
-    let insert = format!("insert into outbox (topic, payload, dedup_key) values ('other', '1', {dedup_key})");
+    let insert = format!(
+        "insert into outbox (topic, payload, dedup_key) values ('other', '1', {dedup_key})"
+    );
     store.execute(&format!("set innodb_lock_wait_timeout = 1; {insert}")).await.expect(dedup_key);
 }
 
@@ -40,7 +47,8 @@ async fn a_message_deleted_after_the_snapshot_frees_its_key_and_other_publishers
     let store = TestStore::mysql().await;
     let mut producer = store.mysql_connection().await;
     for (by, later) in CASES {
-        // InnoDB locks the gaps beside a key that is inserted again. This key keeps that gap away from messages without one.
+        // InnoDB locks the gaps beside a key that is inserted again. This key keeps that gap away
+        // from messages without one.
         publish_beside(&store, &format!("'a{by:?}{later}'")).await;
         let first = store.publish_one(draft(TOPIC).dedup_key("k")).await;
         store.publish(vec![draft(TOPIC); later]).await;
@@ -76,7 +84,10 @@ async fn an_open_duplicate_blocks_no_publisher_and_delays_at_most_its_own_messag
         }
         let other = store.publish_one(draft(TOPIC)).await;
         let mut claims = store.claim(9).await;
-        assert!(ids(&claims).contains(&other) && (later == 0 || ids(&claims).contains(&first)), "{by:?}");
+        assert!(
+            ids(&claims).contains(&other) && (later == 0 || ids(&claims).contains(&first)),
+            "{by:?}"
+        );
         for claim in &claims {
             assert_eq!(store.settle_one(claim, Transition::Delivered).await, LeaseStatus::Held);
         }

@@ -25,26 +25,33 @@ async fn until_one_runs(store: &TestStore, text: &str) {
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn a_relay_that_freezes_during_a_claim_locks_its_messages_only_for_a_lease_and_uses_no_attempt() {
+async fn a_relay_that_freezes_during_a_claim_locks_its_messages_only_for_a_lease_and_uses_no_attempt()
+ {
     let store = TestStore::mysql().await;
     store.publish_one(draft(TOPIC)).await;
     let proxy = Proxy::for_socket(TestMySql::shared().socket());
     let url = TestMySql::url_through(&proxy, &store.options.url);
-    let options = StoreOptions { url, statement_timeout: LONG, lock_timeout: LONG, ..store.options.clone() };
+    let options =
+        StoreOptions { url, statement_timeout: LONG, lock_timeout: LONG, ..store.options.clone() };
     let frozen = Store::connect(&options).await.unwrap();
     store.execute("lock tables outbox write").await.unwrap();
-    let claiming = tokio::spawn(async move { frozen.outbox.claim(&[lane(TOPIC, 1)], LEASE / 6, LAPSES_MAX).await });
+    let claiming =
+        tokio::spawn(
+            async move { frozen.outbox.claim(&[lane(TOPIC, 1)], LEASE / 6, LAPSES_MAX).await },
+        );
     until_one_runs(&store, "skip locked").await;
 
     proxy.behave(Behavior::Blackhole);
     store.execute("unlock tables").await.unwrap();
 
     let mut watching = store.mysql_connection().await;
-    let mut is_hidden =
-        async || texts(&mut watching, "select state from outbox for update skip locked").await.is_empty();
+    let mut is_hidden = async || {
+        texts(&mut watching, "select state from outbox for update skip locked").await.is_empty()
+    };
     // Wait until the claim has read. Otherwise `is_hidden` could lock the row first, and the claim
     // would skip it.
-    let running = "select id from information_schema.processlist where db = database() and command = 'Query'";
+    let running =
+        "select id from information_schema.processlist where db = database() and command = 'Query'";
     let mut beside = store.mysql_connection().await;
     until("the claim has read", async || texts(&mut beside, running).await.len() == 1).await;
     assert!(is_hidden().await);
@@ -64,9 +71,11 @@ async fn a_server_that_is_frozen_killed_or_read_only_is_unavailable_until_it_is_
     let id = store.publish_one(draft(TOPIC)).await;
     let delivered = [settlement(&store.claim_one().await, Transition::Delivered)];
     let url = store.options.url.replace("root@", "relay@");
-    let options = StoreOptions { url, statement_timeout: Duration::from_secs(1), ..store.options.clone() };
+    let options =
+        StoreOptions { url, statement_timeout: Duration::from_secs(1), ..store.options.clone() };
     let relay = Store::connect(&options).await.unwrap();
-    let is_unavailable = async || matches!(relay.outbox.settle(&delivered).await, Err(StoreError::Unavailable(_)));
+    let is_unavailable =
+        async || matches!(relay.outbox.settle(&delivered).await, Err(StoreError::Unavailable(_)));
 
     server.execute("set global read_only = 1").unwrap();
     assert!(is_unavailable().await);
@@ -82,14 +91,22 @@ async fn a_server_that_is_frozen_killed_or_read_only_is_unavailable_until_it_is_
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn a_producers_open_transaction_blocks_no_relay_and_its_message_is_claimed_after_the_commit() {
+async fn a_producers_open_transaction_blocks_no_relay_and_its_message_is_claimed_after_the_commit()
+{
     let store = TestStore::mysql().await;
     let mut producer = store.mysql_connection().await;
-    run(&mut producer, &format!("begin; call outbox_publish_with('{TOPIC}', '1', 'k', null, 'd', null, null)")).await;
+    run(
+        &mut producer,
+        &format!("begin; call outbox_publish_with('{TOPIC}', '1', 'k', null, 'd', null, null)"),
+    )
+    .await;
 
     assert_round_trip(&store).await;
     assert_eq!(store.claim(9).await, []);
-    assert_eq!(store.admin.purge(outboxd_store::Finished::Delivered, Duration::ZERO, 9).await.unwrap(), 1);
+    assert_eq!(
+        store.admin.purge(outboxd_store::Finished::Delivered, Duration::ZERO, 9).await.unwrap(),
+        1
+    );
     run(&mut producer, "commit").await;
 
     assert_eq!(store.claim_by_key(9, BLOCK).await.len(), 1);
@@ -101,11 +118,16 @@ async fn a_locked_row_holds_up_only_its_own_result_and_its_own_key() {
     let store = TestStore::mysql().await;
     let published = store.publish_keyed(&["a", "b", "c", "b", "b", "c"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
-    let delivered: Vec<_> = claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+    let delivered: Vec<_> =
+        claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
     let mut forgotten = store.mysql_connection().await;
     run(&mut forgotten, "begin").await;
     for id in [published[0], published[3]] {
-        run(&mut forgotten, &format!("select 1 from outbox where id = {} for update", store.id_in_sql(id))).await;
+        run(
+            &mut forgotten,
+            &format!("select 1 from outbox where id = {} for update", store.id_in_sql(id)),
+        )
+        .await;
     }
 
     assert!(matches!(store.outbox.settle(&delivered).await, Err(StoreError::Locked(_))));
@@ -136,7 +158,9 @@ async fn a_message_is_not_claimed_while_it_or_its_key_is_locked() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn a_transaction_that_loses_a_deadlock_is_tried_again() {
-    let patient = |options: &mut StoreOptions| (options.lock_timeout, options.statement_timeout) = (LONG, LONG);
+    let patient = |options: &mut StoreOptions| {
+        (options.lock_timeout, options.statement_timeout) = (LONG, LONG)
+    };
     let store = TestStore::mysql().await.reconnect(patient).await;
     let published = store.publish_keyed(&["a"]).await;
     store.assign_key_slots(BLOCK).await;
@@ -144,7 +168,8 @@ async fn a_transaction_that_loses_a_deadlock_is_tried_again() {
     let writes = "insert into outbox (topic, payload) values ('other', '1');".repeat(50);
     store.execute(&format!("begin; {writes} update outbox_keys set failures = 1")).await.unwrap();
     let admin = store.admin.clone();
-    let discarding = tokio::spawn(async move { admin.discard(&Selection::Ids(published), 1).await });
+    let discarding =
+        tokio::spawn(async move { admin.discard(&Selection::Ids(published), 1).await });
     until_one_runs(&store, "hex(head)").await;
 
     store.execute("update outbox set lapses = 1; commit").await.unwrap();
@@ -155,7 +180,8 @@ async fn a_transaction_that_loses_a_deadlock_is_tried_again() {
 #[tokio::test]
 #[ignore = "needs MariaDB"]
 async fn results_that_are_larger_than_a_packet_together_are_written() {
-    let store = TestStore::mysql().await.reconnect(|options| options.statement_timeout = LONG).await;
+    let store =
+        TestStore::mysql().await.reconnect(|options| options.statement_timeout = LONG).await;
     store.publish(vec![draft(TOPIC); 1200]).await;
     let died = |claim: &outboxd_core::Claim| {
         let error = format!("{} '\\{}", claim.message.id, "€".repeat(3000));

@@ -32,7 +32,10 @@ async fn user_with_documented_grants(store: &TestStore, name: &str) -> StoreOpti
     let page = include_str!("../../../docs/reference/sql.md");
     let database = database(store);
     let user = format!("{name}_{database}");
-    store.execute(&format!("create user {user}@localhost identified by 'p@ss/word'")).await.unwrap();
+    store
+        .execute(&format!("create user {user}@localhost identified by 'p@ss/word'"))
+        .await
+        .unwrap();
     let grants = page.lines().filter_map(|line| line.strip_suffix(&format!(" to '{name}'@'%';")));
     for grant in grants.map(|grant| grant.replace("shop.", &format!("{database}."))) {
         store.execute(&format!("{grant} to {user}@localhost")).await.unwrap();
@@ -45,14 +48,21 @@ async fn user_with_documented_grants(store: &TestStore, name: &str) -> StoreOpti
 fn run_in_client(store: &TestStore, statements: &str) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, statements).unwrap();
-    let mut client = Command::new(outboxd_test_support::tools::program("mariadb", "mariadb-client"));
-    client.args(["--no-defaults", "--user=root", "--socket"]).arg(TestMySql::shared().socket()).arg(database(store));
+    let mut client =
+        Command::new(outboxd_test_support::tools::program("mariadb", "mariadb-client"));
+    client
+        .args(["--no-defaults", "--user=root", "--socket"])
+        .arg(TestMySql::shared().socket())
+        .arg(database(store));
     let output = client.stdin(file.reopen().unwrap()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
 
 async fn run(connection: &mut MySqlConnection, sql: &str) {
-    sqlx::raw_sql(AssertSqlSafe(sql)).execute(connection).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    sqlx::raw_sql(AssertSqlSafe(sql))
+        .execute(connection)
+        .await
+        .unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 
 /// The last column of each row, as text.
@@ -65,7 +75,8 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !holds().await {
         assert!(Instant::now() < deadline, "waited in vain until {what}");
-        // The server refreshes its list of transactions only after a tenth of a second without a reader.
+        // The server refreshes its list of transactions only after a tenth of a second without a
+        // reader.
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
 }
@@ -85,6 +96,9 @@ async fn doctor_problems(options: &StoreOptions, snapshot_max: Duration) -> Vec<
 
 /// The failures that doctor finds, each on a line.
 async fn failures(options: &StoreOptions) -> String {
-    let failures = doctor_problems(options, Duration::MAX).await.into_iter().filter(|one| one.verdict == Verdict::Fail);
+    let failures = doctor_problems(options, Duration::MAX)
+        .await
+        .into_iter()
+        .filter(|one| one.verdict == Verdict::Fail);
     failures.map(|one| format!("{}: {}\n", one.check, one.found)).collect()
 }

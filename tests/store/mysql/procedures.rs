@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use outboxd_store::{Printed, StoreOptions, TableName, check_version, migrate, migrate_explicitly, print_migrations};
+use outboxd_store::{
+    Printed, StoreOptions, TableName, check_version, migrate, migrate_explicitly, print_migrations,
+};
 use outboxd_test_support::mysql::TestMySql;
 use sqlx::{Connection, MySqlConnection};
 
@@ -25,7 +27,8 @@ const ALL: &[&str] = &[
     "outbox_replace",
 ];
 
-/// An outbox as version 5 of the schema first created it, and a producer with the documented privileges.
+/// An outbox as version 5 of the schema first created it, and a producer with the documented
+/// privileges.
 struct OldOutbox {
     store: TestStore,
     owner: StoreOptions,
@@ -40,9 +43,13 @@ impl OldOutbox {
         let relay = user_with_documented_grants(&store, "relay").await;
         let file = include_str!("../../../migrations/mysql/0005_outbox.sql");
         let procedures = file[file.find("drop procedure").unwrap()..].replace("{table}", "outbox");
-        let procedures =
-            procedures.replace("{publish_with}", "outbox_publish_with").replace("{publish}", "outbox_publish");
-        store.execute("drop procedure outbox_publish; drop procedure outbox_publish_with").await.unwrap();
+        let procedures = procedures
+            .replace("{publish_with}", "outbox_publish_with")
+            .replace("{publish}", "outbox_publish");
+        store
+            .execute("drop procedure outbox_publish; drop procedure outbox_publish_with")
+            .await
+            .unwrap();
         run(&mut MySqlConnection::connect(&owner.url).await.unwrap(), &procedures).await;
         let producer = format!("producer_{}", database(&store));
         let user = format!("{producer}@localhost");
@@ -56,7 +63,8 @@ impl OldOutbox {
         OldOutbox { store, owner, relay, producer }
     }
 
-    /// Publishes as the producer, and returns whether the procedures have the fix that keeps `LAST_INSERT_ID()`.
+    /// Publishes as the producer, and returns whether the procedures have the fix that keeps
+    /// `LAST_INSERT_ID()`.
     async fn is_upgraded(&self) -> bool {
         let url = self.store.options.url.replace("root@", &format!("{}@", self.producer));
         let publish = "do last_insert_id(777); begin; call outbox_publish('t', '1'); commit; select last_insert_id()";
@@ -64,14 +72,12 @@ impl OldOutbox {
     }
 
     async fn grants(&self) -> Vec<String> {
-        let select =
-            "select concat_ws(' ', user, host, routine_name, proc_priv) from mysql.procs_priv where db = database()";
+        let select = "select concat_ws(' ', user, host, routine_name, proc_priv) from mysql.procs_priv where db = database()";
         texts(&mut self.store.mysql_connection().await, &format!("{select} order by 1")).await
     }
 
     async fn procedures(&self) -> Vec<String> {
-        let select =
-            "select routine_name from information_schema.routines where routine_schema = database() order by 1";
+        let select = "select routine_name from information_schema.routines where routine_schema = database() order by 1";
         texts(&mut self.store.mysql_connection().await, select).await
     }
 }
@@ -79,7 +85,11 @@ impl OldOutbox {
 /// Doctor's warning about the procedures, or an empty string.
 async fn warning(options: &StoreOptions) -> String {
     let doctor_problems = doctor_problems(options, Duration::MAX).await;
-    doctor_problems.into_iter().filter(|one| one.check == "procedures").map(|one| one.found).collect()
+    doctor_problems
+        .into_iter()
+        .filter(|one| one.check == "procedures")
+        .map(|one| one.found)
+        .collect()
 }
 
 #[tokio::test]
@@ -129,9 +139,13 @@ async fn an_account_that_cannot_replace_procedures_gets_statements_for_an_admini
     // On MariaDB the owner can replace them.
     let account = if TestMySql::is_mariadb() { &old.relay } else { &old.owner };
 
-    let pending = migrate_explicitly(account).await.unwrap().1.pending.expect("nothing was replaced");
+    let pending =
+        migrate_explicitly(account).await.unwrap().1.pending.expect("nothing was replaced");
 
-    assert!(!old.is_upgraded().await && pending.reason.contains("outbox_publish_with"), "{pending:?}");
+    assert!(
+        !old.is_upgraded().await && pending.reason.contains("outbox_publish_with"),
+        "{pending:?}"
+    );
     assert_eq!(old.procedures().await, ALL);
     run_in_client(&old.store, &pending.statements);
     assert!(old.is_upgraded().await);
@@ -164,11 +178,15 @@ async fn an_account_that_can_read_grants_but_not_restore_them_revokes_none() {
 async fn a_replacement_that_stopped_after_any_statement_is_completed_with_its_grants() {
     let old = OldOutbox::new().await;
     let grants = old.grants().await;
-    let statements = migrate_explicitly(&old.relay).await.unwrap().1.pending.expect("statements").statements;
+    let statements =
+        migrate_explicitly(&old.relay).await.unwrap().1.pending.expect("statements").statements;
     // Each part ends before a statement that changes a procedure or its grants.
     let ends = statements.match_indices('\n').map(|(end, _)| end);
-    let is_change =
-        |end: &usize| ["drop ", "delimiter //", "execute "].iter().any(|word| statements[end + 1..].starts_with(word));
+    let is_change = |end: &usize| {
+        ["drop ", "delimiter //", "execute "]
+            .iter()
+            .any(|word| statements[end + 1..].starts_with(word))
+    };
     let outdate = "alter procedure outbox_publish_with comment 'old'";
 
     for end in ends.filter(is_change) {
@@ -199,7 +217,10 @@ async fn the_printed_migration_keeps_grants_when_it_runs_again() {
 #[ignore = "needs MariaDB"]
 async fn missing_procedures_are_reported_and_created_again() {
     let old = OldOutbox::new().await;
-    old.store.execute("drop procedure outbox_publish; drop procedure outbox_publish_with").await.unwrap();
+    old.store
+        .execute("drop procedure outbox_publish; drop procedure outbox_publish_with")
+        .await
+        .unwrap();
     let missing = "procedure outbox_publish_with is missing, procedure outbox_publish is missing";
     assert_eq!(warning(&old.store.options).await, missing);
 
@@ -213,7 +234,10 @@ async fn missing_procedures_are_reported_and_created_again() {
 #[ignore = "needs MariaDB"]
 async fn a_newer_procedure_is_left_alone() {
     let store = TestStore::mysql().await;
-    store.execute("alter procedure outbox_publish_with comment 'outboxd revision 1000'").await.unwrap();
+    store
+        .execute("alter procedure outbox_publish_with comment 'outboxd revision 1000'")
+        .await
+        .unwrap();
 
     assert_eq!(migrate_explicitly(&store.options).await.unwrap().1, Default::default());
     assert_eq!(warning(&store.options).await, "");
@@ -260,7 +284,8 @@ async fn a_changed_body_is_reported_and_only_the_command_restores_it() {
     let old = OldOutbox::new().await;
     migrate_explicitly(&old.store.options).await.unwrap();
     let printed = print_migrations(&old.store.options, Printed::Statements).unwrap();
-    let first = &printed[printed.find("create /*M! or replace */").unwrap()..printed.find("\nend;").unwrap()];
+    let first = &printed
+        [printed.find("create /*M! or replace */").unwrap()..printed.find("\nend;").unwrap()];
     let edit = format!(
         "drop procedure outbox_publish_with; {}\nend; grant execute on procedure outbox_publish_with to {}@localhost",
         first.replace("lock in share mode", ""),
@@ -273,7 +298,10 @@ async fn a_changed_body_is_reported_and_only_the_command_restores_it() {
     assert_eq!(warning(&old.store.options).await, "procedure outbox_publish_with was changed");
     let (_, procedures) = migrate_explicitly(&old.store.options).await.unwrap();
 
-    assert_eq!((procedures.installed, procedures.pending), (vec!["outbox_publish_with".to_owned()], None));
+    assert_eq!(
+        (procedures.installed, procedures.pending),
+        (vec!["outbox_publish_with".to_owned()], None)
+    );
     assert_eq!(warning(&old.store.options).await, "");
     assert_eq!(old.grants().await, grants);
 }
@@ -288,7 +316,10 @@ async fn an_account_that_may_only_run_procedures_is_told_that_their_bodies_were_
 
     let findings = outboxd_store::examine(&relay, Duration::MAX).await.unwrap();
 
-    assert!(findings.iter().any(|one| one.found.contains("cannot see whether their bodies")), "{findings:#?}");
+    assert!(
+        findings.iter().any(|one| one.found.contains("cannot see whether their bodies")),
+        "{findings:#?}"
+    );
 }
 
 #[tokio::test]
@@ -297,7 +328,8 @@ async fn an_export_without_its_comments_stops_before_it_changes_an_existing_outb
     let store = TestStore::mysql().await;
     let printed = print_migrations(&store.options, Printed::Statements).unwrap();
 
-    let error = store.execute(&crate::exports::without_comments(&printed)).await.unwrap_err().to_string();
+    let error =
+        store.execute(&crate::exports::without_comments(&printed)).await.unwrap_err().to_string();
 
     assert!(error.contains("stripComments:false"), "{error}");
 }
@@ -307,8 +339,10 @@ async fn an_export_without_its_comments_stops_before_it_changes_an_existing_outb
 async fn an_export_creates_strict_procedures_and_restores_its_session() {
     let store = TestStore::mysql().await;
     let session = "json_array(@@sql_mode, @@character_set_client, @@character_set_results, @@collation_connection, @outboxd_mode is null)";
-    for (table, printed) in [("by_tool", Printed::Statements), ("by_client", Printed::Transaction)] {
-        let options = StoreOptions { table: TableName::parse(table).unwrap(), ..store.options.clone() };
+    for (table, printed) in [("by_tool", Printed::Statements), ("by_client", Printed::Transaction)]
+    {
+        let options =
+            StoreOptions { table: TableName::parse(table).unwrap(), ..store.options.clone() };
         let export = print_migrations(&options, printed).unwrap();
         let script = format!(
             "set names latin1, sql_mode = 'ANSI_QUOTES'; set @before = hex({session});\n{export}
@@ -333,12 +367,14 @@ async fn an_export_creates_strict_procedures_and_restores_its_session() {
 #[ignore = "needs MariaDB"]
 async fn procedures_without_their_comments_reuse_a_deleted_dedup_key_and_generate_secrets() {
     let store = TestStore::mysql().await;
-    let options = StoreOptions { table: TableName::parse("bare").unwrap(), ..store.options.clone() };
+    let options =
+        StoreOptions { table: TableName::parse("bare").unwrap(), ..store.options.clone() };
     let printed = print_migrations(&options, Printed::Statements).unwrap();
     store.execute(&crate::exports::without_comments(&printed)).await.unwrap();
     let publish = "call bare_publish_with('orders', '{}', null, null, 'order-7', null, null)";
     let mut producer = store.mysql_connection().await;
-    run(&mut producer, &format!("begin; {publish}; commit; begin; select count(*) from bare")).await;
+    run(&mut producer, &format!("begin; {publish}; commit; begin; select count(*) from bare"))
+        .await;
     run(&mut store.mysql_connection().await, "delete from bare").await;
 
     run(

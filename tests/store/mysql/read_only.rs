@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use outboxd_client::{NewMessage, standalone};
 use outboxd_core::{LeaseStatus, State, Transition};
-use outboxd_store::{Finished, Store, StoreError, StoreOptions, TableName, migrate, migrate_explicitly};
+use outboxd_store::{
+    Finished, Store, StoreError, StoreOptions, TableName, migrate, migrate_explicitly,
+};
 use outboxd_test_support::mysql::TestMySql;
 
 use super::{failures, run, texts, until};
@@ -13,7 +15,10 @@ use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, held, lane, set
 
 #[track_caller]
 fn assert_read_only_error<T: Debug>(result: Result<T, StoreError>) {
-    assert!(matches!(&result, Err(StoreError::Unavailable(text)) if text.contains("read-only")), "{result:?}");
+    assert!(
+        matches!(&result, Err(StoreError::Unavailable(text)) if text.contains("read-only")),
+        "{result:?}"
+    );
 }
 
 /// The tests' account is `root`, which `read_only` does not stop.
@@ -44,9 +49,16 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     assert_read_only_error(admin.pause(TOPIC).await);
     assert_read_only_error(admin.ping().await);
     assert_read_only_error(
-        migrate(&StoreOptions { table: TableName::parse("new").unwrap(), ..store.options.clone() }).await,
+        migrate(&StoreOptions { table: TableName::parse("new").unwrap(), ..store.options.clone() })
+            .await,
     );
-    let by_hand = standalone::publish(&store.options.url, "outbox", 100, vec![NewMessage::from_json(TOPIC, "1")]).await;
+    let by_hand = standalone::publish(
+        &store.options.url,
+        "outbox",
+        100,
+        vec![NewMessage::from_json(TOPIC, "1")],
+    )
+    .await;
     assert!(by_hand.unwrap_err().to_string().starts_with("the server is read-only"));
     migrate(&store.options).await.expect("a relay starts, and waits");
     assert!(migrate_explicitly(&store.options).await.unwrap().1.pending.is_some());
@@ -57,16 +69,21 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     assert_eq!(outbox.settle(&delivered).await.unwrap(), [LeaseStatus::Held]);
 
     // A switchover locks the tables first, so a claim can start on a primary and end on a replica.
-    let patient = StoreOptions { lock_timeout: LEASE, statement_timeout: LEASE, ..store.options.clone() };
+    let patient =
+        StoreOptions { lock_timeout: LEASE, statement_timeout: LEASE, ..store.options.clone() };
     let relay = Store::connect(&patient).await.unwrap().outbox;
     let mut operator = store.mysql_connection().await;
     run(&mut operator, "flush tables with read lock").await;
     let claiming = tokio::spawn(async move { relay.claim(&lanes, LEASE, LAPSES_MAX).await });
-    let waiting = "select id from information_schema.processlist where state like 'Waiting for%lock'";
+    let waiting =
+        "select id from information_schema.processlist where state like 'Waiting for%lock'";
     until("the claim waits", async || !texts(&mut observer, waiting).await.is_empty()).await;
     run(&mut operator, "set global read_only = 1; unlock tables").await;
     assert_read_only_error(claiming.await.unwrap());
-    assert_eq!(texts(&mut observer, "select attempts from outbox where state = 'pending'").await, ["0"]);
+    assert_eq!(
+        texts(&mut observer, "select attempts from outbox where state = 'pending'").await,
+        ["0"]
+    );
 }
 
 #[tokio::test]
@@ -84,8 +101,10 @@ async fn an_idle_relay_gives_up_all_its_connections_to_a_read_only_server() {
     assert_read_only_error(store.outbox.due_topics().await);
     store.admin.stats().await.unwrap();
 
-    let are_closed = async || texts(&mut observer, connections).await.iter().all(|id| !old.contains(id));
-    until("the connections are closed, so that the next ones follow the host name", are_closed).await;
+    let are_closed =
+        async || texts(&mut observer, connections).await.iter().all(|id| !old.contains(id));
+    until("the connections are closed, so that the next ones follow the host name", are_closed)
+        .await;
     drop(observer);
 
     // Aurora's readers set `innodb_read_only`.

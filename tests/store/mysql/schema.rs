@@ -13,7 +13,10 @@ async fn of_table(store: TestStore, table: &str) -> TestStore {
 async fn assert_outbox_works(store: &TestStore) {
     check_version(&store.options).await.unwrap();
     assert_round_trip(store).await;
-    store.execute(&format!("begin; call {}_publish('{TOPIC}', '1'); commit", store.options.table)).await.unwrap();
+    store
+        .execute(&format!("begin; call {}_publish('{TOPIC}', '1'); commit", store.options.table))
+        .await
+        .unwrap();
     store.claim_one().await;
 }
 
@@ -21,7 +24,8 @@ async fn assert_outbox_works(store: &TestStore) {
 #[ignore = "needs MariaDB"]
 async fn a_migration_that_was_interrupted_after_any_statement_can_be_run_again() {
     let mut store = TestStore::mysql().await;
-    let printed = |store: &TestStore| print_migrations(&store.options, Printed::Statements).unwrap();
+    let printed =
+        |store: &TestStore| print_migrations(&store.options, Printed::Statements).unwrap();
     let steps = printed(&store).split(";\n\n").count();
     assert!(steps > 5);
 
@@ -50,13 +54,20 @@ async fn the_printed_migration_runs_in_the_command_line_client() {
 #[ignore = "needs MariaDB"]
 async fn somebody_elses_table_is_refused_and_nothing_is_created() {
     let store = TestStore::mysql().await;
-    store.execute("create table events (id int primary key, topic text, payload text)").await.unwrap();
-    let options = StoreOptions { table: TableName::parse("events").unwrap(), ..store.options.clone() };
+    store
+        .execute("create table events (id int primary key, topic text, payload text)")
+        .await
+        .unwrap();
+    let options =
+        StoreOptions { table: TableName::parse("events").unwrap(), ..store.options.clone() };
 
     let error = migrate(&options).await.unwrap_err().to_string();
 
     assert!(error.contains("outboxd did not create it"), "{error}");
-    assert_eq!(texts(&mut store.mysql_connection().await, "show tables like 'events%'").await, ["events"]);
+    assert_eq!(
+        texts(&mut store.mysql_connection().await, "show tables like 'events%'").await,
+        ["events"]
+    );
 }
 
 #[tokio::test]
@@ -68,5 +79,8 @@ async fn the_table_may_be_in_a_database_that_the_url_does_not_name() {
     migrate(&store.options).await.unwrap();
 
     assert_outbox_works(&store).await;
-    assert_eq!(texts(&mut other.mysql_connection().await, "select count(*) from second").await, ["2"]);
+    assert_eq!(
+        texts(&mut other.mysql_connection().await, "select count(*) from second").await,
+        ["2"]
+    );
 }

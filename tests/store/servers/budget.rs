@@ -9,7 +9,9 @@ use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
 use tokio::time::{sleep, timeout};
 
-use super::{PATIENCE, POLL, Session, Tenant, on_both_servers, options, postgres, servers, tenants};
+use super::{
+    PATIENCE, POLL, Session, Tenant, on_both_servers, options, postgres, servers, tenants,
+};
 use crate::backend::{LEASE, held};
 
 on_both_servers! {
@@ -26,15 +28,22 @@ struct Connections {
 
 impl Connections {
     async fn to(urls: &[String], observer: &str) -> Self {
-        let names: Vec<&str> = urls.iter().map(|url| url.split(['/', '?']).nth(3).expect("a database")).collect();
+        let names: Vec<&str> =
+            urls.iter().map(|url| url.split(['/', '?']).nth(3).expect("a database")).collect();
         let from = match observer.starts_with("mysql") {
             true => "select cast(id as signed) from information_schema.processlist where db",
-            false => "select pid::bigint from pg_stat_activity where backend_type = 'client backend' and datname",
+            false => {
+                "select pid::bigint from pg_stat_activity where backend_type = 'client backend' and datname"
+            }
         };
-        Connections { session: Session::open(observer).await, query: format!("{from} in ('{}')", names.join("', '")) }
+        Connections {
+            session: Session::open(observer).await,
+            query: format!("{from} in ('{}')", names.join("', '")),
+        }
     }
 
-    /// A connection that was just closed stays listed for a moment, so only those in two lists count.
+    /// A connection that was just closed stays listed for a moment, so only those in two lists
+    /// count.
     async fn count(&mut self) -> usize {
         let before = self.session.numbers(&self.query).await;
         sleep(POLL).await;
@@ -50,7 +59,8 @@ async fn more_databases_than_connections_all_deliver_within_the_budget(database:
     let mut most = 0;
     let work = async {
         // Connections are replaced often, which must stay within the budget too.
-        let options = |url: &String| StoreOptions { connection_age_max: 5 * POLL, ..options(url, "outbox") };
+        let options =
+            |url: &String| StoreOptions { connection_age_max: 5 * POLL, ..options(url, "outbox") };
         let tenants = join_all(urls.iter().map(|url| Tenant::open(&servers, options(url)))).await;
         join_all(tenants.iter().map(Tenant::fall_asleep)).await;
         for tenant in &tenants {
@@ -78,7 +88,8 @@ fn with_long_timeouts(url: &str, number: usize) -> StoreOptions {
     StoreOptions { statement_timeout, lock_timeout, ..options(url, &format!("outbox{number}")) }
 }
 
-/// Starts more statements on a locked outbox than there are connections, and returns once one waits for the lock.
+/// Starts more statements on a locked outbox than there are connections, and returns once one waits
+/// for the lock.
 async fn get_stuck(tenant: &Tenant) {
     for _ in 0..4 {
         let outbox = tenant.store.outbox.clone();
@@ -87,7 +98,9 @@ async fn get_stuck(tenant: &Tenant) {
         tokio::spawn(async move { admin.stats().await });
     }
     let waiting = match tenant.options.url.starts_with("mysql") {
-        true => "select count(*) from information_schema.processlist where db = database() and state like '%lock'",
+        true => {
+            "select count(*) from information_schema.processlist where db = database() and state like '%lock'"
+        }
         false => {
             "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"
         }
@@ -104,7 +117,9 @@ async fn get_stuck(tenant: &Tenant) {
 async fn locked_outboxes_leave_a_connection_for_renewals_and_settles(database: fn() -> String) {
     let servers = servers(4);
     let url = database();
-    let all = join_all((0..4).map(|number| Tenant::open(&servers, with_long_timeouts(&url, number)))).await;
+    let all =
+        join_all((0..4).map(|number| Tenant::open(&servers, with_long_timeouts(&url, number))))
+            .await;
     let (healthy, locked) = all.split_first().unwrap();
     healthy.publish().await;
     let claim = healthy.claim().await.remove(0);
@@ -112,7 +127,10 @@ async fn locked_outboxes_leave_a_connection_for_renewals_and_settles(database: f
     join_all(locked.iter().map(get_stuck)).await;
 
     let writes = async {
-        assert_eq!(healthy.store.outbox.renew(&[held(&claim)], LEASE).await.unwrap(), [LeaseStatus::Held]);
+        assert_eq!(
+            healthy.store.outbox.renew(&[held(&claim)], LEASE).await.unwrap(),
+            [LeaseStatus::Held]
+        );
         healthy.settle(&claim, Transition::Delivered).await;
     };
 
@@ -151,7 +169,10 @@ async fn a_connection_has_the_settings_of_its_current_purpose() {
     tenant.settle(&tenant.claim().await[0], Transition::Delivered).await;
 
     assert_eq!(session.numbers("select count(distinct pid) from seen").await, [1]);
-    assert_eq!(session.numbers("select is_durable::integer::bigint from seen order by number").await, [0, 1]);
+    assert_eq!(
+        session.numbers("select is_durable::integer::bigint from seen order by number").await,
+        [0, 1]
+    );
 }
 
 #[tokio::test]
@@ -163,8 +184,15 @@ async fn the_outboxes_of_a_dropped_database_do_not_each_try_to_connect() {
     let each = (0..300).map(|number| options(&url, &format!("outbox{number}"))).collect::<Vec<_>>();
     let stores = join_all(each.iter().map(|options| servers.connect(options))).await;
 
-    let results = join_all(stores.iter().map(|store| store.as_ref().unwrap().outbox.due_topics())).await;
+    let results =
+        join_all(stores.iter().map(|store| store.as_ref().unwrap().outbox.due_topics())).await;
 
-    assert!(results.iter().all(|result| result.as_ref().unwrap_err().to_string().contains("does not exist")));
+    assert!(
+        results.iter().all(|result| result
+            .as_ref()
+            .unwrap_err()
+            .to_string()
+            .contains("does not exist"))
+    );
     assert!(proxy.opened() < 100, "{} connections", proxy.opened());
 }

@@ -22,19 +22,30 @@ fn name(url: &str) -> String {
 }
 
 fn pausing(url: &str) -> Pausing {
-    let socket = if url.starts_with("mysql") { TestMySql::shared().socket() } else { TestPostgres::shared().socket() };
+    let socket = if url.starts_with("mysql") {
+        TestMySql::shared().socket()
+    } else {
+        TestPostgres::shared().socket()
+    };
     Pausing::before(socket, Hang::AtLogin)
 }
 
 /// No timeout ends a hang during the test.
 fn with_long_timeouts(url: &str, table: &str) -> StoreOptions {
-    StoreOptions { statement_timeout: 10 * PATIENCE, lock_timeout: 10 * PATIENCE, ..options(url, table) }
+    StoreOptions {
+        statement_timeout: 10 * PATIENCE,
+        lock_timeout: 10 * PATIENCE,
+        ..options(url, table)
+    }
 }
 
 /// Starts to open the `stuck` outboxes, and then opens the `healthy` one.
 async fn assert_opens_behind(servers: &Servers, stuck: &[StoreOptions], healthy: StoreOptions) {
     let open = async |options: &StoreOptions| {
-        servers.open(&format!("{} {}", options.url, options.table), options, Prepare::Migrate).await.map(drop)
+        servers
+            .open(&format!("{} {}", options.url, options.table), options, Prepare::Migrate)
+            .await
+            .map(drop)
     };
     let behind = async {
         // This lets the others queue first.
@@ -47,7 +58,9 @@ async fn assert_opens_behind(servers: &Servers, stuck: &[StoreOptions], healthy:
     }
 }
 
-async fn an_outbox_opens_behind_more_hung_databases_than_there_are_connections(database: fn() -> String) {
+async fn an_outbox_opens_behind_more_hung_databases_than_there_are_connections(
+    database: fn() -> String,
+) {
     let url = database();
     let pooler = pausing(&url);
     let hung = Vec::from_iter((0..21).map(|number| format!("east{number}")));
@@ -55,16 +68,24 @@ async fn an_outbox_opens_behind_more_hung_databases_than_there_are_connections(d
     let hung: Vec<StoreOptions> =
         hung.iter().map(|name| with_long_timeouts(&pooler.url(&url, name), "outbox")).collect();
 
-    assert_opens_behind(&servers(20), &hung, with_long_timeouts(&pooler.url(&url, &name(&url)), "outbox")).await;
+    assert_opens_behind(
+        &servers(20),
+        &hung,
+        with_long_timeouts(&pooler.url(&url, &name(&url)), "outbox"),
+    )
+    .await;
 }
 
-async fn databases_that_start_to_hang_leave_the_connections_to_others_and_can_return(database: fn() -> String) {
+async fn databases_that_start_to_hang_leave_the_connections_to_others_and_can_return(
+    database: fn() -> String,
+) {
     let urls: Vec<String> = (0..5).map(|_| database()).collect();
     let servers = servers(6);
     let pooler = pausing(&urls[0]);
     let names: Vec<String> = urls.iter().map(|url| name(url)).collect();
-    let all =
-        names.iter().map(|name| Tenant::open(&servers, with_long_timeouts(&pooler.url(&urls[0], name), "outbox")));
+    let all = names.iter().map(|name| {
+        Tenant::open(&servers, with_long_timeouts(&pooler.url(&urls[0], name), "outbox"))
+    });
     let mut all = join_all(all).await;
     let healthy = all.remove(0);
     let others: Vec<_> = all.into_iter().map(|tenant| tenant.store).collect();
@@ -73,8 +94,11 @@ async fn databases_that_start_to_hang_leave_the_connections_to_others_and_can_re
     // A database that has only just responded is not checked.
     sleep(6 * POLL).await;
 
-    let hung =
-        join_all(others.iter().map(|store| async { tokio::join!(store.outbox.due_topics(), store.admin.ping()) }));
+    let hung = join_all(
+        others
+            .iter()
+            .map(|store| async { tokio::join!(store.outbox.due_topics(), store.admin.ping()) }),
+    );
     let work = async {
         healthy.store.admin.ping().await.unwrap();
         healthy.claim().await.len()
@@ -98,11 +122,19 @@ async fn an_outbox_opens_behind_databases_that_hang_after_the_login() {
     pooler.pause(&[name(&paused)]);
     // Each URL counts as a database of its own.
     let hung = |number| {
-        with_long_timeouts(&format!("{}&application_name={number}", pooler.url(&url, &name(&paused))), "outbox")
+        with_long_timeouts(
+            &format!("{}&application_name={number}", pooler.url(&url, &name(&paused))),
+            "outbox",
+        )
     };
     let hung: Vec<StoreOptions> = (0..21).map(hung).collect();
 
-    assert_opens_behind(&servers(20), &hung, with_long_timeouts(&pooler.url(&url, &name(&url)), "outbox")).await;
+    assert_opens_behind(
+        &servers(20),
+        &hung,
+        with_long_timeouts(&pooler.url(&url, &name(&url)), "outbox"),
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -114,10 +146,15 @@ async fn databases_that_are_only_slow_all_respond() {
     proxy.behave(Behavior::Delay(2 * POLL));
     // Each URL counts as a database of its own.
     let url = |number| format!("{}&application_name={number}", proxy.postgres_url(&name(&url)));
-    let each = (0..8).map(|number| StoreOptions { pooler: Pooler::Transaction, ..options(&url(number), "outbox") });
+    let each = (0..8).map(|number| StoreOptions {
+        pooler: Pooler::Transaction,
+        ..options(&url(number), "outbox")
+    });
     let each: Vec<StoreOptions> = each.collect();
 
-    let results = join_all(each.iter().map(|options| servers.responds(options, Duration::from_secs(5)))).await;
+    let results =
+        join_all(each.iter().map(|options| servers.responds(options, Duration::from_secs(5))))
+            .await;
 
     assert!(results.iter().all(Result::is_ok), "{results:?}");
 }
@@ -131,7 +168,8 @@ async fn an_outbox_opens_behind_locked_tables() {
         let of = |table: &str| StoreOptions { pooler, ..with_long_timeouts(&url, table) };
         let mut session = Session::open(&url).await;
         session.execute("create table a_versions (version integer, works_with integer)").await;
-        let tables = ["b", "c", "d"].map(|table| format!("create table {table}_versions (like a_versions);"));
+        let tables = ["b", "c", "d"]
+            .map(|table| format!("create table {table}_versions (like a_versions);"));
         session.execute(&tables.concat()).await;
         session.execute("begin; lock table a_versions, b_versions, c_versions, d_versions").await;
 

@@ -36,7 +36,11 @@ fn mysql() -> String {
 }
 
 fn options(url: &str, table: &str) -> StoreOptions {
-    StoreOptions { url: url.into(), table: TableName::parse(table).expect("a name"), ..StoreOptions::default() }
+    StoreOptions {
+        url: url.into(),
+        table: TableName::parse(table).expect("a name"),
+        ..StoreOptions::default()
+    }
 }
 
 /// A connection of the test itself.
@@ -49,7 +53,9 @@ enum Session {
 impl Session {
     async fn open(url: &str) -> Session {
         match url.split(':').next() {
-            Some("postgres") => Session::Postgres(PgConnection::connect(url).await.expect("connect")),
+            Some("postgres") => {
+                Session::Postgres(PgConnection::connect(url).await.expect("connect"))
+            }
             Some("mysql") => Session::MySql(MySqlConnection::connect(url).await.expect("connect")),
             _ => Session::Sqlite(SqliteConnection::connect(url).await.expect("connect")),
         }
@@ -96,7 +102,8 @@ impl Tenant {
     }
 
     async fn publish(&self) {
-        self.execute(&format!("insert into {{t}} (topic, payload) values ('{TOPIC}', '{{}}')")).await;
+        self.execute(&format!("insert into {{t}} (topic, payload) values ('{TOPIC}', '{{}}')"))
+            .await;
     }
 
     /// Locks the table until the session is dropped.
@@ -106,7 +113,9 @@ impl Tenant {
     }
 
     async fn woken(&self) {
-        timeout(PATIENCE, self.store.outbox.wait_for_work(FOREVER)).await.expect("the outbox is woken");
+        timeout(PATIENCE, self.store.outbox.wait_for_work(FOREVER))
+            .await
+            .expect("the outbox is woken");
     }
 
     /// Whether nothing wakes the outbox for several polls.
@@ -116,7 +125,9 @@ impl Tenant {
 
     /// Waits until earlier events no longer wake the outbox.
     async fn fall_asleep(&self) {
-        timeout(PATIENCE, async { while !self.stays_asleep().await {} }).await.expect("the outbox falls asleep");
+        timeout(PATIENCE, async { while !self.stays_asleep().await {} })
+            .await
+            .expect("the outbox falls asleep");
     }
 
     async fn claim(&self) -> Vec<Claim> {
@@ -134,7 +145,8 @@ impl Tenant {
     }
 
     async fn settle(&self, claim: &Claim, transition: Transition) {
-        let statuses = self.store.outbox.settle(&[settlement(claim, transition)]).await.expect("settle");
+        let statuses =
+            self.store.outbox.settle(&[settlement(claim, transition)]).await.expect("settle");
         assert_eq!(statuses, [LeaseStatus::Held]);
     }
 
@@ -145,7 +157,8 @@ impl Tenant {
 
 /// Opens outboxes in one database.
 async fn tenants(servers: &Servers, url: &str, count: usize) -> Vec<Tenant> {
-    let opens = (0..count).map(|number| Tenant::open(servers, options(url, &format!("outbox{number}"))));
+    let opens =
+        (0..count).map(|number| Tenant::open(servers, options(url, &format!("outbox{number}"))));
     futures::future::join_all(opens).await
 }
 

@@ -11,11 +11,15 @@ on_both_servers! {
     a_check_refuses_an_unmigrated_outbox_and_accepts_it_after_a_migration
 }
 
-async fn a_check_refuses_an_unmigrated_outbox_and_accepts_it_after_a_migration(database: fn() -> String) {
+async fn a_check_refuses_an_unmigrated_outbox_and_accepts_it_after_a_migration(
+    database: fn() -> String,
+) {
     let servers = servers(4);
     let options = options(&database(), "outbox");
 
-    let Err(StoreError::Broken(error)) = servers.open("a", &options, Prepare::Check).await else { panic!("it opens") };
+    let Err(StoreError::Broken(error)) = servers.open("a", &options, Prepare::Check).await else {
+        panic!("it opens")
+    };
     let (_, created) = servers.open("a", &options, Prepare::Migrate).await.unwrap();
     let (_, checked) = servers.open("a", &options, Prepare::Check).await.unwrap();
 
@@ -29,7 +33,9 @@ async fn assert_one_name_per_table(first: StoreOptions, same: StoreOptions, othe
     let servers = servers(20);
     let store = servers.connect_as("first", &first).await.unwrap();
 
-    let Err(StoreError::Broken(error)) = servers.connect_as("same", &same).await else { panic!("it has two names") };
+    let Err(StoreError::Broken(error)) = servers.connect_as("same", &same).await else {
+        panic!("it has two names")
+    };
 
     assert!(error.contains("the same table as that of outbox \"first\""), "{error}");
     assert!(servers.connect_as("other", &other).await.is_ok());
@@ -61,7 +67,9 @@ async fn a_second_name_stays_rejected_after_the_server_restarts() {
 
     // The first try finds the old connection closed.
     assert!(servers.connect_as("second", &options).await.is_err());
-    let Err(error) = servers.connect_as("second", &options).await else { panic!("it has two names") };
+    let Err(error) = servers.connect_as("second", &options).await else {
+        panic!("it has two names")
+    };
     assert!(error.to_string().contains("outbox \"first\""), "{error}");
 }
 
@@ -116,7 +124,9 @@ async fn outboxes_deliver_behind_a_pooler_whether_or_not_it_is_declared() {
         ("polled", Pooler::Transaction, None),
         ("notified", Pooler::Transaction, Some(direct.clone())),
     ] {
-        let mut tenant = Tenant::open(&servers, StoreOptions { pooler, listen_url, ..options(&url, table) }).await;
+        let mut tenant =
+            Tenant::open(&servers, StoreOptions { pooler, listen_url, ..options(&url, table) })
+                .await;
         tenant.options.url.clone_from(&direct);
         tenant.fall_asleep().await;
         tenant.publish().await;

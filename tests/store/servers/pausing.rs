@@ -44,29 +44,43 @@ impl Pausing {
     pub fn url(&self, example: &str, database: &str) -> String {
         match example.starts_with("mysql") {
             true => format!("mysql://root@127.0.0.1:{}/{database}?ssl-mode=disabled", self.port),
-            false => format!("postgres://postgres@127.0.0.1:{}/{database}?sslmode=disable", self.port),
+            false => {
+                format!("postgres://postgres@127.0.0.1:{}/{database}?sslmode=disable", self.port)
+            }
         }
     }
 
-    /// Drops everything that the clients of these databases send. Those of other databases continue.
+    /// Drops everything that the clients of these databases send. Those of other databases
+    /// continue.
     pub fn pause(&self, databases: &[String]) {
         *self.paused.lock().expect("no holder panics") = databases.to_vec();
     }
 }
 
-fn forward(mut client: TcpStream, mut server: UnixStream, paused: &Names, hang: Hang) -> std::io::Result<()> {
+fn forward(
+    mut client: TcpStream,
+    mut server: UnixStream,
+    paused: &Names,
+    hang: Hang,
+) -> std::io::Result<()> {
     client.set_nodelay(true)?;
     let mut from = server.try_clone()?;
     let mut to = client.try_clone()?;
     spawn(move || copy(&mut from, &mut to));
-    // Without a password, both protocols name the database between zero bytes in the client's first packet.
+    // Without a password, both protocols name the database between zero bytes in the client's first
+    // packet.
     let mut login = None;
     let mut bytes = [0; 16 << 10];
     while let Ok(count @ 1..) = client.read(&mut bytes) {
         let is_let_in = login.is_none() && hang == Hang::AfterLogin;
-        let login = login.get_or_insert_with(|| String::from_utf8_lossy(&bytes[..count]).into_owned());
+        let login =
+            login.get_or_insert_with(|| String::from_utf8_lossy(&bytes[..count]).into_owned());
         if is_let_in
-            || !paused.lock().expect("no holder panics").iter().any(|name| login.contains(&format!("\0{name}\0")))
+            || !paused
+                .lock()
+                .expect("no holder panics")
+                .iter()
+                .any(|name| login.contains(&format!("\0{name}\0")))
         {
             server.write_all(&bytes[..count])?;
         }

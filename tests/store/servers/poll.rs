@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use outboxd_core::Transition;
-use outboxd_store::{Listening, Notify, Selection, ServerOptions, Servers, Store, StoreOptions, Wake};
+use outboxd_store::{
+    Listening, Notify, Selection, ServerOptions, Servers, Store, StoreOptions, Wake,
+};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
 use tokio::time::{sleep, timeout};
 
-use super::{FOREVER, PATIENCE, POLL, Session, Tenant, on_both_servers, options, postgres, servers, tenants};
+use super::{
+    FOREVER, PATIENCE, POLL, Session, Tenant, on_both_servers, options, postgres, servers, tenants,
+};
 use crate::backend::{LAPSES_MAX, TOPIC, lane};
 
 on_both_servers! {
@@ -44,7 +48,11 @@ async fn the_poll_finds_work_that_no_publish_announces(database: fn() -> String)
 
     // An operator of another process makes a message due.
     tenant.settle(&claim, Transition::Delivered).await;
-    tenant.execute("update {t} set state = 'pending', delivered_at = null, available_at = '2999-01-01'").await;
+    tenant
+        .execute(
+            "update {t} set state = 'pending', delivered_at = null, available_at = '2999-01-01'",
+        )
+        .await;
     tenant.fall_asleep().await;
     assert_eq!(other.admin.retry_now(&Selection::Ids(vec![claim.message.id]), 1).await.unwrap(), 1);
     tenant.deliver_when_woken().await;
@@ -53,20 +61,28 @@ async fn the_poll_finds_work_that_no_publish_announces(database: fn() -> String)
     tenant.fall_asleep().await;
     let key = if tenant.options.url.starts_with("mysql") { "`key`" } else { "key" };
     let id = claim.message.id;
-    tenant.execute(&format!("insert into {{t}}_control (topic, {key}) values ('{TOPIC}', '{id} deleted')")).await;
+    tenant
+        .execute(&format!(
+            "insert into {{t}}_control (topic, {key}) values ('{TOPIC}', '{id} deleted')"
+        ))
+        .await;
     tenant.woken().await;
     assert_eq!(tenant.store.admin.complete_cancellations(10).await.unwrap(), 1);
 
     // A key's pause ends.
     tenant.fall_asleep().await;
     tenant
-        .execute(&format!("insert into {{t}}_keys (topic, {key}, free_at) values ('{TOPIC}', 'k', '2001-01-01')"))
+        .execute(&format!(
+            "insert into {{t}}_keys (topic, {key}, free_at) values ('{TOPIC}', 'k', '2001-01-01')"
+        ))
         .await;
     tenant.woken().await;
     assert_eq!(tenant.store.outbox.due_topics().await.unwrap().topics.len(), 1);
 }
 
-async fn a_dropped_or_locked_outbox_is_woken_and_the_others_are_still_polled(database: fn() -> String) {
+async fn a_dropped_or_locked_outbox_is_woken_and_the_others_are_still_polled(
+    database: fn() -> String,
+) {
     let servers = servers(20);
     let url = database();
     let all = join_all((0..4).map(|number| Tenant::open(&servers, unnotified(&url, number)))).await;
@@ -91,8 +107,7 @@ async fn a_dropped_or_locked_outbox_is_woken_and_the_others_are_still_polled(dat
 #[ignore = "needs PostgreSQL"]
 async fn a_due_message_behind_many_delayed_ones_is_found() {
     let tenant = Tenant::open(&servers(20), unnotified(&postgres(), 0)).await;
-    let delayed =
-        "insert into {t} (topic, payload, available_at) select 'a', '{}', '2999-01-01' from generate_series(1, 600)";
+    let delayed = "insert into {t} (topic, payload, available_at) select 'a', '{}', '2999-01-01' from generate_series(1, 600)";
     tenant.execute(delayed).await;
     tenant.fall_asleep().await;
 
@@ -121,7 +136,10 @@ async fn one_listener_wakes_each_outbox_without_a_poll() {
         timeout(PATIENCE, announced).await.expect("producers are asked to notify");
         tenant.publish().await;
 
-        assert_eq!(timeout(PATIENCE, tenant.store.outbox.wait_for_work(FOREVER)).await, Ok(Wake::Notify));
+        assert_eq!(
+            timeout(PATIENCE, tenant.store.outbox.wait_for_work(FOREVER)).await,
+            Ok(Wake::Notify)
+        );
         assert_eq!(tenant.store.admin.listening(), Listening::Yes);
     }
     let listeners = "select count(*) from pg_stat_activity
@@ -138,7 +156,8 @@ async fn a_lost_connection_wakes_nobody_and_a_lost_database_everybody() {
     let name = url.split(['/', '?']).nth(3).unwrap();
     let servers = servers(20);
     let through = proxy.postgres_url(name);
-    let all = join_all((0..2).map(|number| Tenant::open(&servers, unnotified(&through, number)))).await;
+    let all =
+        join_all((0..2).map(|number| Tenant::open(&servers, unnotified(&through, number)))).await;
     join_all(all.iter().map(Tenant::fall_asleep)).await;
 
     proxy.cut();
@@ -157,14 +176,21 @@ async fn more_files_than_connections_are_each_woken_by_a_write() {
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let url = |number| format!("sqlite:{}/{number}.db", folder.path().display());
     let servers = servers(20);
-    let all = join_all((0..80).map(|number| Tenant::open(&servers, options(&url(number), "outbox")))).await;
+    let all =
+        join_all((0..80).map(|number| Tenant::open(&servers, options(&url(number), "outbox"))))
+            .await;
     for tenant in &all {
         assert!(tenant.store.outbox.due_topics().await.unwrap().topics.is_empty());
     }
     join_all(all.iter().map(Tenant::fall_asleep)).await;
 
-    let files = std::fs::read_dir("/proc/self/fd").unwrap().flatten().flat_map(|file| file.path().read_link());
-    let open = files.filter(|path| path.starts_with(folder.path()) && path.extension().is_some_and(|end| end == "db"));
+    let files = std::fs::read_dir("/proc/self/fd")
+        .unwrap()
+        .flatten()
+        .flat_map(|file| file.path().read_link());
+    let open = files.filter(|path| {
+        path.starts_with(folder.path()) && path.extension().is_some_and(|end| end == "db")
+    });
     assert!((1..=64).contains(&open.count()));
     for tenant in all.iter().step_by(20) {
         tenant.publish().await;

@@ -34,14 +34,21 @@ pub struct Browser {
 
 impl Browser {
     pub fn start() -> Browser {
-        let program = PROGRAMS.into_iter().find_map(find).unwrap_or_else(|| program("chromium", "chromium"));
+        let program =
+            PROGRAMS.into_iter().find_map(find).unwrap_or_else(|| program("chromium", "chromium"));
         let profile = TempDir::new().expect("a folder for the browser");
         let starter = Starter::new();
         let mut command = Command::new(program);
         command
-            .args(["--headless=new", "--remote-debugging-port=0", "--disable-gpu", "--disable-dev-shm-usage"])
+            .args([
+                "--headless=new",
+                "--remote-debugging-port=0",
+                "--disable-gpu",
+                "--disable-dev-shm-usage",
+            ])
             .args(["--no-first-run", "--disable-background-networking", "--hide-scrollbars"])
-            // Chromium's own sandbox can't start as root, nor in most containers. Only our own pages are opened.
+            // Chromium's own sandbox can't start as root, nor in most containers. Only our own
+            // pages are opened.
             .arg("--no-sandbox")
             .arg("--host-resolver-rules=MAP evil.example 127.0.0.1, MAP outbox.example 127.0.0.1")
             .arg(format!("--user-data-dir={}", profile.path().display()))
@@ -52,8 +59,9 @@ impl Browser {
             .stderr(Stdio::piped());
         let mut child = starter.start(command).expect("the browser starts");
         let mut lines = BufReader::new(child.stderr.take().expect("a pipe")).lines();
-        let url =
-            lines.by_ref().find_map(|line| Some(line.ok()?.strip_prefix("DevTools listening on ")?.trim().to_owned()));
+        let url = lines.by_ref().find_map(|line| {
+            Some(line.ok()?.strip_prefix("DevTools listening on ")?.trim().to_owned())
+        });
         // The thread drains the pipe, because a full pipe would block the browser.
         std::thread::spawn(move || lines.for_each(drop));
         let url = url.expect("the browser says where it listens");
@@ -61,8 +69,15 @@ impl Browser {
         if let MaybeTlsStream::Plain(stream) = socket.get_ref() {
             stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         }
-        let mut browser =
-            Browser { child, socket, session: None, calls: 0, events: vec![], _profile: profile, _starter: starter };
+        let mut browser = Browser {
+            child,
+            socket,
+            session: None,
+            calls: 0,
+            events: vec![],
+            _profile: profile,
+            _starter: starter,
+        };
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
         let attach = json!({ "targetId": target["targetId"], "flatten": true });
         let session = browser.call("Target.attachToTarget", attach);
@@ -121,7 +136,8 @@ impl Browser {
 
     /// The value of a JavaScript expression in the page.
     pub fn evaluate(&mut self, expression: &str) -> Value {
-        let parameters = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
+        let parameters =
+            json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
         let answer = self.call("Runtime.evaluate", parameters);
         assert!(answer.get("exceptionDetails").is_none(), "{expression}: {answer}");
         answer["result"]["value"].clone()

@@ -30,9 +30,16 @@ pub struct Sums {
 impl ChaosRun {
     pub fn begin(suite: &str) -> ChaosRun {
         let minutes = std::env::var("OUTBOXD_CHAOS_MINUTES").ok();
-        let minutes = minutes.map(|text| text.trim().parse::<f64>().expect("OUTBOXD_CHAOS_MINUTES is a number"));
+        let minutes = minutes
+            .map(|text| text.trim().parse::<f64>().expect("OUTBOXD_CHAOS_MINUTES is a number"));
         let length = minutes.map(|minutes| Duration::from_secs_f64(minutes * 60.0));
-        ChaosRun { suite: suite.into(), began: Instant::now(), length, seeds: String::new(), sums: Sums::default() }
+        ChaosRun {
+            suite: suite.into(),
+            began: Instant::now(),
+            length,
+            seeds: String::new(),
+            sums: Sums::default(),
+        }
     }
 
     /// Whether this is a long run that still has time left.
@@ -43,8 +50,13 @@ impl ChaosRun {
 
 impl fmt::Display for ChaosRun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Sums { kills, database_crashes, messages, lost, ghosts, duplicates, unexplained } = self.sums;
-        write!(f, "chaos totals of {}: {kills} kills, {database_crashes} database crashes, ", self.suite)?;
+        let Sums { kills, database_crashes, messages, lost, ghosts, duplicates, unexplained } =
+            self.sums;
+        write!(
+            f,
+            "chaos totals of {}: {kills} kills, {database_crashes} database crashes, ",
+            self.suite
+        )?;
         write!(f, "{messages} messages, {lost} lost, {ghosts} ghosts, {duplicates} duplicates")?;
         if let Some(unexplained) = unexplained {
             write!(f, ", {unexplained} unexplained")?;

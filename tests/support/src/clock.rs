@@ -14,14 +14,16 @@ pub struct FakeClock {
 impl FakeClock {
     /// Returns a clock with the correct time.
     pub fn start() -> FakeClock {
-        let library =
-            library().unwrap_or_else(|| crate::skip("libfaketime: install it (Debian: apt install libfaketime)"));
+        let library = library().unwrap_or_else(|| {
+            crate::skip("libfaketime: install it (Debian: apt install libfaketime)")
+        });
         let clock = FakeClock { library, folder: new_folder(&std::env::temp_dir()) };
         clock.set(0);
         clock
     }
 
-    /// Sets the clock ahead of the machine's by this many seconds; a negative number sets it behind.
+    /// Sets the clock ahead of the machine's by this many seconds; a negative number sets it
+    /// behind.
     pub fn set(&self, ahead_s: i64) {
         let offset = self.offset();
         let aside = self.folder.join("new");
@@ -33,7 +35,8 @@ impl FakeClock {
             .expect("the offset of a clock");
     }
 
-    /// The variables that make a process use this clock. Its monotonic clock stays correct, as on a real machine.
+    /// The variables that make a process use this clock. Its monotonic clock stays correct, as on a
+    /// real machine.
     pub fn environment(&self) -> [(&'static str, String); 5] {
         let text = |path: &Path| path.to_str().expect("a plain path").to_owned();
         [

@@ -38,10 +38,19 @@ impl Daemon {
         give_to_server_user(folder.path());
         let program = program.into();
         let arguments = arguments.into();
-        let daemon =
-            Daemon { port: reserve_port(), folder, program, arguments, environment: vec![], child: Mutex::default() };
-        let files = ["ca.pem", "good.pem", "expired.pem", "elsewhere.pem", "loopback.key"].into_iter();
-        files.fold(daemon, |daemon, name| daemon.file(name, &fs::read_to_string(certificate(name)).expect("a file")))
+        let daemon = Daemon {
+            port: reserve_port(),
+            folder,
+            program,
+            arguments,
+            environment: vec![],
+            child: Mutex::default(),
+        };
+        let files =
+            ["ca.pem", "good.pem", "expired.pem", "elsewhere.pem", "loopback.key"].into_iter();
+        files.fold(daemon, |daemon, name| {
+            daemon.file(name, &fs::read_to_string(certificate(name)).expect("a file"))
+        })
     }
 
     /// Writes a file into the server's folder.
@@ -64,7 +73,9 @@ impl Daemon {
         let copy = self.folder.path().join("program");
         // `cp` makes the copy, because a file that this process wrote could still be open in a
         // child that another test is starting.
-        assert!(Command::new("cp").arg(&self.program).arg(&copy).status().expect("cp runs").success());
+        assert!(
+            Command::new("cp").arg(&self.program).arg(&copy).status().expect("cp runs").success()
+        );
         self.program = copy;
         self
     }
@@ -87,7 +98,12 @@ impl Daemon {
         let child = child.insert(STARTER.start(command).expect("the server starts"));
         let is_open = || TcpStream::connect(("127.0.0.1", self.port)).is_ok();
         wait_for(START_WITHIN, || child.try_wait().expect("our child").is_some() || is_open());
-        assert!(is_open(), "{:?} does not start: {:?}", self.program, fs::read_to_string(folder.join("output")));
+        assert!(
+            is_open(),
+            "{:?} does not start: {:?}",
+            self.program,
+            fs::read_to_string(folder.join("output"))
+        );
     }
 
     pub fn folder(&self) -> &Path {
@@ -108,7 +124,8 @@ impl Daemon {
     }
 
     fn fill_in(&self, text: &str) -> String {
-        text.replace("{port}", &self.port.to_string()).replace("{folder}", &self.folder.path().to_string_lossy())
+        text.replace("{port}", &self.port.to_string())
+            .replace("{folder}", &self.folder.path().to_string_lossy())
     }
 }
 

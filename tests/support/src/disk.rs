@@ -21,12 +21,17 @@ impl SmallDisk {
         let folder = std::env::temp_dir().join(format!("{PREFIX}{}", std::process::id()));
         fs::create_dir_all(&folder).expect("a folder to mount on");
         let options = format!("size={megabytes}m,mode=0777");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(&folder).output();
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &options, "tmpfs"])
+            .arg(&folder)
+            .output();
         if mounted.as_ref().is_ok_and(|output| output.status.success()) {
             return SmallDisk { folder };
         }
         let _ = fs::remove_dir(&folder);
-        crate::skip("the privilege to mount a tmpfs: run the tests as root, outside an unprivileged container")
+        crate::skip(
+            "the privilege to mount a tmpfs: run the tests as root, outside an unprivileged container",
+        )
     }
 
     pub fn folder(&self) -> &Path {
@@ -38,7 +43,8 @@ impl SmallDisk {
         let path = self.folder.join(FILLER);
         let mut filler = File::options().create(true).append(true).open(&path).expect("ballast");
         let _ = fs::set_permissions(&path, fs::Permissions::from_mode(0o600));
-        // Large pieces come first; writing the last bytes one by one would take long and change nothing.
+        // Large pieces come first; writing the last bytes one by one would take long and change
+        // nothing.
         for size in [1 << 20, 1 << 12, 1 << 9] {
             let piece = vec![0; size];
             while filler.write_all(&piece).is_ok() {}
@@ -61,7 +67,10 @@ impl Drop for SmallDisk {
 fn unmount_stale_disks() {
     for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let pid = name.to_str().and_then(|name| name.strip_prefix(PREFIX)).and_then(|pid| pid.parse::<u32>().ok());
+        let pid = name
+            .to_str()
+            .and_then(|name| name.strip_prefix(PREFIX))
+            .and_then(|pid| pid.parse::<u32>().ok());
         if pid.is_some_and(crate::process::has_exited) {
             unmount(&entry.path());
         }

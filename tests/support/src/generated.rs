@@ -2,8 +2,8 @@
 
 use crate::repository;
 
-/// Fails unless the file at `path`, relative to the repository, contains `expected`. With `OUTBOXD_UPDATE_DOCS=1`,
-/// rewrites the file instead.
+/// Fails unless the file at `path`, relative to the repository, contains `expected`. With
+/// `OUTBOXD_UPDATE_DOCS=1`, rewrites the file instead.
 #[track_caller]
 pub fn assert_up_to_date(path: &str, expected: &str) {
     let file = repository().join(path);
@@ -11,5 +11,8 @@ pub fn assert_up_to_date(path: &str, expected: &str) {
         return std::fs::write(file, expected).expect("the file is writable");
     }
     let actual = std::fs::read_to_string(file).unwrap_or_default();
-    assert!(actual == expected, "{path} is stale; run this test with OUTBOXD_UPDATE_DOCS=1 and commit the result");
+    assert!(
+        actual == expected,
+        "{path} is stale; run this test with OUTBOXD_UPDATE_DOCS=1 and commit the result"
+    );
 }

@@ -7,12 +7,14 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::{binary, repository, skip};
 
-/// The committed component `name` of `tests/guests`. `tests/guests/build --check` compares it with its source.
+/// The committed component `name` of `tests/guests`. `tests/guests/build --check` compares it with
+/// its source.
 pub fn guest(name: &str) -> PathBuf {
     repository().join("tests/guests").join(name).with_extension("wasm")
 }
 
-/// The committed component of a built-in plugin. `plugins/build --check` compares it with its source.
+/// The committed component of a built-in plugin. `plugins/build --check` compares it with its
+/// source.
 pub fn plugin(name: &str) -> PathBuf {
     repository().join("plugins/builtin").join(name).with_extension("wasm")
 }
@@ -24,10 +26,18 @@ pub fn example(name: &str) -> PathBuf {
     let folder = binary().with_file_name("example-plugins");
     if !built.contains(name) {
         let mut command = Command::new(repository().join("plugins/build"));
-        let output = command.env("OUTBOXD", binary()).arg("--into").arg(&folder).arg(name).output().expect("it runs");
+        let output = command
+            .env("OUTBOXD", binary())
+            .arg("--into")
+            .arg(&folder)
+            .arg(name)
+            .output()
+            .expect("it runs");
         // The script has this exit code if it can't install a toolchain.
         if output.status.code() == Some(77) {
-            skip(&format!("the toolchain of the example {name}: run `plugins/build {name}` to see what is missing"));
+            skip(&format!(
+                "the toolchain of the example {name}: run `plugins/build {name}` to see what is missing"
+            ));
         }
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         built.insert(name.into());
@@ -51,7 +61,8 @@ mod tests {
 
     #[test]
     fn guests_and_plugins_are_components() {
-        for file in [guest("verbs"), guest("wrong-version"), guest("no-export"), plugin("webhook")] {
+        for file in [guest("verbs"), guest("wrong-version"), guest("no-export"), plugin("webhook")]
+        {
             let bytes = std::fs::read(&file).unwrap();
 
             assert!(bytes.starts_with(b"\0asm\x0d\x00\x01\x00"), "{file:?} is no component");

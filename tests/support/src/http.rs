@@ -13,8 +13,14 @@ pub fn get(address: &str, path: &str) -> String {
 
 /// Like [`get`], for a POST of JSON.
 pub fn post(address: &str, path: &str, body: &serde_json::Value) -> String {
-    let content = format!("content-type: application/json\r\ncontent-length: {}", body.to_string().len());
-    send(address, &format!("POST {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n{content}\r\n\r\n{body}"))
+    let content =
+        format!("content-type: application/json\r\ncontent-length: {}", body.to_string().len());
+    send(
+        address,
+        &format!(
+            "POST {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n{content}\r\n\r\n{body}"
+        ),
+    )
 }
 
 fn send(address: &str, request: &str) -> String {

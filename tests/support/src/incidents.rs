@@ -11,8 +11,9 @@ const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\n";
 /// Writes the manifest of a webhook into `folder`, below the plugins folder, and returns its path.
 pub fn write_hook(stage: &Stage, folder: &str, url: &str) -> String {
     let folder = stage.plugins().join(folder);
-    let manifest =
-        format!("component = \"builtin:webhook\"\ntopics = [\"orders\"]\n{LOOPBACK}[settings]\nurl = {url:?}\n");
+    let manifest = format!(
+        "component = \"builtin:webhook\"\ntopics = [\"orders\"]\n{LOOPBACK}[settings]\nurl = {url:?}\n"
+    );
     std::fs::create_dir_all(&folder)
         .and_then(|()| std::fs::write(folder.join("hook.toml"), manifest))
         .expect("written");
@@ -22,11 +23,14 @@ pub fn write_hook(stage: &Stage, folder: &str, url: &str) -> String {
 /// Dead-letters three orders, because their target has moved from `/old` to `/new`. Returns their
 /// IDs.
 pub fn set_up_moved_target(stage: &Stage, target: &Receiver) -> Vec<String> {
-    target
-        .answer(|request| if request.path == "/new" { Answer::status(200) } else { Answer::status(410).body("moved") });
+    target.answer(|request| {
+        if request.path == "/new" { Answer::status(200) } else { Answer::status(410).body("moved") }
+    });
     write_hook(stage, "", &target.url("/old?token=canary"));
-    let ids =
-        stage.publish_lines("orders", &[1041, 1042, 1043].map(|n| json!({ "order": format!("No-{n}") }).to_string()));
+    let ids = stage.publish_lines(
+        "orders",
+        &[1041, 1042, 1043].map(|n| json!({ "order": format!("No-{n}") }).to_string()),
+    );
     stage.outboxd(&["run", "--once"]).ok();
     ids
 }
@@ -46,11 +50,15 @@ pub fn set_up_plugin_chain(stage: &Stage, target: &Receiver) -> String {
     stage.install("verbs", &guests::guest("verbs"), &manifest);
     for name in ["crm", "lake"] {
         let url = target.url(&format!("/{name}"));
-        let manifest =
-            format!("component = \"builtin:webhook\"\nsubscribe = [\"next\"]\n{LOOPBACK}[settings]\nurl = {url:?}");
+        let manifest = format!(
+            "component = \"builtin:webhook\"\nsubscribe = [\"next\"]\n{LOOPBACK}[settings]\nurl = {url:?}"
+        );
         std::fs::write(stage.plugins().join(format!("{name}.toml")), manifest).expect("written");
     }
-    stage.publish("verbs", &format!(r#"{{"do":"steps","url":{:?},"total":25000000000000000001}}"#, target.url("")))
+    stage.publish(
+        "verbs",
+        &format!(r#"{{"do":"steps","url":{:?},"total":25000000000000000001}}"#, target.url("")),
+    )
 }
 
 /// Delivers one charge with the response `body`, and dead-letters a second one with a 500. Returns

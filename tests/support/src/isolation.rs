@@ -1,5 +1,5 @@
-//! Keeps the developer's shell out of the tests. An inherited `DATABASE_URL` overrides a test's configuration, so the test
-//! would migrate and purge a real database.
+//! Keeps the developer's shell out of the tests. An inherited `DATABASE_URL` overrides a test's
+//! configuration, so the test would migrate and purge a real database.
 
 use std::process::Command;
 
@@ -24,7 +24,10 @@ const SETTINGS: [&str; 10] = [
 #[used]
 static ISOLATE: extern "C" fn() = isolate;
 
-#[allow(unsafe_code, reason = "no other thread reads the environment before `main`, and umask can't fail")]
+#[allow(
+    unsafe_code,
+    reason = "no other thread reads the environment before `main`, and umask can't fail"
+)]
 extern "C" fn isolate() {
     for (name, _) in std::env::vars_os() {
         if SETTINGS.iter().any(|start| name.to_string_lossy().starts_with(start)) {

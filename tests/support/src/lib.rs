@@ -31,12 +31,14 @@ pub mod tools;
 /// The repository's root. It is looked up at run time, so clones that share a target folder can
 /// also share compiled tests.
 pub fn repository() -> PathBuf {
-    let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    let package =
+        std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     let root = Path::new(&package).ancestors().find(|folder| folder.join("wit/v1").is_dir());
     root.expect("a package of the repository").to_path_buf()
 }
 
-/// The `outboxd` binary at the absolute path in `OUTBOXD_TEST_BINARY`, or the one that Cargo has built with the running test.
+/// The `outboxd` binary at the absolute path in `OUTBOXD_TEST_BINARY`, or the one that Cargo has
+/// built with the running test.
 pub fn binary() -> PathBuf {
     std::env::var_os("OUTBOXD_TEST_BINARY").map(PathBuf::from).unwrap_or_else(|| {
         let test = std::env::current_exe().expect("the path of this test");
@@ -55,15 +57,19 @@ pub fn wait_for(at_most: Duration, mut condition: impl FnMut() -> bool) -> bool 
         if Instant::now() >= deadline {
             return false;
         }
-        // A condition that starts a process would otherwise take the CPU from the work that it waits for.
-        std::thread::sleep(started.elapsed().clamp(Duration::from_millis(20), Duration::from_millis(250)));
+        // A condition that starts a process would otherwise take the CPU from the work that it
+        // waits for.
+        std::thread::sleep(
+            started.elapsed().clamp(Duration::from_millis(20), Duration::from_millis(250)),
+        );
     }
 }
 
 /// Ends a test that can't run on this machine. `needs` says what is missing and how to get it.
 ///
-/// The test fails, since it has checked nothing, and the scripts list what it needs. A test that can get here must be
-/// marked `#[ignore = "needs …"]`, or be in a suite that a plain `cargo test` leaves out.
+/// The test fails, since it has checked nothing, and the scripts list what it needs. A test that
+/// can get here must be marked `#[ignore = "needs …"]`, or be in a suite that a plain `cargo test`
+/// leaves out.
 pub fn skip(needs: &str) -> ! {
     panic!("SKIPPED, needs {needs}")
 }
@@ -71,5 +77,9 @@ pub fn skip(needs: &str) -> ! {
 /// Reads a number from the environment, such as a seed or the size of a long run.
 pub fn setting<T: std::str::FromStr>(name: &str) -> Option<T> {
     let text = std::env::var(name).ok()?;
-    Some(text.trim().parse().unwrap_or_else(|_| panic!("{name} is {text:?}: expected a whole number")))
+    Some(
+        text.trim()
+            .parse()
+            .unwrap_or_else(|_| panic!("{name} is {text:?}: expected a whole number")),
+    )
 }

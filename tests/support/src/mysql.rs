@@ -1,7 +1,8 @@
 //! A real MariaDB or MySQL as a child of the test process.
 //!
-//! The server is the system's MariaDB, or the `mysqld` that `OUTBOXD_TEST_MYSQLD` names. It listens on a Unix socket in a
-//! folder of its own, lets `root` in without a password, and ends with the tests.
+//! The server is the system's MariaDB, or the `mysqld` that `OUTBOXD_TEST_MYSQLD` names. It listens
+//! on a Unix socket in a folder of its own, lets `root` in without a password, and ends with the
+//! tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,12 +41,13 @@ impl TestMySql {
         Self::with(settings, None)
     }
 
-    /// The server that all tests of this process share if they only need a database of their own. It does not wait for
-    /// its disk, and also listens on a port of 127.0.0.1.
+    /// The server that all tests of this process share if they only need a database of their own.
+    /// It does not wait for its disk, and also listens on a port of 127.0.0.1.
     pub fn shared() -> &'static TestMySql {
         static SHARED: OnceLock<TestMySql> = OnceLock::new();
         SHARED.get_or_init(|| {
-            let settings = ["innodb-flush-log-at-trx-commit=0", "skip-log-bin", "innodb-file-per-table=0"];
+            let settings =
+                ["innodb-flush-log-at-trx-commit=0", "skip-log-bin", "innodb-file-per-table=0"];
             Self::with(&settings, Some(reserve_port()))
         })
     }
@@ -66,7 +68,10 @@ impl TestMySql {
     /// socket.
     pub fn url_through(proxy: &Proxy, url: &str) -> String {
         let database = url.split(['/', '?']).nth(3).expect("a database");
-        proxy.postgres_url(database).replace("postgres://postgres", "mysql://root").replace("=disable", "=disabled")
+        proxy
+            .postgres_url(database)
+            .replace("postgres://postgres", "mysql://root")
+            .replace("=disable", "=disabled")
     }
 
     /// Runs statements as `root`.
@@ -111,9 +116,12 @@ impl TestMySql {
 
     /// Starts the server again after a kill, and waits until it accepts queries.
     pub fn restart(&self) {
-        self.child().get_or_insert_with(|| self.starter.start(self.command()).expect("start the server"));
-        let has_ended = || self.child().as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)));
-        let is_decided = crate::wait_for(READY_WITHIN, || has_ended() || self.execute("do 1").is_ok());
+        self.child()
+            .get_or_insert_with(|| self.starter.start(self.command()).expect("start the server"));
+        let has_ended =
+            || self.child().as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)));
+        let is_decided =
+            crate::wait_for(READY_WITHIN, || has_ended() || self.execute("do 1").is_ok());
         assert!(is_decided && !has_ended(), "{:?} is not ready:\n{}", program(), self.log());
     }
 
@@ -158,8 +166,16 @@ impl TestMySql {
             Some(port) => command.arg("--bind-address=127.0.0.1").arg(format!("--port={port}")),
             None => command.arg("--skip-networking"),
         };
-        let log = fs::File::options().create(true).append(true).open(self.folder.join("log")).expect("open the log");
-        command.args(&self.settings).stdin(Stdio::null()).stdout(log.try_clone().expect("clone")).stderr(log);
+        let log = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.folder.join("log"))
+            .expect("open the log");
+        command
+            .args(&self.settings)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().expect("clone"))
+            .stderr(log);
         command
     }
 
@@ -204,7 +220,8 @@ fn template() -> &'static Path {
         let folder = new_folder(&std::env::temp_dir());
         if is_mariadb {
             let install = program().with_file_name("../bin/mariadb-install-db");
-            run(command_in(&install, &folder).args(["--auth-root-authentication-method=normal", "--skip-test-db"]));
+            run(command_in(&install, &folder)
+                .args(["--auth-root-authentication-method=normal", "--skip-test-db"]));
         } else {
             run(command_in(&program(), &folder).arg("--initialize-insecure"));
         }

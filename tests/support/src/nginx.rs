@@ -26,8 +26,8 @@ impl Nginx {
     pub fn listening(stage: &Stage, options: &str, locations: &str) -> Nginx {
         let program = program("nginx", "nginx-light");
         let port = reserve_port();
-        let folders =
-            ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path temp;"));
+        let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+            .map(|name| format!("{name}_temp_path temp;"));
         let config = format!(
             "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}\n\
              http {{ access_log off; {} server {{ listen 127.0.0.1:{port} {options}; {locations} }} }}",
@@ -39,7 +39,10 @@ impl Nginx {
         command.arg("-p").arg(stage.path()).args(["-c", "nginx.conf"]).stdin(Stdio::null());
         let child = starter.start(command).expect("nginx starts");
         let nginx = Nginx { child, port, _starter: starter };
-        assert!(wait_for(PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok()), "nginx does not listen");
+        assert!(
+            wait_for(PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok()),
+            "nginx does not listen"
+        );
         nginx
     }
 }

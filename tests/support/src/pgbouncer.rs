@@ -29,7 +29,8 @@ impl TestPgBouncer {
         SHARED.get_or_init(|| Self::start("pool_mode = transaction\ndefault_pool_size = 2"))
     }
 
-    /// The pooler in session mode, its default: each client keeps a server connection until it leaves.
+    /// The pooler in session mode, its default: each client keeps a server connection until it
+    /// leaves.
     pub fn session_mode() -> &'static TestPgBouncer {
         static SHARED: OnceLock<TestPgBouncer> = OnceLock::new();
         SHARED.get_or_init(|| Self::start("pool_mode = session\ndefault_pool_size = 20"))
@@ -69,11 +70,19 @@ impl TestPgBouncer {
             chown(&file, Some(UNPRIVILEGED), Some(UNPRIVILEGED)).expect("change the owner");
         }
         let mut command = Command::new(program);
-        command.arg("--quiet").arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+            .arg("--quiet")
+            .arg(&file)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         unprivileged(&mut command);
         let starter = Starter::new();
-        let pooler =
-            TestPgBouncer { folder, _child: starter.start(command).expect("start pgbouncer"), _starter: starter };
+        let pooler = TestPgBouncer {
+            folder,
+            _child: starter.start(command).expect("start pgbouncer"),
+            _starter: starter,
+        };
         let deadline = Instant::now() + Duration::from_secs(20);
         while !pooler.socket().exists() {
             assert!(

@@ -1,7 +1,8 @@
 //! A real PostgreSQL as a child of the test process.
 //!
-//! The server listens on a Unix socket in a folder of its own, and ends with the tests, also when they
-//! are killed. If the tests run as root, it runs under another uid, since PostgreSQL refuses root.
+//! The server listens on a Unix socket in a folder of its own, and ends with the tests, also when
+//! they are killed. If the tests run as root, it runs under another uid, since PostgreSQL refuses
+//! root.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -64,7 +65,9 @@ impl TestPostgres {
 
     /// Starts a server that also listens on this port of 127.0.0.1.
     pub fn start_on(port: u16, settings: &[&str]) -> Self {
-        Self::start_with(&[&["listen_addresses=127.0.0.1", &format!("port={port}")], settings].concat())
+        Self::start_with(
+            &[&["listen_addresses=127.0.0.1", &format!("port={port}")], settings].concat(),
+        )
     }
 
     /// Starts a server of the latest major version, instead of the system's.
@@ -79,20 +82,32 @@ impl TestPostgres {
         let programs = Self::programs();
         let folder = new_folder(&std::env::temp_dir());
         let mut backup = Command::new(programs.join("pg_basebackup"));
-        backup.args(["--username=postgres", "--checkpoint=fast", "--no-sync", "--write-recovery-conf", "--host"]);
-        backup.arg(&self.folder).arg("--pgdata").arg(folder.join("data")).current_dir(&folder).env("HOME", &folder);
+        backup.args([
+            "--username=postgres",
+            "--checkpoint=fast",
+            "--no-sync",
+            "--write-recovery-conf",
+            "--host",
+        ]);
+        backup
+            .arg(&self.folder)
+            .arg("--pgdata")
+            .arg(folder.join("data"))
+            .current_dir(&folder)
+            .env("HOME", &folder);
         unprivileged(&mut backup);
         run(&mut backup);
         Self::start_on_data(programs, folder, Sync::On, &[], Vec::new())
     }
 
-    /// Starts a server with its data under the folder `parent`, for example on a small disk. The path must be short,
-    /// since it also holds the socket.
+    /// Starts a server with its data under the folder `parent`, for example on a small disk. The
+    /// path must be short, since it also holds the socket.
     pub fn start_in(parent: &Path, settings: &[&str]) -> Self {
         Self::with(Sync::On, settings, parent, Vec::new())
     }
 
-    /// Starts a server that uses `clock`. No test may crash it, since it does not wait for its disk.
+    /// Starts a server that uses `clock`. No test may crash it, since it does not wait for its
+    /// disk.
     pub fn start_with_clock(clock: &FakeClock) -> Self {
         Self::with(Sync::Off, &[], &std::env::temp_dir(), clock.environment().into())
     }
@@ -103,12 +118,16 @@ impl TestPostgres {
         SHARED.get_or_init(|| Self::with(Sync::Off, &[], &std::env::temp_dir(), Vec::new()))
     }
 
-    /// The folder of the server's programs: `OUTBOXD_TEST_PG_BIN`, then Debian's place for them, then PATH.
+    /// The folder of the server's programs: `OUTBOXD_TEST_PG_BIN`, then Debian's place for them,
+    /// then PATH.
     pub fn programs() -> PathBuf {
         let named = std::env::var_os("OUTBOXD_TEST_PG_BIN").map(PathBuf::from);
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let debian =
-            fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path().join("bin"));
+        let debian = fs::read_dir("/usr/lib/postgresql")
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path().join("bin"));
         named
             .into_iter()
             .chain(debian)
@@ -147,8 +166,12 @@ impl TestPostgres {
         let url = self.url();
         let statements = statements.to_owned();
         block_on(async move {
-            let mut connection = PgConnection::connect(&url).await.expect("connect to the test server");
-            sqlx::raw_sql(AssertSqlSafe(statements.clone())).execute(&mut connection).await.expect(&statements);
+            let mut connection =
+                PgConnection::connect(&url).await.expect("connect to the test server");
+            sqlx::raw_sql(AssertSqlSafe(statements.clone()))
+                .execute(&mut connection)
+                .await
+                .expect(&statements);
             connection.close().await.expect("close");
         });
     }
@@ -219,7 +242,12 @@ impl TestPostgres {
         fs::read_to_string(self.folder.join("log")).unwrap_or_default()
     }
 
-    fn with(sync: Sync, settings: &[&str], parent: &Path, environment: Vec<(&'static str, String)>) -> Self {
+    fn with(
+        sync: Sync,
+        settings: &[&str],
+        parent: &Path,
+        environment: Vec<(&'static str, String)>,
+    ) -> Self {
         let template = template();
         let folder = new_folder(parent);
         run(Command::new("cp").arg("-a").arg(template).arg(folder.join("data")));
@@ -234,12 +262,25 @@ impl TestPostgres {
         settings: &[&str],
         environment: Vec<(&'static str, String)>,
     ) -> Self {
-        let port = settings.iter().find_map(|setting| setting.strip_prefix("port=")?.parse().ok()).unwrap_or(PORT);
+        let port = settings
+            .iter()
+            .find_map(|setting| setting.strip_prefix("port=")?.parse().ok())
+            .unwrap_or(PORT);
         let settings = settings.iter().map(|setting| setting.to_string()).collect();
         let starter = Starter::ending_with(libc::SIGQUIT);
         let child = Mutex::default();
         let databases = AtomicU32::new(0);
-        let postgres = TestPostgres { programs, folder, sync, settings, environment, starter, child, databases, port };
+        let postgres = TestPostgres {
+            programs,
+            folder,
+            sync,
+            settings,
+            environment,
+            starter,
+            child,
+            databases,
+            port,
+        };
         postgres.restart();
         postgres
     }
@@ -260,10 +301,13 @@ impl TestPostgres {
             });
             match answered {
                 Ok(()) => return,
-                Err(error) if Instant::now() > deadline => panic!("PostgreSQL is not ready: {error}\n{}", self.log()),
+                Err(error) if Instant::now() > deadline => {
+                    panic!("PostgreSQL is not ready: {error}\n{}", self.log())
+                }
                 Err(_) => thread::sleep(Duration::from_millis(20)),
             }
-            // Backends of a killed postmaster may still have held the shared memory during the first try.
+            // Backends of a killed postmaster may still have held the shared memory during the
+            // first try.
             self.spawn();
         }
     }
@@ -281,11 +325,19 @@ impl TestPostgres {
         if child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None))) {
             return;
         }
-        let log = fs::File::options().create(true).append(true).open(self.folder.join("log")).expect("open the log");
+        let log = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.folder.join("log"))
+            .expect("open the log");
         let mut command = Command::new(self.programs.join("postgres"));
         command.arg("-D").arg(self.folder.join("data")).arg("-k").arg(&self.folder);
-        let mut settings =
-            vec!["listen_addresses=", "max_connections=200", "shared_buffers=64MB", "max_prepared_transactions=10"];
+        let mut settings = vec![
+            "listen_addresses=",
+            "max_connections=200",
+            "shared_buffers=64MB",
+            "max_prepared_transactions=10",
+        ];
         if self.sync == Sync::Off {
             settings.extend(["fsync=off", "full_page_writes=off", "synchronous_commit=off"]);
         }
@@ -294,7 +346,11 @@ impl TestPostgres {
             command.arg("-c").arg(setting);
         }
         command.envs(self.environment.iter().cloned());
-        command.env("LC_ALL", "C").stdin(Stdio::null()).stdout(log.try_clone().expect("clone")).stderr(log);
+        command
+            .env("LC_ALL", "C")
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().expect("clone"))
+            .stderr(log);
         unprivileged(&mut command);
         *child = Some(self.starter.start(command).expect("start postgres"));
     }
@@ -340,12 +396,14 @@ fn initialized_folder(programs: &Path) -> PathBuf {
     folder
 }
 
-/// Makes a folder that belongs to the server's user. The name is short, since a socket's path has at most 107 bytes.
+/// Makes a folder that belongs to the server's user. The name is short, since a socket's path has
+/// at most 107 bytes.
 pub(crate) fn new_folder(parent: &Path) -> PathBuf {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     static CLEANUP: OnceLock<()> = OnceLock::new();
     CLEANUP.get_or_init(remove_stale_folders);
-    let name = format!("{FOLDER_PREFIX}{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+    let name =
+        format!("{FOLDER_PREFIX}{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
     let folder = parent.join(name);
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir(&folder).expect("create a folder");
@@ -360,8 +418,12 @@ pub(crate) fn new_folder(parent: &Path) -> PathBuf {
 fn remove_stale_folders() {
     for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let Some(rest) = name.to_str().and_then(|name| name.strip_prefix(FOLDER_PREFIX)) else { continue };
-        let Some(pid) = rest.split('-').next().and_then(|pid| pid.parse::<u32>().ok()) else { continue };
+        let Some(rest) = name.to_str().and_then(|name| name.strip_prefix(FOLDER_PREFIX)) else {
+            continue;
+        };
+        let Some(pid) = rest.split('-').next().and_then(|pid| pid.parse::<u32>().ok()) else {
+            continue;
+        };
         if has_exited(pid) {
             let _ = fs::remove_dir_all(entry.path());
         }
@@ -381,12 +443,16 @@ pub fn unprivileged(command: &mut Command) {
 
 /// The processes that a process has started.
 fn children(parent: u32) -> Vec<u32> {
-    let tasks = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).unwrap_or_default();
+    let tasks =
+        fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).unwrap_or_default();
     tasks.split_whitespace().filter_map(|pid| pid.parse().ok()).collect()
 }
 
 pub(crate) fn run(command: &mut Command) {
-    let output = command.stdin(Stdio::null()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -396,8 +462,15 @@ pub fn block_on<T: Send>(work: impl Future<Output = T> + Send) -> T {
 }
 
 /// Like [`block_on`], for a future that is not `Send`.
-pub(crate) fn block_on_with<F: Future<Output: Send>>(start: impl FnOnce() -> F + Send) -> F::Output {
-    let work =
-        || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime").block_on(start());
+pub(crate) fn block_on_with<F: Future<Output: Send>>(
+    start: impl FnOnce() -> F + Send,
+) -> F::Output {
+    let work = || {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("runtime")
+            .block_on(start())
+    };
     thread::scope(|scope| scope.spawn(work).join()).expect("the thread ends well")
 }

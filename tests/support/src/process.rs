@@ -32,7 +32,8 @@ pub struct Starter {
 }
 
 impl Starter {
-    /// Starts the thread. Its children are killed when the value is dropped, or when the tests are killed.
+    /// Starts the thread. Its children are killed when the value is dropped, or when the tests are
+    /// killed.
     pub fn new() -> Self {
         Self::ending_with(SIGKILL)
     }
@@ -62,8 +63,8 @@ impl Default for Starter {
     }
 }
 
-/// Starts a child that gets `signal` when this thread ends. A change of uid would clear the setting, but `pre_exec` runs
-/// after `uid`.
+/// Starts a child that gets `signal` when this thread ends. A change of uid would clear the
+/// setting, but `pre_exec` runs after `uid`.
 #[cfg(target_os = "linux")]
 #[allow(unsafe_code, reason = "pre_exec is unsafe; prctl is async-signal-safe")]
 fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
@@ -75,7 +76,8 @@ fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
     unsafe { command.pre_exec(request) }.spawn()
 }
 
-/// Other systems have no signal for a parent's death, so the child gets `signal` only when the tests exit normally.
+/// Other systems have no signal for a parent's death, so the child gets `signal` only when the
+/// tests exit normally.
 #[cfg(not(target_os = "linux"))]
 #[allow(unsafe_code, reason = "waitpid accepts a null pointer, and the handler does not unwind")]
 fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
@@ -83,7 +85,9 @@ fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
     extern "C" fn end_children() {
         for &(pid, signal) in CHILDREN.lock().iter().flat_map(|children| children.iter()) {
             // Zero means that the ID still belongs to a running child.
-            if unsafe { libc::waitpid(pid as libc::pid_t, std::ptr::null_mut(), libc::WNOHANG) } == 0 {
+            if unsafe { libc::waitpid(pid as libc::pid_t, std::ptr::null_mut(), libc::WNOHANG) }
+                == 0
+            {
                 send_signal(pid, signal);
             }
         }
@@ -100,8 +104,11 @@ fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
 /// Returns a process's proportional set size (PSS) in MiB. The resident size counts a plugin's
 /// image once for each slot that maps it. PSS counts it once, as a container's limit does.
 pub fn proportional_mib(process: u32) -> f64 {
-    let sums = std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")).expect("the relay runs");
-    let kib = sums.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next()?.parse::<f64>().ok());
+    let sums =
+        std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")).expect("the relay runs");
+    let kib = sums
+        .lines()
+        .find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next()?.parse::<f64>().ok());
     kib.expect("a proportional size") / 1024.0
 }
 

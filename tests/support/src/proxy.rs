@@ -90,7 +90,8 @@ impl Proxy {
     }
 
     fn start(target: Target) -> Proxy {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port of 127.0.0.1");
+        let listener =
+            std::net::TcpListener::bind("127.0.0.1:0").expect("a free port of 127.0.0.1");
         listener.set_nonblocking(true).expect("non-blocking");
         let address = listener.local_addr().expect("an address");
         let shared = Arc::new(Shared {
@@ -115,7 +116,8 @@ impl Proxy {
         format!("postgres://postgres@{}/{database}?sslmode=disable", self.address)
     }
 
-    /// Sends new connections to another socket, as a changed DNS record would. Open ones stay where they are.
+    /// Sends new connections to another socket, as a changed DNS record would. Open ones stay where
+    /// they are.
     pub fn redirect_to(&self, socket: PathBuf) {
         *self.shared.target.lock().expect("no holder panics") = Target::Socket(socket);
     }
@@ -130,7 +132,8 @@ impl Proxy {
         self.shared.cut.send_replace(self.shared.opened.load(Ordering::Relaxed));
     }
 
-    /// Silences the open connections for ever without closing them, as when a host vanishes. New ones work.
+    /// Silences the open connections for ever without closing them, as when a host vanishes. New
+    /// ones work.
     pub fn half_open(&self) {
         self.shared.silent.send_replace(self.shared.opened.load(Ordering::Relaxed));
     }
@@ -160,9 +163,12 @@ async fn accept(listener: std::net::TcpListener, shared: Arc<Shared>) {
         };
         let target = shared.target.lock().expect("no holder panics").clone();
         tokio::spawn(async move {
-            // If the server is not there, the client's connection is closed, as by a server that is starting.
+            // If the server is not there, the client's connection is closed, as by a server that is
+            // starting.
             match target {
-                Target::Socket(path) => join(client, UnixStream::connect(path).await?, faults).await,
+                Target::Socket(path) => {
+                    join(client, UnixStream::connect(path).await?, faults).await
+                }
                 Target::Port(port) => {
                     let server = TcpStream::connect(("127.0.0.1", port)).await?;
                     server.set_nodelay(true)?;
@@ -175,7 +181,11 @@ async fn accept(listener: std::net::TcpListener, shared: Arc<Shared>) {
 }
 
 /// Passes bytes on until either end closes, or the connection is cut.
-async fn join(mut client: TcpStream, server: impl AsyncRead + AsyncWrite, mut faults: ConnectionFaults) {
+async fn join(
+    mut client: TcpStream,
+    server: impl AsyncRead + AsyncWrite,
+    mut faults: ConnectionFaults,
+) {
     let _ = client.set_nodelay(true);
     let number = faults.number;
     {
@@ -208,7 +218,8 @@ async fn pass(
             (Behavior::Delay(delay), Direction::ToClient) => sleep(delay).await,
             (Behavior::SwallowReplies { after_bytes }, Direction::ToClient)
             | (Behavior::SwallowRequests { after_bytes }, Direction::ToServer) => {
-                let left = usize::try_from(after_bytes.saturating_sub(passed_bytes)).unwrap_or(usize::MAX);
+                let left =
+                    usize::try_from(after_bytes.saturating_sub(passed_bytes)).unwrap_or(usize::MAX);
                 allowed = count.min(left);
                 passed_bytes += allowed as u64;
             }

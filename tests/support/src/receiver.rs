@@ -98,15 +98,24 @@ impl Receiver {
         lock(&self.shared.seen).len()
     }
 
-    /// Waits until `enough` accepts the received requests; panics after `at_most` with their number.
-    pub async fn wait_until(&self, at_most: Duration, enough: impl Fn(&[Received]) -> bool) -> Vec<Received> {
+    /// Waits until `enough` accepts the received requests; panics after `at_most` with their
+    /// number.
+    pub async fn wait_until(
+        &self,
+        at_most: Duration,
+        enough: impl Fn(&[Received]) -> bool,
+    ) -> Vec<Received> {
         let deadline = Instant::now() + at_most;
         loop {
             let received = self.received();
             if enough(&received) {
                 return received;
             }
-            assert!(Instant::now() < deadline, "after {at_most:?} only {} requests came", received.len());
+            assert!(
+                Instant::now() < deadline,
+                "after {at_most:?} only {} requests came",
+                received.len()
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -121,7 +130,8 @@ impl Receiver {
     pub fn stop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             // A thread has to do it: a runtime must not be shut down from within another one.
-            let closer = std::thread::spawn(move || runtime.shutdown_timeout(Duration::from_secs(5)));
+            let closer =
+                std::thread::spawn(move || runtime.shutdown_timeout(Duration::from_secs(5)));
             closer.join().expect("the receiver's runtime ends");
         }
     }
@@ -133,8 +143,8 @@ impl Receiver {
         self.serve(listener);
     }
 
-    /// Serves on the receiver's own runtime: ending it closes the connections too, which `axum::serve` alone would
-    /// keep.
+    /// Serves on the receiver's own runtime: ending it closes the connections too, which
+    /// `axum::serve` alone would keep.
     fn serve(&mut self, listener: TcpListener) {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -145,7 +155,8 @@ impl Receiver {
         listener.set_nonblocking(true).expect("a listener can be made non-blocking");
         let app = Router::new().fallback(receive).with_state(self.shared.clone());
         runtime.spawn(async move {
-            let listener = tokio::net::TcpListener::from_std(listener).expect("a listener for the runtime");
+            let listener =
+                tokio::net::TcpListener::from_std(listener).expect("a listener for the runtime");
             axum::serve(listener, app).await
         });
         self.runtime = Some(runtime);
@@ -195,11 +206,15 @@ impl Received {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    /// Checks the Standard Webhooks headers: the id exists, the time is at most five minutes off, and the signature is
-    /// that of `secret`. A secret written `whsec_…` is base64; any other one is the key itself.
+    /// Checks the Standard Webhooks headers: the id exists, the time is at most five minutes off,
+    /// and the signature is that of `secret`. A secret written `whsec_…` is base64; any other one
+    /// is the key itself.
     pub fn verify(&self, secret: &str) -> Result<(), String> {
-        let timestamp = self.header("webhook-timestamp").ok_or("header webhook-timestamp is missing")?;
-        let sent: u64 = timestamp.parse().map_err(|_| format!("webhook-timestamp {timestamp:?} is no number"))?;
+        let timestamp =
+            self.header("webhook-timestamp").ok_or("header webhook-timestamp is missing")?;
+        let sent: u64 = timestamp
+            .parse()
+            .map_err(|_| format!("webhook-timestamp {timestamp:?} is no number"))?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         if now.abs_diff(sent) > 300 {
             return Err(format!("webhook-timestamp {sent} is more than five minutes off"));
@@ -214,7 +229,9 @@ impl Received {
         let timestamp = header("webhook-timestamp")?;
         let signatures = header("webhook-signature")?;
         let key = match secret.strip_prefix("whsec_") {
-            Some(encoded) => STANDARD.decode(encoded).map_err(|error| format!("the secret is no base64: {error}"))?,
+            Some(encoded) => STANDARD
+                .decode(encoded)
+                .map_err(|error| format!("the secret is no base64: {error}"))?,
             None => secret.as_bytes().to_vec(),
         };
         let mac = Hmac::<sha2::Sha256>::new_from_slice(&key).map_err(|error| error.to_string())?;
@@ -290,9 +307,14 @@ mod tests {
         let first = post(receiver.address(), "", "one").unwrap();
         let second = post(receiver.address(), "", "two").unwrap();
 
-        assert!(first.starts_with("HTTP/1.1 503") && first.contains("retry-after: 2") && first.ends_with("busy"));
+        assert!(
+            first.starts_with("HTTP/1.1 503")
+                && first.contains("retry-after: 2")
+                && first.ends_with("busy")
+        );
         assert!(second.starts_with("HTTP/1.1 200"));
-        let bodies: Vec<_> = receiver.received().into_iter().map(|received| received.body).collect();
+        let bodies: Vec<_> =
+            receiver.received().into_iter().map(|received| received.body).collect();
         assert_eq!(bodies, ["one", "two"]);
     }
 
@@ -322,9 +344,13 @@ mod tests {
         let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
         let key = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let mac = Hmac::<sha2::Sha256>::new_from_slice(&key).unwrap().chain_update(format!("m1.{now}.body"));
+        let mac = Hmac::<sha2::Sha256>::new_from_slice(&key)
+            .unwrap()
+            .chain_update(format!("m1.{now}.body"));
         let signature = STANDARD.encode(mac.finalize().into_bytes());
-        let headers = format!("webhook-id: m1\r\nwebhook-timestamp: {now}\r\nwebhook-signature: v1,{signature}\r\n");
+        let headers = format!(
+            "webhook-id: m1\r\nwebhook-timestamp: {now}\r\nwebhook-signature: v1,{signature}\r\n"
+        );
         let receiver = Receiver::start();
 
         post(receiver.address(), &headers, "body").unwrap();

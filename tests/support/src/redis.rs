@@ -10,7 +10,8 @@ pub struct Redis(Daemon);
 
 /// Starts `redis-server` on loopback with these lines of configuration.
 pub fn redis_server(arguments: &str, settings: &str) -> Daemon {
-    let server = Daemon::new(tool("redis").join("redis-server"), &format!("redis.conf {arguments}"));
+    let server =
+        Daemon::new(tool("redis").join("redis-server"), &format!("redis.conf {arguments}"));
     server.file("redis.conf", &format!("bind 127.0.0.1\nport {{port}}\n{settings}")).started()
 }
 
@@ -41,8 +42,13 @@ impl Redis {
     /// Sends a command with Redis's own client, and returns the reply or the error.
     pub fn try_ask(&self, command: &[&str]) -> Result<String, String> {
         let mut cli = Command::new("redis-cli");
-        let output = cli.args(["-e", "-p", &self.0.port.to_string()]).args(command).output().expect("redis-cli runs");
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned();
+        let output = cli
+            .args(["-e", "-p", &self.0.port.to_string()])
+            .args(command)
+            .output()
+            .expect("redis-cli runs");
+        let text =
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned();
         if output.status.success() { Ok(text) } else { Err(text) }
     }
 

@@ -17,7 +17,9 @@ pub fn database_name(url: &str) -> &str {
 
 /// Runs SQL statements.
 pub fn execute(database: &str, sql: &str) {
-    Session::open(database).and_then(|mut session| session.execute(sql)).expect("the statements succeed");
+    Session::open(database)
+        .and_then(|mut session| session.execute(sql))
+        .expect("the statements succeed");
 }
 
 /// Returns the number that a query selects.
@@ -34,18 +36,29 @@ pub fn dump(database: &str) -> String {
         Some("mysql") => {
             "select table_name, column_name from information_schema.columns where table_schema = database()"
         }
-        _ => "select table_name::text, column_name::text from information_schema.columns where table_schema = 'public'",
+        _ => {
+            "select table_name::text, column_name::text from information_schema.columns where table_schema = 'public'"
+        }
     };
     let mut session = Session::open(database).expect("a connection");
     let mut tables = std::collections::BTreeMap::<String, Vec<String>>::new();
     let is_mysql = database.starts_with("mysql");
     for (table, column) in session.pairs(columns) {
-        tables.entry(table).or_default().push(if is_mysql { format!("cast(`{column}` as binary)") } else { column });
+        tables.entry(table).or_default().push(if is_mysql {
+            format!("cast(`{column}` as binary)")
+        } else {
+            column
+        });
     }
     let mut lines = Vec::new();
     for (table, columns) in tables {
-        let rows = session.pairs(&format!("select '{table}', concat_ws(' ', {}) from {table}", columns.join(", ")));
-        lines.extend(rows.into_iter().map(|(table, row)| format!("{table} {}", row.replace('\n', " "))));
+        let rows = session.pairs(&format!(
+            "select '{table}', concat_ws(' ', {}) from {table}",
+            columns.join(", ")
+        ));
+        lines.extend(
+            rows.into_iter().map(|(table, row)| format!("{table} {}", row.replace('\n', " "))),
+        );
     }
     lines.join("\n")
 }
@@ -93,12 +106,18 @@ impl Session {
         use sqlx::Row as _;
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         on_connection!(self, |connection| async {
-            let rows = sqlx::query(AssertSqlSafe(sql)).fetch_all(connection).await.expect("the query succeeds");
-            rows.iter().map(|row| (text(row.get_unchecked(0)), text(row.get_unchecked(1)))).collect()
+            let rows = sqlx::query(AssertSqlSafe(sql))
+                .fetch_all(connection)
+                .await
+                .expect("the query succeeds");
+            rows.iter()
+                .map(|row| (text(row.get_unchecked(0)), text(row.get_unchecked(1))))
+                .collect()
         })
     }
 
     pub(crate) fn number(&mut self, sql: &str) -> sqlx::Result<i64> {
-        on_connection!(self, |connection| sqlx::query_scalar(AssertSqlSafe(sql)).fetch_one(connection))
+        on_connection!(self, |connection| sqlx::query_scalar(AssertSqlSafe(sql))
+            .fetch_one(connection))
     }
 }

@@ -35,13 +35,16 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// For behavior that no database should change: SQLite, unless `OUTBOXD_TEST_DATABASE` is `postgres` or `mysql`.
+    /// For behavior that no database should change: SQLite, unless `OUTBOXD_TEST_DATABASE` is
+    /// `postgres` or `mysql`.
     pub fn any() -> Stage {
         match std::env::var("OUTBOXD_TEST_DATABASE").as_deref() {
             Err(_) | Ok("sqlite") => Stage::sqlite(),
             Ok("postgres") => Stage::postgres(),
             Ok("mysql") => Stage::mysql(),
-            Ok(other) => panic!("OUTBOXD_TEST_DATABASE is {other:?}: expected sqlite, postgres or mysql"),
+            Ok(other) => {
+                panic!("OUTBOXD_TEST_DATABASE is {other:?}: expected sqlite, postgres or mysql")
+            }
         }
     }
 
@@ -56,12 +59,16 @@ impl Stage {
     }
 
     pub fn mysql() -> Stage {
-        Stage::new(TempDir::new().expect("a temporary folder"), TestMySql::shared().database()).migrated()
+        Stage::new(TempDir::new().expect("a temporary folder"), TestMySql::shared().database())
+            .migrated()
     }
 
     /// Migrates and uses a database that the test has made.
     pub fn on(database: String) -> Stage {
-        Stage { own_database: None, ..Stage::new(TempDir::new().expect("a temporary folder"), database).migrated() }
+        Stage {
+            own_database: None,
+            ..Stage::new(TempDir::new().expect("a temporary folder"), database).migrated()
+        }
     }
 
     fn migrated(self) -> Stage {
@@ -76,7 +83,8 @@ impl Stage {
         stage
     }
 
-    /// Writes the configuration: automatic concurrency as in a new project, short times, loopback allowed, and `more` at its end.
+    /// Writes the configuration: automatic concurrency as in a new project, short times, loopback
+    /// allowed, and `more` at its end.
     pub fn configure(&self, more: &str) {
         let text = format!(
             "database = {:?}\nplugins = {:?}\nadmin = \"off\"\n\
@@ -94,14 +102,16 @@ impl Stage {
         self.replace_setting("concurrency = \"auto\"", &format!("concurrency = {calls}"));
     }
 
-    /// Sets a lease for tests in which it must expire. The usual 30 s outlast every pause of a busy machine.
+    /// Sets a lease for tests in which it must expire. The usual 30 s outlast every pause of a busy
+    /// machine.
     pub fn lease(&self, lease: &str) {
         self.replace_setting("lease = \"30s\"", &format!("lease = {lease:?}"));
     }
 
     pub fn replace_setting(&self, old: &str, new: &str) {
         let config = std::fs::read_to_string(self.config()).expect("the configuration");
-        std::fs::write(self.config(), config.replace(old, new)).expect("the configuration is written");
+        std::fs::write(self.config(), config.replace(old, new))
+            .expect("the configuration is written");
     }
 
     pub fn path(&self) -> &Path {
@@ -118,11 +128,14 @@ impl Stage {
 
     /// Puts a component into the plugins folder, with its manifest.
     pub fn install(&self, name: &str, component: &Path, manifest: &str) {
-        std::fs::write(self.plugins().join(format!("{name}.toml")), manifest).expect("the manifest is written");
-        std::fs::copy(component, self.plugins().join(format!("{name}.wasm"))).expect("the component is copied");
+        std::fs::write(self.plugins().join(format!("{name}.toml")), manifest)
+            .expect("the manifest is written");
+        std::fs::copy(component, self.plugins().join(format!("{name}.wasm")))
+            .expect("the component is copied");
     }
 
-    /// Installs the guest that does what the payload says, for topic `verbs`. It may reach all of loopback.
+    /// Installs the guest that does what the payload says, for topic `verbs`. It may reach all of
+    /// loopback.
     pub fn install_verbs(&self, limits: &str) {
         let manifest = format!(
             "topics = [\"verbs\"]\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n[limits]\n{limits}\n"
@@ -143,13 +156,16 @@ impl Stage {
         self.install_webhook(url);
         let manifest = self.plugins().join("webhook.toml");
         let text = std::fs::read_to_string(&manifest).expect("the manifest");
-        std::fs::write(manifest, format!("ordered = true\n{text}")).expect("the manifest is written");
+        std::fs::write(manifest, format!("ordered = true\n{text}"))
+            .expect("the manifest is written");
     }
 
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(crate::binary());
         command.args(args).arg("--config").arg(self.config()).current_dir(self.path());
-        crate::isolation::without_proxy(&mut command).env("OUTBOXD_CACHE", cache()).stdin(Stdio::null());
+        crate::isolation::without_proxy(&mut command)
+            .env("OUTBOXD_CACHE", cache())
+            .stdin(Stdio::null());
         command
     }
 
@@ -188,23 +204,38 @@ impl Stage {
 
     pub fn publish_lines_of_key(&self, topic: &str, key: &str, payloads: &[String]) -> Vec<String> {
         self.insert(payloads.iter().map(|payload| NewMessage::from_json(topic, payload).key(key)))
-            .unwrap_or_else(|| self.publish_each(&["publish", topic, "--key", key, "--lines"], payloads))
+            .unwrap_or_else(|| {
+                self.publish_each(&["publish", topic, "--key", key, "--lines"], payloads)
+            })
     }
 
-    /// Publishes as `outboxd publish` does, without the cost of a process. Returns `None` unless the database is the stage's own.
+    /// Publishes as `outboxd publish` does, without the cost of a process. Returns `None` unless
+    /// the database is the stage's own.
     fn insert(&self, messages: impl IntoIterator<Item = NewMessage>) -> Option<Vec<String>> {
         let url = self.own_database.as_ref().filter(|own| **own == self.database)?;
         let messages = Vec::from_iter(messages);
         let published = block_on_with(|| standalone::publish(url, "outbox", u64::MAX, messages));
-        Some(published.expect("the messages are published").iter().map(|message| message.id.to_string()).collect())
+        Some(
+            published
+                .expect("the messages are published")
+                .iter()
+                .map(|message| message.id.to_string())
+                .collect(),
+        )
     }
 
     /// Runs a `publish --lines` command with the payloads as its input, and returns the IDs.
     pub fn publish_each(&self, args: &[&str], payloads: &[String]) -> Vec<String> {
         use std::io::Write as _;
         let mut command = self.command(args);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("outboxd starts");
-        child.stdin.take().expect("a pipe").write_all(payloads.join("\n").as_bytes()).expect("written");
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("outboxd starts");
+        child
+            .stdin
+            .take()
+            .expect("a pipe")
+            .write_all(payloads.join("\n").as_bytes())
+            .expect("written");
         let output = child.wait_with_output().expect("outboxd ends");
         assert!(output.status.success());
         String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
@@ -218,8 +249,13 @@ impl Stage {
     /// Waits until the message is in `state` and returns it.
     pub fn wait_until(&self, id: &str, state: &str) -> Value {
         let hex = id.replace('-', "");
-        let id_in_sql = if self.database.starts_with("mysql:") { format!("x'{hex}'") } else { format!("'{id}'") };
-        let others = format!("select count(*) from outbox where id = {id_in_sql} and state <> '{state}'");
+        let id_in_sql = if self.database.starts_with("mysql:") {
+            format!("x'{hex}'")
+        } else {
+            format!("'{id}'")
+        };
+        let others =
+            format!("select count(*) from outbox where id = {id_in_sql} and state <> '{state}'");
         let left = self.wait_in_sql(|session| Ok(session.number(&others)? == 0));
         let mut last = Value::Null;
         let found = wait_for(left, || {
@@ -234,18 +270,24 @@ impl Stage {
     pub fn wait_until_delivered(&self, count: usize) {
         let delivered = "select count(*) from outbox where state = 'delivered'";
         let unfinished = "select count(*) from outbox where state not in ('delivered', 'dead')";
-        let left = self
-            .wait_in_sql(|session| Ok(session.number(delivered)? >= count as i64 || session.number(unfinished)? == 0));
+        let left = self.wait_in_sql(|session| {
+            Ok(session.number(delivered)? >= count as i64 || session.number(unfinished)? == 0)
+        });
         let delivered = wait_for(left, || {
-            let stats: Value = serde_json::from_str(&self.outboxd(&["stats", "--json"]).ok()).expect("JSON");
+            let stats: Value =
+                serde_json::from_str(&self.outboxd(&["stats", "--json"]).ok()).expect("JSON");
             stats[0]["delivered"] == count
         });
         assert!(delivered, "{}", self.outboxd(&["stats"]).ok());
     }
 
-    /// Waits on one connection, which costs far less than a process for each poll, and returns the time that is left. An
-    /// error ends the wait too, since the test may use another table. The caller then confirms the result with a command.
-    fn wait_in_sql(&self, condition: impl Fn(&mut Session) -> sqlx::Result<bool> + Sync) -> Duration {
+    /// Waits on one connection, which costs far less than a process for each poll, and returns the
+    /// time that is left. An error ends the wait too, since the test may use another table. The
+    /// caller then confirms the result with a command.
+    fn wait_in_sql(
+        &self,
+        condition: impl Fn(&mut Session) -> sqlx::Result<bool> + Sync,
+    ) -> Duration {
         let started = Instant::now();
         let wait = || {
             let mut session = Session::open(&self.database).ok()?;
@@ -256,7 +298,8 @@ impl Stage {
         PATIENCE.saturating_sub(started.elapsed())
     }
 
-    /// Starts a relay that works until it is stopped or dropped. Its log goes to a file that a failing test shows.
+    /// Starts a relay that works until it is stopped or dropped. Its log goes to a file that a
+    /// failing test shows.
     pub fn relay(&self) -> RelayProcess {
         self.relay_with(&[])
     }
@@ -303,7 +346,13 @@ pub struct Finished {
 impl Finished {
     /// Returns stdout. The command must have succeeded.
     pub fn ok(self) -> String {
-        assert!(self.status.success(), "exit {:?}\n{}\n{}", self.status.code(), self.stdout, self.stderr);
+        assert!(
+            self.status.success(),
+            "exit {:?}\n{}\n{}",
+            self.status.code(),
+            self.stdout,
+            self.stderr
+        );
         self.stdout
     }
 
@@ -329,7 +378,11 @@ impl RelayProcess {
     }
 
     pub fn wait_for_log(&self, text: &str) {
-        assert!(wait_for(PATIENCE, || self.log().contains(text)), "the log never said {text:?}:\n{}", self.log());
+        assert!(
+            wait_for(PATIENCE, || self.log().contains(text)),
+            "the log never said {text:?}:\n{}",
+            self.log()
+        );
     }
 
     /// Waits until the relay delivers, and returns its admin address.
@@ -344,7 +397,10 @@ impl RelayProcess {
         self.wait_for_log(SERVED);
         let log = self.log();
         let (_, address) = log.split_once(SERVED).expect("the address");
-        address.chars().take_while(|char| char.is_ascii_digit() || matches!(char, '.' | ':')).collect()
+        address
+            .chars()
+            .take_while(|char| char.is_ascii_digit() || matches!(char, '.' | ':'))
+            .collect()
     }
 
     pub fn is_running(&mut self) -> bool {

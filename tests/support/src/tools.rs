@@ -5,21 +5,26 @@ use std::process::Command;
 
 use crate::skip;
 
-/// Returns the folder of the pinned tool `name`. `tests/scripts/install-tools` installs it if it is missing.
+/// Returns the folder of the pinned tool `name`. `tests/scripts/install-tools` installs it if it is
+/// missing.
 pub fn tool(name: &str) -> PathBuf {
     let mut install = Command::new(crate::repository().join("tests/scripts/install-tools"));
     if !install.arg(name).output().is_ok_and(|output| output.status.success()) {
-        skip(&format!("{name}: run `tests/scripts/install-tools {name}` to see why it can't be installed"));
+        skip(&format!(
+            "{name}: run `tests/scripts/install-tools {name}` to see why it can't be installed"
+        ));
     }
     let tools = std::env::var_os("OUTBOXD_TOOLS").map(PathBuf::from);
-    let folder = tools.unwrap_or_else(|| std::env::home_dir().unwrap_or_default().join(".cache/outboxd/tools"));
+    let folder = tools
+        .unwrap_or_else(|| std::env::home_dir().unwrap_or_default().join(".cache/outboxd/tools"));
     // A server runs as another user, who can't follow a link in root's home.
     folder.join(name).canonicalize().unwrap_or_else(|_| folder.join(name))
 }
 
 /// Returns the path of a program of the system, which Debian has in `package`.
 pub fn program(name: &str, package: &str) -> PathBuf {
-    find(name).unwrap_or_else(|| skip(&format!("{name}: install it (Debian: apt install {package})")))
+    find(name)
+        .unwrap_or_else(|| skip(&format!("{name}: install it (Debian: apt install {package})")))
 }
 
 /// Searches `PATH`, and also `/usr/sbin`, which is only on root's `PATH`.

@@ -29,7 +29,11 @@ pub fn base() -> OpenApi {
     let components = document.components.get_or_insert_default();
     for (name, scheme, description) in [
         ("bearer", HttpAuthScheme::Bearer, "The admin token, if the relay has one."),
-        ("basic", HttpAuthScheme::Basic, "The admin token as the password. The user name is written to the audit log."),
+        (
+            "basic",
+            HttpAuthScheme::Basic,
+            "The admin token as the password. The user name is written to the audit log.",
+        ),
     ] {
         let mut http = Http::new(scheme);
         http.description = Some(description.into());
@@ -55,13 +59,23 @@ const TEXT: &str = "text/plain";
 const ERRORS: [(&str, &str, &[&str], &str); 9] = [
     ("400", "BadRequest", &[JSON], "A parameter or the body is invalid or not supported."),
     ("401", "Unauthorized", &[TEXT], "The token is missing or wrong."),
-    ("403", "Forbidden", &[JSON, TEXT], "The token is read-only, or the request's `Host` or `Origin` is not allowed."),
+    (
+        "403",
+        "Forbidden",
+        &[JSON, TEXT],
+        "The token is read-only, or the request's `Host` or `Origin` is not allowed.",
+    ),
     ("404", "NotFound", &[JSON], "The message, the endpoint or the action does not exist."),
     ("408", "RequestTimeout", &[TEXT], "The body arrived too slowly."),
     ("413", "ContentTooLarge", &[TEXT], "The body is too large."),
     ("429", "TooManyRequests", &[TEXT], "Too many wrong tokens came from this address."),
     ("500", "DatabaseError", &[JSON], "The database rejected a statement."),
-    ("503", "Unavailable", &[JSON, TEXT], "The database is unavailable, or the relay is still starting."),
+    (
+        "503",
+        "Unavailable",
+        &[JSON, TEXT],
+        "The database is unavailable, or the relay is still starting.",
+    ),
 ];
 
 /// Adds the shared error responses to every operation.
@@ -69,12 +83,29 @@ pub fn with_errors(mut document: OpenApi) -> OpenApi {
     for (status, name, media_types, description) in ERRORS {
         let mut response = ResponseBuilder::new().description(description);
         for media_type in media_types {
-            let schema = if *media_type == JSON { Ref::from_schema_name("Error").into() } else { String::schema() };
+            let schema = if *media_type == JSON {
+                Ref::from_schema_name("Error").into()
+            } else {
+                String::schema()
+            };
             response = response.content(*media_type, Content::new(Some(schema)));
         }
-        document.components.get_or_insert_default().responses.insert(name.into(), RefOr::T(response.build()));
-        for operation in document.paths.paths.values_mut().flat_map(|item| [&mut item.get, &mut item.post]).flatten() {
-            operation.responses.responses.insert(status.into(), RefOr::Ref(Ref::from_response_name(name)));
+        document
+            .components
+            .get_or_insert_default()
+            .responses
+            .insert(name.into(), RefOr::T(response.build()));
+        for operation in document
+            .paths
+            .paths
+            .values_mut()
+            .flat_map(|item| [&mut item.get, &mut item.post])
+            .flatten()
+        {
+            operation
+                .responses
+                .responses
+                .insert(status.into(), RefOr::Ref(Ref::from_response_name(name)));
         }
     }
     document
@@ -84,8 +115,14 @@ pub fn with_errors(mut document: OpenApi) -> OpenApi {
 pub const UNAVAILABLE_HEADER: &str = "outboxd-unavailable";
 
 /// The schemas that get an `outbox` field when a response covers several outboxes.
-const SCHEMAS_WITH_OUTBOX: [&str; 6] =
-    ["TopicStats", "MessageSummary", "KeySummary", "Intervention", "FailedAttempt", "ScheduleStatus"];
+const SCHEMAS_WITH_OUTBOX: [&str; 6] = [
+    "TopicStats",
+    "MessageSummary",
+    "KeySummary",
+    "Intervention",
+    "FailedAttempt",
+    "ScheduleStatus",
+];
 
 /// Adds the `outbox` parameter and fields, which only a relay with `[outboxes]` has.
 pub fn with_outboxes(mut document: OpenApi) -> OpenApi {
@@ -93,9 +130,14 @@ pub fn with_outboxes(mut document: OpenApi) -> OpenApi {
         "Only for a relay with `[outboxes]`: the name of an outbox, or of an entry that discovers some. Changes require the name \
          of an outbox. Without it, lists cover all outboxes, and the header `{UNAVAILABLE_HEADER}` counts those that did not respond."
     );
-    let parameter = ParameterBuilder::new().name("outbox").parameter_in(ParameterIn::Query).required(Required::False);
+    let parameter = ParameterBuilder::new()
+        .name("outbox")
+        .parameter_in(ParameterIn::Query)
+        .required(Required::False);
     let parameter = parameter.description(Some(description)).schema(Some(String::schema())).build();
-    for operation in document.paths.paths.values_mut().flat_map(|item| [&mut item.get, &mut item.post]).flatten() {
+    for operation in
+        document.paths.paths.values_mut().flat_map(|item| [&mut item.get, &mut item.post]).flatten()
+    {
         operation.parameters.get_or_insert_default().push(RefOr::T(parameter.clone()));
     }
     let field = ObjectBuilder::new()
@@ -130,8 +172,10 @@ impl IntoParams for Filters {
     fn into_params(_: impl Fn() -> Option<ParameterIn>) -> Vec<Parameter> {
         let to_parameter = |(name, is_repeatable, description): (&str, bool, &str)| {
             let schema = if is_repeatable { Vec::<String>::schema() } else { String::schema() };
-            let parameter =
-                ParameterBuilder::new().name(name).parameter_in(ParameterIn::Query).required(Required::False);
+            let parameter = ParameterBuilder::new()
+                .name(name)
+                .parameter_in(ParameterIn::Query)
+                .required(Required::False);
             parameter.description(Some(description)).schema(Some(schema)).build()
         };
         FILTERS.into_iter().chain(MORE_FILTERS).map(to_parameter).collect()

@@ -47,7 +47,8 @@ impl FromRequestParts<Admin> for RequestedEndpoint {
     type Rejection = RequestError;
 
     async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, RequestError> {
-        let path: Result<Path<EndpointId>, PathRejection> = Path::from_request_parts(parts, admin).await;
+        let path: Result<Path<EndpointId>, PathRejection> =
+            Path::from_request_parts(parts, admin).await;
         let Path(EndpointId { id }) = path?;
         let Query(TenantCheck { tenant }) = Query::<TenantCheck>::try_from_uri(&parts.uri)?;
         Ok(RequestedEndpoint(endpoints::find(&*admin.store, &id, tenant.as_deref()).await?))
@@ -93,12 +94,16 @@ pub async fn list_endpoints(
     let Query(ListFilter { tenant, state }) = filter?;
     let Query(paging) = paging?;
     let filter = (tenant.as_deref(), state.as_deref());
-    Ok(Json(endpoints::list_by_state(&*admin.store, filter, paging.after.as_deref(), paging.limit()).await?))
+    Ok(Json(
+        endpoints::list_by_state(&*admin.store, filter, paging.after.as_deref(), paging.limit())
+            .await?,
+    ))
 }
 
 /// Get an endpoint
 ///
-/// The response has neither the secret nor the values of the headers, and tokens in the URL are redacted.
+/// The response has neither the secret nor the values of the headers, and tokens in the URL are
+/// redacted.
 #[utoipa::path(get, path = "/endpoints/{id}", tag = "endpoints", params(EndpointId, TenantCheck), responses((status = OK, description = "The endpoint.", body = Endpoint)))]
 pub async fn get_endpoint(RequestedEndpoint(endpoint): RequestedEndpoint) -> Json<Endpoint> {
     Json(endpoint)
@@ -121,7 +126,8 @@ pub async fn list_deliveries(
 pub struct AddEndpointRequest {
     tenant: String,
     url: String,
-    /// Patterns such as `orders.*`, for topics or, if the plugin has `event_type`, for types. The default is all.
+    /// Patterns such as `orders.*`, for topics or, if the plugin has `event_type`, for types. The
+    /// default is all.
     topics: Option<Vec<String>>,
     /// Extra headers for each request.
     headers: Option<BTreeMap<String, String>>,
@@ -176,7 +182,8 @@ pub async fn update_endpoint(
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateEndpointRequest {
-    /// How long the previous secret also signs, such as `1h`, or `0s` if it has leaked. The default is `24h`.
+    /// How long the previous secret also signs, such as `1h`, or `0s` if it has leaked. The default
+    /// is `24h`.
     grace: Option<String>,
     /// An existing `whsec_…` secret to import. By default, one is generated.
     secret: Option<String>,
@@ -191,7 +198,14 @@ pub async fn rotate_endpoint(
     request: Body<RotateEndpointRequest>,
 ) -> Result<Json<EndpointSecret>, RequestError> {
     let Json(RotateEndpointRequest { grace, secret }) = request?;
-    let secret = endpoints::rotate(&*admin.store, &operator, &endpoint, secret, parse_grace(grace.as_deref())?).await?;
+    let secret = endpoints::rotate(
+        &*admin.store,
+        &operator,
+        &endpoint,
+        secret,
+        parse_grace(grace.as_deref())?,
+    )
+    .await?;
     Ok(Json(EndpointSecret { id: endpoint.id, secret }))
 }
 
@@ -220,7 +234,8 @@ pub async fn disable_endpoint(
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnableEndpointRequest {
-    /// Also redrives the endpoint's dead letters, except those that are expired, discarded or in doubt.
+    /// Also redrives the endpoint's dead letters, except those that are expired, discarded or in
+    /// doubt.
     #[serde(default)]
     resend: bool,
     /// The rate of the resend, such as `20/s`. The default is `100/s`.
@@ -233,14 +248,16 @@ pub struct EnabledEndpoint {
     endpoint: Endpoint,
     /// The number of messages that will be resent.
     resent: u64,
-    /// Dead letters that stay dead because they are in doubt. Redrive them with the filter `in_doubt`. Omitted if zero.
+    /// Dead letters that stay dead because they are in doubt. Redrive them with the filter
+    /// `in_doubt`. Omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     in_doubt_skipped: u64,
 }
 
 /// Enable an endpoint
 ///
-/// With `resend`, it also gets what it missed. The request is safe to repeat, and resends for an enabled endpoint too.
+/// With `resend`, it also gets what it missed. The request is safe to repeat, and resends for an
+/// enabled endpoint too.
 #[utoipa::path(post, path = "/endpoints/{id}/enable", tag = "endpoints", params(EndpointId, TenantCheck), request_body = EnableEndpointRequest, responses((status = OK, description = "The enabled endpoint.", body = EnabledEndpoint)))]
 pub async fn enable_endpoint(
     State(admin): State<Admin>,
@@ -258,7 +275,11 @@ pub async fn enable_endpoint(
         endpoints::Resent::default()
     };
     let endpoint = reload(&admin, &endpoint).await?;
-    Ok(Json(EnabledEndpoint { endpoint, resent: resent.count, in_doubt_skipped: resent.in_doubt_skipped }))
+    Ok(Json(EnabledEndpoint {
+        endpoint,
+        resent: resent.count,
+        in_doubt_skipped: resent.in_doubt_skipped,
+    }))
 }
 
 /// An empty object. A form on another site cannot send JSON.

@@ -16,7 +16,8 @@ use crate::operations::actor::Person;
 use crate::operations::erase::Erasure;
 use crate::operations::erase_plan::ErasePlan;
 
-/// The messages to erase. Pass at least one filter. A message must match all of them, and its copies match too.
+/// The messages to erase. Pass at least one filter. A message must match all of them, and its
+/// copies match too.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EraseRequest {
@@ -74,8 +75,8 @@ pub struct EraseResult {
 
 /// Erase messages
 ///
-/// Permanently deletes messages of any age, with their copies, their dead-letter events and what was derived from them. It
-/// reads the whole outbox, and continues if you disconnect.
+/// Permanently deletes messages of any age, with their copies, their dead-letter events and what
+/// was derived from them. It reads the whole outbox, and continues if you disconnect.
 #[utoipa::path(
     post,
     path = "/erase",
@@ -99,26 +100,35 @@ pub async fn erase_messages(
         if request.dry_run {
             return Ok(Json(counts));
         }
-        let (done, warnings) = plan.carry_out(&*admin.store, &operator, found, &ignore_progress).await?;
+        let (done, warnings) =
+            plan.carry_out(&*admin.store, &operator, found, &ignore_progress).await?;
         Ok(Json(EraseResult { changed: done.changed, more: done.more, warnings, ..counts }))
     });
-    erasure.await.map_err(|_| StoreError::Unavailable("the erasure was interrupted; repeat it".into()))?
+    erasure
+        .await
+        .map_err(|_| StoreError::Unavailable("the erasure was interrupted; repeat it".into()))?
 }
 
 impl EraseRequest {
     fn plan(&self, admin: &Admin) -> Result<ErasePlan, String> {
         let filters = Vec::from_iter(
-            [&self.topic, &self.key, &self.header, &self.tenant, &self.plugin, &self.endpoint].into_iter().flatten(),
+            [&self.topic, &self.key, &self.header, &self.tenant, &self.plugin, &self.endpoint]
+                .into_iter()
+                .flatten(),
         );
         if filters.is_empty() {
-            return Err("no messages are selected; pass topic, key, header, tenant, plugin or endpoint".into());
+            return Err(
+                "no messages are selected; pass topic, key, header, tenant, plugin or endpoint"
+                    .into(),
+            );
         }
         if filters.iter().any(|value| value.is_empty() || value.contains('\0')) {
             return Err("a filter is empty or contains a NUL".into());
         }
         let mut headers = BTreeMap::new();
         if let Some(header) = &self.header {
-            let (name, value) = header.split_once('=').ok_or(format!("header {header:?} is not NAME=VALUE"))?;
+            let (name, value) =
+                header.split_once('=').ok_or(format!("header {header:?} is not NAME=VALUE"))?;
             headers.insert(name.into(), value.into());
         }
         let search = Search {
@@ -131,9 +141,16 @@ impl EraseRequest {
             Some(tenant) => Some((tenant.clone(), routing_for_tenant_filter(admin)?)),
             None => None,
         };
-        let recipients =
-            ErasePlan::recipients(self.plugin.as_slice(), self.endpoint.as_slice(), &admin.handlers.routing())?;
-        Ok(ErasePlan { filter: Erasure { search, tenant }, recipients, includes_waiting: self.include_waiting })
+        let recipients = ErasePlan::recipients(
+            self.plugin.as_slice(),
+            self.endpoint.as_slice(),
+            &admin.handlers.routing(),
+        )?;
+        Ok(ErasePlan {
+            filter: Erasure { search, tenant },
+            recipients,
+            includes_waiting: self.include_waiting,
+        })
     }
 }
 
@@ -143,7 +160,10 @@ impl EraseRequest {
 /// and the wrong messages would be erased.
 fn routing_for_tenant_filter(admin: &Admin) -> Result<Vec<Routing>, String> {
     if let Some(plugin) = (admin.plugins)().iter().find(|plugin| !plugin.is_live()) {
-        return Err(format!("tenant needs every plugin to be live, but {:?} is not; use header or key", plugin.name));
+        return Err(format!(
+            "tenant needs every plugin to be live, but {:?} is not; use header or key",
+            plugin.name
+        ));
     }
     let plugins = admin.handlers.routing();
     if plugins.iter().all(|plugin| plugin.tenant.is_none()) {

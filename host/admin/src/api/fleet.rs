@@ -66,10 +66,14 @@ pub fn router() -> Router<FleetAdmin> {
         let mut only_this_path = documented_paths.clone();
         only_this_path.paths.retain(|full_path, _| full_path.strip_prefix("/api") == Some(path));
         let allowed: Arc<[String]> = document::query_parameters(&only_this_path).into();
-        router = router.route(path, route.route_layer(from_fn_with_state(allowed, super::check_parameters)));
+        router = router
+            .route(path, route.route_layer(from_fn_with_state(allowed, super::check_parameters)));
     }
-    let outbox_required =
-        || async { RequestError::BadRequest("this request applies to one outbox; add ?outbox=NAME to its URL".into()) };
+    let outbox_required = || async {
+        RequestError::BadRequest(
+            "this request applies to one outbox; add ?outbox=NAME to its URL".into(),
+        )
+    };
     router
         .fallback(outbox_required)
         .method_not_allowed_fallback(outbox_required)
@@ -101,7 +105,10 @@ async fn list_outboxes(
 
 /// Calls `items` for each open outbox, and labels the results with the outbox's name. It is for
 /// data that the relay has in memory.
-fn collect_from_each<T>(selection: &SelectedOutboxes, items: impl Fn(&Admin) -> Vec<T>) -> Vec<Named<T>> {
+fn collect_from_each<T>(
+    selection: &SelectedOutboxes,
+    items: impl Fn(&Admin) -> Vec<T>,
+) -> Vec<Named<T>> {
     let mut all = Vec::new();
     for (name, admin) in selection.opened() {
         all.extend(items(admin).into_iter().map(|item| Named { outbox: name.into(), item }));
@@ -124,17 +131,28 @@ async fn list_brokers(State(fleet): State<FleetAdmin>) -> Json<Vec<Broker>> {
     Json(fleet.brokers.list().into_iter().map(Broker::from).collect())
 }
 
-async fn list_failures(Extension(selection): Extension<SelectedOutboxes>) -> Json<Vec<Named<FailedAttempt>>> {
+async fn list_failures(
+    Extension(selection): Extension<SelectedOutboxes>,
+) -> Json<Vec<Named<FailedAttempt>>> {
     let mut failures = collect_from_each(&selection, |admin| admin.recent.failures());
     failures.sort_by_key(|failure| Reverse(failure.item.at_ms));
     failures.truncate(FAILURES_MAX);
-    Json(failures.into_iter().map(|Named { outbox, item }| Named { outbox, item: item.into() }).collect())
+    Json(
+        failures
+            .into_iter()
+            .map(|Named { outbox, item }| Named { outbox, item: item.into() })
+            .collect(),
+    )
 }
 
-async fn list_schedules(Extension(selection): Extension<SelectedOutboxes>) -> Result<Response, RequestError> {
+async fn list_schedules(
+    Extension(selection): Extension<SelectedOutboxes>,
+) -> Result<Response, RequestError> {
     let mut across = selection.across();
     // With no limit and a constant sort key, this joins the lists in the order of their outboxes.
-    let found = across.first(usize::MAX, |_| 0, |admin: Admin| async move { schedules::list(&admin).await }).await?;
+    let found = across
+        .first(usize::MAX, |_| 0, |admin: Admin| async move { schedules::list(&admin).await })
+        .await?;
     Ok(partial_response(&across, found))
 }
 
@@ -172,7 +190,15 @@ async fn search_messages(
         .search(limit, |admin: Admin| async move {
             // Each outbox scans one window of rows, even if that doesn't fill the page.
             let time_to_fill_page = Duration::ZERO;
-            find::page_of(find::Rows::Messages, &*admin.store, filter, after, limit, time_to_fill_page).await
+            find::page_of(
+                find::Rows::Messages,
+                &*admin.store,
+                filter,
+                after,
+                limit,
+                time_to_fill_page,
+            )
+            .await
         })
         .await?;
     // Matches beyond this page are previewed, so that a busy outbox does not hide a quiet one's.
@@ -200,8 +226,10 @@ async fn get_message(
     let outbox = selection.outbox_of(id).await?;
     let admin = &outbox.handle;
     let id = row_id(&*admin.store, id).await?;
-    let message =
-        admin.load_message(id).await?.ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))?;
+    let message = admin
+        .load_message(id)
+        .await?
+        .ok_or_else(|| RequestError::NotFound(format!("there is no message {id}")))?;
     Ok(Json(Named { outbox: outbox.name, item: message }).into_response())
 }
 
@@ -214,8 +242,9 @@ async fn get_activity(
     let period = fields.period()?;
     let topic_names = &fields.get_all("topic");
     let mut sum = Traffic::empty(period);
-    let load_traffic =
-        |admin: Admin| async move { Ok::<_, StoreError>(topics::traffic(&admin, period, topic_names).await) };
+    let load_traffic = |admin: Admin| async move {
+        Ok::<_, StoreError>(topics::traffic(&admin, period, topic_names).await)
+    };
     across.each(load_traffic, |_outbox, traffic| sum.add(traffic)).await?;
     Ok(partial_response(&across, sum))
 }
@@ -228,12 +257,11 @@ async fn list_causes(
     let mut across = selection.across();
     let period = fields.period()?;
     let filter = &fields.filter(&selection.routing())?;
-    let found =
-        across
-            .causes(|admin: Admin| async move {
-                topics::causes(&admin, period, filter).await.map(|(causes, _activity)| causes)
-            })
-            .await?;
+    let found = across
+        .causes(|admin: Admin| async move {
+            topics::causes(&admin, period, filter).await.map(|(causes, _activity)| causes)
+        })
+        .await?;
     Ok(partial_response(&across, found))
 }
 

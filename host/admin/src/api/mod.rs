@@ -71,9 +71,13 @@ fn api() -> OpenApiRouter<Admin> {
         routes!(endpoints::test_endpoint),
         routes!(get_openapi),
     ];
-    let api = routes.into_iter().map(with_parameter_check).fold(OpenApiRouter::new(), OpenApiRouter::routes);
+    let api = routes
+        .into_iter()
+        .map(with_parameter_check)
+        .fold(OpenApiRouter::new(), OpenApiRouter::routes);
     let api = api.fallback(|| async { RequestError::NotFound("the API has no such path".into()) });
-    OpenApiRouter::with_openapi(document::base()).nest("/api", api.layer(map_response(escape_control_characters)))
+    OpenApiRouter::with_openapi(document::base())
+        .nest("/api", api.layer(map_response(escape_control_characters)))
 }
 
 /// Get this OpenAPI document
@@ -84,8 +88,11 @@ async fn get_openapi() -> Json<&'static OpenApi> {
     Json(LazyLock::force(&DOCUMENT))
 }
 
-/// Makes a route reject query parameters that it does not document, so that no filter is silently ignored.
-fn with_parameter_check((schemas, paths, route): UtoipaMethodRouter<Admin>) -> UtoipaMethodRouter<Admin> {
+/// Makes a route reject query parameters that it does not document, so that no filter is silently
+/// ignored.
+fn with_parameter_check(
+    (schemas, paths, route): UtoipaMethodRouter<Admin>,
+) -> UtoipaMethodRouter<Admin> {
     let allowed: Arc<[String]> = document::query_parameters(&paths).into();
     (schemas, paths, route.route_layer(from_fn_with_state(allowed, check_parameters)))
 }
@@ -100,15 +107,22 @@ async fn check_parameters(
     Ok(next.run(request).await)
 }
 
-/// Escapes the control characters that JSON permits in strings, since responses are often printed by `curl`.
+/// Escapes the control characters that JSON permits in strings, since responses are often printed
+/// by `curl`.
 async fn escape_control_characters(response: Response) -> Response {
     let (head, body) = response.into_parts();
-    let Ok(json) = to_bytes(body, usize::MAX).await else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
-    Response::from_parts(head, outboxd_base::escape::json(&String::from_utf8_lossy(&json)).into_owned().into())
+    let Ok(json) = to_bytes(body, usize::MAX).await else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    Response::from_parts(
+        head,
+        outboxd_base::escape::json(&String::from_utf8_lossy(&json)).into_owned().into(),
+    )
 }
 
 impl IntoResponse for RequestError {
     fn into_response(self) -> Response {
-        (self.status(), Json(document::Error { error: self.text(), changed: self.changed() })).into_response()
+        (self.status(), Json(document::Error { error: self.text(), changed: self.changed() }))
+            .into_response()
     }
 }

@@ -51,7 +51,8 @@ pub async fn list_topics(State(admin): State<Admin>) -> Json<Vec<Topic>> {
 
 /// List problems
 ///
-/// Returns what needs an operator's attention on this relay, as the overview shows it. It responds while the database is down.
+/// Returns what needs an operator's attention on this relay, as the overview shows it. It responds
+/// while the database is down.
 #[utoipa::path(get, path = "/problems", tag = "relay", responses((status = OK, description = "The problems. Empty if there is none.", body = Vec<RelayProblem>)))]
 pub async fn list_problems(State(admin): State<Admin>) -> Json<Vec<RelayProblem>> {
     Json(problems::of_relay(&admin))
@@ -70,7 +71,8 @@ pub struct OutboxList {
 
 /// List outboxes
 ///
-/// Returns the outboxes of `[outboxes]`, including discovered ones. A relay with a single `database` has none.
+/// Returns the outboxes of `[outboxes]`, including discovered ones. A relay with a single
+/// `database` has none.
 #[utoipa::path(
     get,
     path = "/outboxes",
@@ -91,7 +93,9 @@ pub async fn list_brokers(State(admin): State<Admin>) -> Json<Vec<Broker>> {
 
 /// List schedules
 #[utoipa::path(get, path = "/schedules", tag = "relay", responses((status = OK, description = "The schedules of this relay's plugins.", body = Vec<ScheduleStatus>)))]
-pub async fn list_schedules(State(admin): State<Admin>) -> Result<Json<Vec<ScheduleStatus>>, RequestError> {
+pub async fn list_schedules(
+    State(admin): State<Admin>,
+) -> Result<Json<Vec<ScheduleStatus>>, RequestError> {
     Ok(Json(schedules::list(&admin).await?))
 }
 
@@ -115,7 +119,8 @@ pub async fn list_failures(State(admin): State<Admin>) -> Json<Vec<FailedAttempt
 
 /// List messages
 ///
-/// Searches until the page is full or no message is left. Use `/api/search` for a count and a bounded response time.
+/// Searches until the page is full or no message is left. Use `/api/search` for a count and a
+/// bounded response time.
 #[utoipa::path(
     get,
     path = "/messages",
@@ -135,7 +140,10 @@ pub async fn list_messages(
     let listed: Vec<Listed> = if let Some(list_filter) = as_list_filter(&filter) {
         // This faster query returns neither the last attempt nor the start of the payload.
         let summaries = admin.store.list(&list_filter, after, limit).await?;
-        summaries.into_iter().map(|summary| Listed { summary, last: None, payload_start: String::new() }).collect()
+        summaries
+            .into_iter()
+            .map(|summary| Listed { summary, last: None, payload_start: String::new() })
+            .collect()
     } else {
         let ids = find::all_of(&*admin.store, &filter, after, limit as usize).await?;
         admin.store.listed(&ids, Extent::ROWS).await?
@@ -171,14 +179,16 @@ pub struct SearchResult {
     searched: Option<u32>,
     /// A preview of the undelivered matches among those older messages.
     older_undelivered: Vec<Event>,
-    /// Present if the request covers several outboxes: a preview of delivered matches beyond `next`.
+    /// Present if the request covers several outboxes: a preview of delivered matches beyond
+    /// `next`.
     #[serde(skip_serializing_if = "Option::is_none")]
     older_delivered: Option<Vec<Event>>,
 }
 
 /// Search messages
 ///
-/// Examines a bounded number of messages. A message must match every filter, and one value of a repeated filter.
+/// Examines a bounded number of messages. A message must match every filter, and one value of a
+/// repeated filter.
 #[utoipa::path(
     get,
     path = "/search",
@@ -195,16 +205,23 @@ pub async fn search_messages(
     let limit = limit?.get().max(1);
     let filter = fields.filter(&admin.handlers.routing())?;
     let time_to_fill_page = Duration::ZERO;
-    let found =
-        find::page_of(Rows::Messages, &*admin.store, &filter, fields.after()?, limit as usize, time_to_fill_page)
-            .await?;
+    let found = find::page_of(
+        Rows::Messages,
+        &*admin.store,
+        &filter,
+        fields.after()?,
+        limit as usize,
+        time_to_fill_page,
+    )
+    .await?;
     Ok(Json(SearchResult {
         messages: Event::all(&*admin.store, found.messages, &admin.event_types()).await?,
         count: found.count.count,
         more: found.count.more,
         next: found.next.map(|id| id.to_string()),
         searched: found.searched,
-        older_undelivered: Event::all(&*admin.store, found.older_undelivered, &admin.event_types()).await?,
+        older_undelivered: Event::all(&*admin.store, found.older_undelivered, &admin.event_types())
+            .await?,
         older_delivered: None,
     }))
 }

@@ -26,8 +26,8 @@ pub struct RepairRequest {
 
 /// Repair a dead letter
 ///
-/// Replaces its payload and redrives it. It keeps its ID and its place in its key's order, so a receiver that deduplicates
-/// may ignore it.
+/// Replaces its payload and redrives it. It keeps its ID and its place in its key's order, so a
+/// receiver that deduplicates may ignore it.
 #[utoipa::path(
     post,
     path = "/repair",

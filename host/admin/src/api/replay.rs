@@ -19,30 +19,35 @@ use crate::replays::ReplayRequest;
 pub struct ReplayResult {
     /// The number of messages that were selected.
     count: u64,
-    /// The number of messages that will be sent. It is 0 in a dry run, and below `count` if some were purged or changed.
+    /// The number of messages that will be sent. It is 0 in a dry run, and below `count` if some
+    /// were purged or changed.
     changed: u64,
     /// More messages match than one request sends.
     more: bool,
     #[serde(flatten)]
     counts: Counts,
-    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends them. Omitted if zero.
+    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends
+    /// them. Omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     in_doubt_skipped: u64,
     /// The plugins that the skipped `fanned_out` messages went to. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     left_out: Vec<String>,
-    /// When the oldest message that retention has kept was delivered. A replay reaches back no further.
+    /// When the oldest message that retention has kept was delivered. A replay reaches back no
+    /// further.
     oldest_delivery_ms: Option<i64>,
-    /// Pass it to the replay to send only the messages that were counted here. Present if you set `with_selection`.
+    /// Pass it to the replay to send only the messages that were counted here. Present if you set
+    /// `with_selection`.
     #[serde(skip_serializing_if = "Option::is_none")]
     selection: Option<String>,
 }
 
 /// Replay delivered messages
 ///
-/// Sends messages again under their IDs. A message that was fanned out requires `subscriber`, `endpoint` or
-/// `include_recipients`. A named recipient gets it even if it never had a copy or its copy is dead. Fails if more than 10,000
-/// messages match, except with `missed`: then repeat the request while `more` is true.
+/// Sends messages again under their IDs. A message that was fanned out requires `subscriber`,
+/// `endpoint` or `include_recipients`. A named recipient gets it even if it never had a copy or its
+/// copy is dead. Fails if more than 10,000 messages match, except with `missed`: then repeat the
+/// request while `more` is true.
 #[utoipa::path(
     post,
     path = "/replay",

@@ -28,7 +28,9 @@ pub struct Broker {
 }
 
 impl From<BrokerInfo> for Broker {
-    fn from(BrokerInfo { name, protocol, url, state, error, confirmed, failed, last_error }: BrokerInfo) -> Self {
+    fn from(
+        BrokerInfo { name, protocol, url, state, error, confirmed, failed, last_error }: BrokerInfo,
+    ) -> Self {
         Broker { name, protocol, url, state, error, confirmed, failed, last_error }
     }
 }

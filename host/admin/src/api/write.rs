@@ -26,13 +26,16 @@ pub struct DryRunResult {
     more: bool,
     #[serde(flatten)]
     caveats: Caveats,
-    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends them. Omitted if zero.
+    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends
+    /// them. Omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     in_doubt_skipped: u64,
-    /// The plugins and tenants whose messages only `include_recipients` would discard. Omitted if there are none.
+    /// The plugins and tenants whose messages only `include_recipients` would discard. Omitted if
+    /// there are none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     left_out: BTreeSet<String>,
-    /// Pass it to the action to change only the messages that were counted here. Present if you set `with_selection`.
+    /// Pass it to the action to change only the messages that were counted here. Present if you set
+    /// `with_selection`.
     #[serde(skip_serializing_if = "Option::is_none")]
     selection: Option<String>,
 }
@@ -46,10 +49,11 @@ pub enum ActionResponse {
 
 /// Redrive, retry or discard messages
 ///
-/// Changes at most the oldest 10,000 matches. A filter selects dead letters for `redrive`, redriven messages that are still
-/// waiting for `stop-redrive`, and pending messages that are due later for `retry-now`. For `discard` it selects pending and
-/// held messages, or dead letters if `where.state` is `dead`. An event's ID, key or topic selects its recipients too, for
-/// `discard` only with `include_recipients`.
+/// Changes at most the oldest 10,000 matches. A filter selects dead letters for `redrive`, redriven
+/// messages that are still waiting for `stop-redrive`, and pending messages that are due later for
+/// `retry-now`. For `discard` it selects pending and held messages, or dead letters if
+/// `where.state` is `dead`. An event's ID, key or topic selects its recipients too, for `discard`
+/// only with `include_recipients`.
 #[utoipa::path(
     post,
     path = "/messages/actions/{action}",
@@ -117,7 +121,8 @@ pub struct PluginRequest {
 
 /// Pause or resume a plugin on every relay
 ///
-/// The pause includes topics that first appear during it. A resume leaves topics paused that were paused by their names.
+/// The pause includes topics that first appear during it. A resume leaves topics paused that were
+/// paused by their names.
 #[utoipa::path(
     post,
     path = "/plugins/actions/{action}",
@@ -146,7 +151,8 @@ pub struct KeyRequest {
 
 /// Let a blocked or paused key continue
 ///
-/// `skip` continues past the dead letter that blocks the key. `resume-key` ends the key's pause or backoff delay.
+/// `skip` continues past the dead letter that blocks the key. `resume-key` ends the key's pause or
+/// backoff delay.
 #[utoipa::path(
     post,
     path = "/keys/actions/{action}",

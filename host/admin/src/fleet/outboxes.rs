@@ -75,7 +75,11 @@ impl Outboxes {
             None => true,
         };
         SelectedOutboxes {
-            outboxes: outboxes.values().filter(|outbox| is_selected(&outbox.name)).cloned().collect(),
+            outboxes: outboxes
+                .values()
+                .filter(|outbox| is_selected(&outbox.name))
+                .cloned()
+                .collect(),
             discovery_errors: discovery_errors
                 .iter()
                 .filter(|(name, _)| is_selected(name))
@@ -96,7 +100,9 @@ pub(crate) struct SelectedOutboxes {
 impl SelectedOutboxes {
     /// The outboxes that have been opened, even if they are down now.
     pub fn opened(&self) -> impl Iterator<Item = (&str, &Admin)> {
-        self.outboxes.iter().filter_map(|outbox| Some((outbox.name.as_str(), outbox.admin.as_ref().ok()?)))
+        self.outboxes
+            .iter()
+            .filter_map(|outbox| Some((outbox.name.as_str(), outbox.admin.as_ref().ok()?)))
     }
 
     /// Returns the plugins' routing. All outboxes share the same plugins, so any open one has it.
@@ -119,7 +125,11 @@ impl SelectedOutboxes {
         for outbox in &self.outboxes {
             let name = outbox.name.clone();
             match outbox.admin_if_available() {
-                Ok(admin) => across.targets.push(Target { name, server: outbox.server.clone(), handle: admin.clone() }),
+                Ok(admin) => across.targets.push(Target {
+                    name,
+                    server: outbox.server.clone(),
+                    handle: admin.clone(),
+                }),
                 Err(error) => across.unavailable.push(Unavailable { outbox: name, error }),
             }
         }
@@ -138,10 +148,10 @@ impl SelectedOutboxes {
                 first.name, second.name
             ))),
             ([], None) => Err(RequestError::NotFound(format!("there is no message {id}"))),
-            ([], Some(Unavailable { outbox, error })) => {
-                Err(StoreError::Unavailable(format!("message {id} is in no outbox that responds; {outbox}: {error}"))
-                    .into())
-            }
+            ([], Some(Unavailable { outbox, error })) => Err(StoreError::Unavailable(format!(
+                "message {id} is in no outbox that responds; {outbox}: {error}"
+            ))
+            .into()),
         }
     }
 }
@@ -202,7 +212,9 @@ impl Outbox {
     pub(super) fn problems(&self) -> Vec<RelayProblem> {
         let mut problems = match &self.admin {
             Ok(admin) => problems::of_outbox(admin),
-            Err(why) => vec![RelayProblem::new("database", format!("The outbox is unavailable: {why}."))],
+            Err(why) => {
+                vec![RelayProblem::new("database", format!("The outbox is unavailable: {why}."))]
+            }
         };
         problems.iter_mut().for_each(|problem| problem.outbox = Some(self.name.clone()));
         problems
@@ -210,7 +222,9 @@ impl Outbox {
 
     pub(crate) fn status(&self) -> OutboxStatus {
         let topics = self.admin.as_ref().map(topics::by_name).unwrap_or_default();
-        let sum = |count: fn(&TopicStats) -> u64| topics.iter().map(|topic| count(&topic.stats)).sum::<u64>();
+        let sum = |count: fn(&TopicStats) -> u64| {
+            topics.iter().map(|topic| count(&topic.stats)).sum::<u64>()
+        };
         OutboxStatus {
             name: self.name.clone(),
             database: self.database.clone(),

@@ -1,5 +1,5 @@
-//! Decides whether a request to the admin UI or the API is served: [`site`] checks where a browser sent it from, and
-//! [`token`] checks its credentials.
+//! Decides whether a request to the admin UI or the API is served: [`site`] checks where a browser
+//! sent it from, and [`token`] checks its credentials.
 
 mod refusal;
 mod site;
@@ -33,8 +33,8 @@ const BODY_BYTES_MAX: usize = 256 << 10;
 /// Longest time in which a request body must arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Headers that allow only the UI's own files, no inline script or style, and no frames. The referrer policy
-/// `same-origin` lets browsers send Origin with forms.
+/// Headers that allow only the UI's own files, no inline script or style, and no frames. The
+/// referrer policy `same-origin` lets browsers send Origin with forms.
 const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
@@ -72,7 +72,9 @@ pub async fn check_request(State(guard): State<Guard>, request: Request, next: N
         Err(refusal) => refusal.response(via),
     };
     for (name, value) in SECURITY_HEADERS {
-        response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+        response
+            .headers_mut()
+            .insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
     response
 }
@@ -81,18 +83,24 @@ impl Guard {
     /// Checks a request, and adds the operator and the [`Session`] to its extensions. It also reads
     /// the whole body, so that no handler waits for a slow client.
     async fn admit(&self, request: Request, via: Via) -> Result<Request, Refusal> {
-        let peer = request.extensions().get().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |Peer(peer)| *peer);
+        let peer = request
+            .extensions()
+            .get()
+            .map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |Peer(peer)| *peer);
         let (mut head, body) = request.into_parts();
         let admin_token = self.token.load_full();
         let credentials = Credentials::from_headers(&head.headers);
         let requires_token = admin_token.is_some();
         let site = site::check(&head.method, &head.headers, requires_token)?;
         let session = match &admin_token {
-            Some(admin_token) => self.authenticate(admin_token, &credentials, &head.headers, peer)?,
+            Some(admin_token) => {
+                self.authenticate(admin_token, &credentials, &head.headers, peer)?
+            }
             // Without a configured token, every request has full access.
             None => Session::default(),
         };
-        if session.access == Access::ReadOnly && !matches!(head.method, Method::GET | Method::HEAD) {
+        if session.access == Access::ReadOnly && !matches!(head.method, Method::GET | Method::HEAD)
+        {
             return Err(Refusal::ReadOnly);
         }
         let body = match timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
@@ -109,7 +117,8 @@ impl Guard {
         if site == Site::Unknown && !has_valid_csrf_token {
             return Err(Refusal::ForeignOrigin);
         }
-        head.extensions.insert(Person { who: credentials.audit_name(peer, admin_token.is_some()), via });
+        head.extensions
+            .insert(Person { who: credentials.audit_name(peer, admin_token.is_some()), via });
         head.extensions.insert(session);
         Ok(Request::from_parts(head, Body::from(body)))
     }
@@ -129,7 +138,8 @@ impl Guard {
         if !self.rate_limit.allows(peer) {
             return Err(Refusal::TooManyWrongTokens);
         }
-        let Some(access) = credentials.access(admin_token, self.read_only_token.load().as_deref()) else {
+        let Some(access) = credentials.access(admin_token, self.read_only_token.load().as_deref())
+        else {
             self.rate_limit.record_wrong_token(peer, headers[AUTHORIZATION].as_bytes());
             return Err(Refusal::Unauthorized);
         };

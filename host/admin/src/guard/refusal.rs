@@ -11,7 +11,8 @@ use crate::token_rate_limit::WINDOW;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The Host is not a loopback name: another site may have pointed its name here (DNS rebinding).
+    /// The Host is not a loopback name: another site may have pointed its name here (DNS
+    /// rebinding).
     ForeignHost,
     /// The browser says that another site sent the request.
     CrossSite,
@@ -32,11 +33,16 @@ impl Refusal {
         match self {
             Refusal::Unauthorized => {
                 // Chromium shows no login dialog if both challenges share one header.
-                let challenges = ["Basic realm=\"outboxd\"", "Bearer"].map(|challenge| (WWW_AUTHENTICATE, challenge));
+                let challenges = ["Basic realm=\"outboxd\"", "Bearer"]
+                    .map(|challenge| (WWW_AUTHENTICATE, challenge));
                 (status, AppendHeaders(challenges), line).into_response()
             }
-            Refusal::TooManyWrongTokens => (status, [(RETRY_AFTER, WINDOW.as_secs())], line).into_response(),
-            Refusal::ReadOnly if matches!(via, Via::Api) => (status, Json(json!({ "error": text }))).into_response(),
+            Refusal::TooManyWrongTokens => {
+                (status, [(RETRY_AFTER, WINDOW.as_secs())], line).into_response()
+            }
+            Refusal::ReadOnly if matches!(via, Via::Api) => {
+                (status, Json(json!({ "error": text }))).into_response()
+            }
             _ => (status, line).into_response(),
         }
     }
@@ -57,10 +63,13 @@ impl Refusal {
                 StatusCode::UNAUTHORIZED,
                 "the admin_token is required: as a Bearer token, or as the password with any user name",
             ),
-            Refusal::ReadOnly => (StatusCode::FORBIDDEN, "this token is read-only; changes require the admin_token"),
-            Refusal::TooManyWrongTokens => {
-                (StatusCode::TOO_MANY_REQUESTS, "too many wrong tokens from this address; try again in a minute")
+            Refusal::ReadOnly => {
+                (StatusCode::FORBIDDEN, "this token is read-only; changes require the admin_token")
             }
+            Refusal::TooManyWrongTokens => (
+                StatusCode::TOO_MANY_REQUESTS,
+                "too many wrong tokens from this address; try again in a minute",
+            ),
             Refusal::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "the request is too large"),
             Refusal::TooSlow => (StatusCode::REQUEST_TIMEOUT, "the request came too slowly"),
         }

@@ -21,8 +21,8 @@ use super::refusal::Refusal;
 pub enum Site {
     /// From the admin UI itself, a link, or a client that is not a browser.
     Own,
-    /// From another site, or through a plain HTTP proxy that replaces Host: the headers are the same. Only a CSRF token
-    /// tells them apart.
+    /// From another site, or through a plain HTTP proxy that replaces Host: the headers are the
+    /// same. Only a CSRF token tells them apart.
     Unknown,
 }
 
@@ -36,7 +36,8 @@ pub fn check(method: &Method, headers: &HeaderMap, has_token: bool) -> Result<Si
         return Err(Refusal::ForeignHost);
     }
     let fetch_site = header("sec-fetch-site");
-    // Links may lead here, for example from a chat. The linking page cannot read the response, and a GET changes nothing.
+    // Links may lead here, for example from a chat. The linking page cannot read the response, and
+    // a GET changes nothing.
     let is_link = method == Method::GET
         && header("sec-fetch-mode") == Some("navigate")
         && header("sec-fetch-dest") == Some("document");
@@ -69,7 +70,8 @@ fn is_loopback(host: &str) -> bool {
         _ => host,
     };
     let name = name.trim_start_matches('[').trim_end_matches(']');
-    name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    name.eq_ignore_ascii_case("localhost")
+        || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -79,23 +81,46 @@ mod tests {
     const HOST: (&str, &str) = ("host", "127.0.0.1:8787");
     const SAME_ORIGIN: (&str, &str) = ("sec-fetch-site", "same-origin");
 
-    fn check_headers(method: Method, headers: &[(&str, &str)], has_token: bool) -> Result<Site, Refusal> {
-        let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+    fn check_headers(
+        method: Method,
+        headers: &[(&str, &str)],
+        has_token: bool,
+    ) -> Result<Site, Refusal> {
+        let headers =
+            headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
         check(&method, &headers.collect(), has_token)
     }
 
     #[test]
     fn loopback_names_are_served_on_any_port() {
         for host in ["127.0.0.1:8787", "localhost:9999", "LocalHost", "[::1]:1", "[::1]"] {
-            assert_eq!(check_headers(Method::GET, &[("host", host)], false), Ok(Site::Own), "{host}");
+            assert_eq!(
+                check_headers(Method::GET, &[("host", host)], false),
+                Ok(Site::Own),
+                "{host}"
+            );
         }
     }
 
     #[test]
     fn other_names_require_a_token() {
-        for host in ["evil.example:8787", "127.0.0.1.evil.example:8787", "localhost:evil.example", "0.0.0.0:8787", ""] {
-            assert_eq!(check_headers(Method::GET, &[("host", host)], false), Err(Refusal::ForeignHost), "{host}");
-            assert_eq!(check_headers(Method::GET, &[("host", host)], true), Ok(Site::Own), "{host}");
+        for host in [
+            "evil.example:8787",
+            "127.0.0.1.evil.example:8787",
+            "localhost:evil.example",
+            "0.0.0.0:8787",
+            "",
+        ] {
+            assert_eq!(
+                check_headers(Method::GET, &[("host", host)], false),
+                Err(Refusal::ForeignHost),
+                "{host}"
+            );
+            assert_eq!(
+                check_headers(Method::GET, &[("host", host)], true),
+                Ok(Site::Own),
+                "{host}"
+            );
         }
     }
 
@@ -104,14 +129,22 @@ mod tests {
         for site in ["cross-site", "same-site", "unknown"] {
             let headers = [HOST, ("sec-fetch-site", site), ("origin", "http://127.0.0.1:8787")];
 
-            assert_eq!(check_headers(Method::POST, &headers, true), Err(Refusal::CrossSite), "{site}");
+            assert_eq!(
+                check_headers(Method::POST, &headers, true),
+                Err(Refusal::CrossSite),
+                "{site}"
+            );
         }
     }
 
     #[test]
     fn a_link_from_another_site_is_followed_but_changes_nothing_and_is_not_framed() {
-        let link =
-            [HOST, ("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", "document")];
+        let link = [
+            HOST,
+            ("sec-fetch-site", "cross-site"),
+            ("sec-fetch-mode", "navigate"),
+            ("sec-fetch-dest", "document"),
+        ];
         let framed = [link[0], link[1], link[2], ("sec-fetch-dest", "iframe")];
 
         assert_eq!(check_headers(Method::GET, &link, false), Ok(Site::Own));
@@ -136,7 +169,10 @@ mod tests {
         let form = [HOST, ("origin", "http://evil.example"), ("x-forwarded-host", "evil.example")];
 
         assert_eq!(check_headers(Method::POST, &form, false), Err(Refusal::ForeignOrigin));
-        assert_eq!(check_headers(Method::POST, &[form[0], form[1], SAME_ORIGIN], false), Err(Refusal::ForeignOrigin));
+        assert_eq!(
+            check_headers(Method::POST, &[form[0], form[1], SAME_ORIGIN], false),
+            Err(Refusal::ForeignOrigin)
+        );
         assert_eq!(check_headers(Method::POST, &form, true), Ok(Site::Unknown));
         assert_eq!(check_headers(Method::GET, &form, true), Err(Refusal::ForeignOrigin));
     }

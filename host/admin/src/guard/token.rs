@@ -35,11 +35,15 @@ impl Credentials {
     pub fn from_headers(headers: &HeaderMap) -> Credentials {
         let basic = |encoded: &str| {
             let pair = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
-            pair.split_once(':')
-                .map(|(user, password)| Credentials::Basic { user: user.into(), password: password.into() })
+            pair.split_once(':').map(|(user, password)| Credentials::Basic {
+                user: user.into(),
+                password: password.into(),
+            })
         };
         match headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' ')) {
-            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => Credentials::Bearer(token.trim().into()),
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
+                Credentials::Bearer(token.trim().into())
+            }
             Some((scheme, pair)) if scheme.eq_ignore_ascii_case("basic") => {
                 basic(pair.trim()).unwrap_or(Credentials::None)
             }
@@ -48,9 +52,17 @@ impl Credentials {
     }
 
     /// Returns what these credentials permit, or `None` if they match neither token.
-    pub fn access(&self, token: &SecretString, read_only_token: Option<&SecretString>) -> Option<Access> {
-        let (Credentials::Bearer(given) | Credentials::Basic { password: given, .. }) = self else { return None };
-        let matches = |token: &SecretString| secrets_match(given.as_bytes(), token.expose_secret().as_bytes());
+    pub fn access(
+        &self,
+        token: &SecretString,
+        read_only_token: Option<&SecretString>,
+    ) -> Option<Access> {
+        let (Credentials::Bearer(given) | Credentials::Basic { password: given, .. }) = self else {
+            return None;
+        };
+        let matches = |token: &SecretString| {
+            secrets_match(given.as_bytes(), token.expose_secret().as_bytes())
+        };
         if read_only_token.is_some_and(matches) {
             Some(Access::ReadOnly)
         } else {
@@ -65,10 +77,14 @@ impl Credentials {
     /// those of a DNS rebinding attack.
     pub fn csrf_token(&self) -> Option<String> {
         let Credentials::Basic { password, .. } = self else { return None };
-        Some(BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(format!("outboxd CSRF token\0{password}"))))
+        Some(
+            BASE64_URL_SAFE_NO_PAD
+                .encode(Sha256::digest(format!("outboxd CSRF token\0{password}"))),
+        )
     }
 
-    /// Names the sender for the audit log. The user name is not verified, since all operators share one token.
+    /// Names the sender for the audit log. The user name is not verified, since all operators share
+    /// one token.
     pub fn audit_name(&self, peer: IpAddr, has_token: bool) -> String {
         if let Credentials::Basic { user, password } = self {
             // An operator may paste the token into both fields, and it must not be stored.
@@ -77,7 +93,11 @@ impl Credentials {
                 return format!("{} from {peer}", outboxd_core::one_line(user, 100));
             }
         }
-        if has_token { format!("the admin token from {peer}") } else { format!("somebody from {peer}") }
+        if has_token {
+            format!("the admin token from {peer}")
+        } else {
+            format!("somebody from {peer}")
+        }
     }
 }
 
@@ -88,7 +108,8 @@ pub fn secrets_match(given: &[u8], secret: &[u8]) -> bool {
 
 /// Splits the body of a form into its CSRF token and the other fields.
 pub fn split_csrf_token(body: Bytes) -> (Option<Bytes>, Bytes) {
-    let starts_with_token = body.starts_with(CSRF_FIELD.as_bytes()) && body.get(CSRF_FIELD.len()) == Some(&b'=');
+    let starts_with_token =
+        body.starts_with(CSRF_FIELD.as_bytes()) && body.get(CSRF_FIELD.len()) == Some(&b'=');
     if !starts_with_token {
         return (None, body);
     }
@@ -109,20 +130,33 @@ mod tests {
 
     #[test]
     fn each_token_is_accepted_as_bearer_and_as_basic_password() {
-        for (token, expected) in [("s3cret", Some(Access::Full)), ("viewer", Some(Access::ReadOnly)), ("wrong", None)] {
+        for (token, expected) in
+            [("s3cret", Some(Access::Full)), ("viewer", Some(Access::ReadOnly)), ("wrong", None)]
+        {
             let basic = format!("Basic {}", BASE64_STANDARD.encode(format!("anyone:{token}")));
 
-            assert_eq!([access(&format!("Bearer {token}")), access(&basic)], [expected; 2], "{token}");
+            assert_eq!(
+                [access(&format!("Bearer {token}")), access(&basic)],
+                [expected; 2],
+                "{token}"
+            );
         }
         assert_eq!([access("Basic !"), access("s3cret"), access("Bearer ")], [None; 3]);
     }
 
     #[test]
     fn the_csrf_token_is_removed_from_a_form() {
-        for (body, token, other_fields) in
-            [("csrf=a&id=1", Some("a"), "id=1"), ("csrf=", Some(""), ""), ("csrf", None, "csrf"), ("{}", None, "{}")]
-        {
-            assert_eq!(split_csrf_token(body.into()), (token.map(Bytes::from), other_fields.into()), "{body}");
+        for (body, token, other_fields) in [
+            ("csrf=a&id=1", Some("a"), "id=1"),
+            ("csrf=", Some(""), ""),
+            ("csrf", None, "csrf"),
+            ("{}", None, "{}"),
+        ] {
+            assert_eq!(
+                split_csrf_token(body.into()),
+                (token.map(Bytes::from), other_fields.into()),
+                "{body}"
+            );
         }
     }
 }

@@ -8,7 +8,9 @@ use outboxd_store::MessageDetail;
 
 use super::layout::{optional_fact, state_tag, text, timestamp};
 use crate::operations::attempts::{AttemptRecord, RecordedExchange};
-use crate::operations::format::{describe_reason, pretty_json, short_digest, shown_reason, trace_id};
+use crate::operations::format::{
+    describe_reason, pretty_json, short_digest, shown_reason, trace_id,
+};
 use crate::operations::message_context::{is_redriven_before, is_replayed_before};
 use crate::operations::shown_once::{ShownOnce, without_quoted_response};
 
@@ -45,7 +47,12 @@ pub fn latest_attempt_has_last_error(message: &MessageDetail) -> bool {
 
 /// Shows the attempt `history[index]`. Headers and bodies are collapsed, except for the latest
 /// attempt.
-pub fn attempt(message: &MessageDetail, index: usize, record: &AttemptRecord, shown: &mut ShownOnce) -> Markup {
+pub fn attempt(
+    message: &MessageDetail,
+    index: usize,
+    record: &AttemptRecord,
+    shown: &mut ShownOnce,
+) -> Markup {
     let entry = &message.history[index];
     let is_latest = index + 1 == message.history.len();
     let response = match entry.http_status {
@@ -54,10 +61,15 @@ pub fn attempt(message: &MessageDetail, index: usize, record: &AttemptRecord, sh
         None => entry.response.clone(),
     };
     // The history may have a truncated error, so the message's own is preferred if it is the same.
+    let error = if is_latest && latest_attempt_has_last_error(message) {
+        &message.summary.last_error
+    } else {
+        &entry.error
+    };
     let error =
-        if is_latest && latest_attempt_has_last_error(message) { &message.summary.last_error } else { &entry.error };
-    let error = error.as_deref().map(|error| without_quoted_response(error, entry.response.as_deref()));
-    let reason = shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason);
+        error.as_deref().map(|error| without_quoted_response(error, entry.response.as_deref()));
+    let reason =
+        shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason);
     let version = entry.digest.as_deref().map(short_digest);
     html! {
         li {

@@ -15,9 +15,12 @@ const LIMIT: usize = 200;
 
 pub async fn show(State(admin): State<Admin>) -> PageResult {
     let (changes, empty_text) = match admin.store.interventions(LIMIT as u32 + 1).await {
-        Err(StoreError::Broken(why)) => {
-            (vec![], format!("Changes are written to the log, but the audit log table cannot be read: {why}"))
-        }
+        Err(StoreError::Broken(why)) => (
+            vec![],
+            format!(
+                "Changes are written to the log, but the audit log table cannot be read: {why}"
+            ),
+        ),
         changes => (changes?, "No changes yet.".into()),
     };
     let body = html! {

@@ -18,7 +18,8 @@ use crate::operations::format::{counted, number};
 /// `class` is the CSS class for its colour.
 pub fn sparkline(values: &[i64], class: &str) -> Markup {
     // The image is 20 units high. With a margin of 1, zero is at y = 19 and the peak at y = 1.
-    let points = scaled_heights(values, 18).enumerate().map(|(x, height)| format!("{x},{} ", 19 - height));
+    let points =
+        scaled_heights(values, 18).enumerate().map(|(x, height)| format!("{x},{} ", 19 - height));
     let points = points.collect::<String>();
     let last_x = values.len().saturating_sub(1);
     html! {
@@ -34,7 +35,9 @@ pub fn sparkline(values: &[i64], class: &str) -> Markup {
 /// Scales values so that the greatest becomes `height_max`. A value above zero stays visible.
 fn scaled_heights(values: &[i64], height_max: i64) -> impl Iterator<Item = i64> {
     let peak = values.iter().copied().max().unwrap_or(0).max(1);
-    values.iter().map(move |value| if *value > 0 { (value.saturating_mul(height_max) / peak).max(2) } else { 0 })
+    values.iter().map(
+        move |value| if *value > 0 { (value.saturating_mul(height_max) / peak).max(2) } else { 0 },
+    )
 }
 
 /// Draws deliveries and failed attempts as two charts with separate scales, since a few failures
@@ -48,10 +51,16 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
         // following slot. So the search starts one such interval earlier.
         let since = moment(activity.start_ms(slot) - SHARE_EVERY.as_millis() as i64);
         let until = moment(activity.start_ms(slot + 1));
-        link("/messages", &[("state", Some("delivered")), ("since", Some(&since)), ("until", Some(&until))])
+        link(
+            "/messages",
+            &[("state", Some("delivered")), ("since", Some(&since)), ("until", Some(&until))],
+        )
     };
     let failed_link = |slot: usize| {
-        link("/failures", &[("period", Some(period.as_str())), ("at", Some(&moment(activity.start_ms(slot))))])
+        link(
+            "/failures",
+            &[("period", Some(period.as_str())), ("at", Some(&moment(activity.start_ms(slot))))],
+        )
     };
     let slots = total.failed.len();
     html! {

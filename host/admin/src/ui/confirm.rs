@@ -34,20 +34,35 @@ pub async fn show(
     fields.reject_unknown(&[&Terms::ALL_NAMES, &["include_expired"]])?;
     let terms = fields.terms();
     let include_expired = fields.get("include_expired") == Some("true");
-    let filters = terms.pairs().map(|(name, value)| (name.to_owned(), FilterValue::One(value.into()))).collect();
+    let filters = terms
+        .pairs()
+        .map(|(name, value)| (name.to_owned(), FilterValue::One(value.into())))
+        .collect();
     // `all` only permits a request without filters. Any filters still apply.
-    let request =
-        ActionRequest { all: true, filters, include_expired, include_recipients: true, ..ActionRequest::default() };
-    let PreparedAction { plan, selected, in_doubt_skipped, .. } = request.prepare(&admin, action).await?;
+    let request = ActionRequest {
+        all: true,
+        filters,
+        include_expired,
+        include_recipients: true,
+        ..ActionRequest::default()
+    };
+    let PreparedAction { plan, selected, in_doubt_skipped, .. } =
+        request.prepare(&admin, action).await?;
     // The parsed filters, narrowed to the states that the action applies to.
     let search = plan.query().map(|query| query.search.clone()).unwrap_or_default();
     let question = sentence(&plan.describe(&selected));
     let count = selected.ids.len() as u64;
     let consequence = match action {
-        Action::Redrive => "Each starts again with all its attempts. You can stop those that are still waiting.",
-        Action::StopRedrive => "They become dead letters again. A message at the head of its key continues.",
+        Action::Redrive => {
+            "Each starts again with all its attempts. You can stop those that are still waiting."
+        }
+        Action::StopRedrive => {
+            "They become dead letters again. A message at the head of its key continues."
+        }
         Action::RetryNow => "They become due now, without waiting for their next attempt.",
-        Action::Discard => "They are not delivered unless you redrive them. Keys that wait for them continue.",
+        Action::Discard => {
+            "They are not delivered unless you redrive them. Keys that wait for them continue."
+        }
     };
     // The search that is shown after the action. It drops the filters that a message stops matching
     // once it is delivered, so that the operator sees the deliveries.
@@ -106,7 +121,12 @@ pub async fn show(
 }
 
 /// Says how many messages in doubt are skipped, and links to the same confirmation for only those.
-pub fn in_doubt_caveat(skipped: u64, path: &str, terms: &Terms, options: &[(&str, Option<&str>)]) -> Markup {
+pub fn in_doubt_caveat(
+    skipped: u64,
+    path: &str,
+    terms: &Terms,
+    options: &[(&str, Option<&str>)],
+) -> Markup {
     html! {
         @if let Some(caveat) = describe_in_doubt_skipped(skipped) {
             p.caveat {

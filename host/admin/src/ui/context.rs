@@ -82,8 +82,9 @@ mod tests {
     fn urls_are_relative_and_stay_in_the_outbox_unless_they_name_one() {
         let context = Context::new("/messages/1", Some("a/b"), None);
 
-        let urls =
-            CONTEXT.sync_scope(context, || [url("/keys?state=held#top"), url("/?outbox="), relative("/assets/x")]);
+        let urls = CONTEXT.sync_scope(context, || {
+            [url("/keys?state=held#top"), url("/?outbox="), relative("/assets/x")]
+        });
 
         assert_eq!(urls, ["../keys?state=held&outbox=a%2Fb#top", "../?outbox=", "../assets/x"]);
     }

@@ -104,11 +104,14 @@ async fn find_page(
         let ids = page.deliveries.into_iter().map(|delivery| delivery.id).collect();
         return Ok(LogPage { ids, next: page.next, search_extent: None });
     }
-    let endpoint_terms = terms.with("endpoint", &[&endpoint.id]).with("tenant", &[&endpoint.tenant]);
+    let endpoint_terms =
+        terms.with("endpoint", &[&endpoint.id]).with("tenant", &[&endpoint.tenant]);
     // None of the log's filters names a plugin, so parsing them needs no list of plugins.
     let filter = endpoint_terms.filter(&[]).map_err(RequestError::BadRequest)?;
-    let found = find::page_of(Rows::Messages, store, &filter, after, PAGE_SIZE, SEARCH_TIME_MAX).await?;
-    let search_extent = found.searched.map(|searched| find::describe_search_extent(searched, after, found.next));
+    let found =
+        find::page_of(Rows::Messages, store, &filter, after, PAGE_SIZE, SEARCH_TIME_MAX).await?;
+    let search_extent =
+        found.searched.map(|searched| find::describe_search_extent(searched, after, found.next));
     let ids = found.messages.into_iter().map(|listed| listed.summary.id).collect();
     Ok(LogPage { ids, next: found.next.map(|id| id.to_string()), search_extent })
 }
@@ -138,7 +141,8 @@ fn filter_form(path: &str, fields: &Fields) -> Markup {
     let input = |label: &str, name: &str, example: &str| {
         html! { label { (label) input name=(name) value=(fields.get(name).unwrap_or_default()) placeholder=(example); } }
     };
-    let states = [("delivered", "delivered"), ("pending,processing,held", "waiting"), ("dead", "dead")];
+    let states =
+        [("delivered", "delivered"), ("pending,processing,held", "waiting"), ("dead", "dead")];
     html! {
         form.filter.panel action=(relative(path)) aria-label="Filter" {
             (outbox_field())
@@ -171,8 +175,9 @@ fn row(
     let topic = copy.as_ref().map_or(&summary.topic, |copy| &copy.topic);
     let title = event_type.as_ref().unwrap_or(topic);
     let last_attempt = message.history.last();
-    let has_recorded_body =
-        records.last().is_some_and(|record| record.exchanges.iter().any(|exchange| exchange.content.is_some()));
+    let has_recorded_body = records
+        .last()
+        .is_some_and(|record| record.exchanges.iter().any(|exchange| exchange.content.is_some()));
     let payload_instead_of_body = if has_recorded_body { None } else { message.payload.as_ref() };
     let has_ended = matches!(summary.state.as_str(), "delivered" | "dead");
     let waits_for_retry = summary.state == "pending" && summary.attempts > 0;

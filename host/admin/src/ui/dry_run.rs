@@ -42,13 +42,19 @@ const HEADERS_FIELD: &str = "response_headers";
 const BODY_FIELD: &str = "response_body";
 const CUSTOM_RESPONSE_FIELDS: [&str; 3] = [STATUS_FIELD, HEADERS_FIELD, BODY_FIELD];
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
+pub async fn show(
+    State(admin): State<Admin>,
+    fields: Result<Query<Fields>, QueryRejection>,
+) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&Terms::ALL_NAMES, &["file", "accepts"], &CUSTOM_RESPONSE_FIELDS])?;
     Ok(render_page(&admin, &fields, html! {}).await)
 }
 
-pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: SubmittedForm) -> PageResult {
+pub async fn run(
+    State(admin): State<Admin>,
+    SubmittedForm { fields, .. }: SubmittedForm,
+) -> PageResult {
     let filter = fields.filter(&admin.handlers.routing())?;
     let file = fields.get("file").unwrap_or_default();
     let mut responses = parse_responses(&fields).map_err(RequestError::BadRequest)?;
@@ -68,7 +74,8 @@ pub async fn run(State(admin): State<Admin>, SubmittedForm { fields, .. }: Submi
         runs.push(try_with_record(&*admin.store, &plugin, *id, &mut responses).await?);
     }
     let outcomes = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
-    let is_deployed = (admin.plugins)().iter().any(|deployed| deployed.digest.as_ref() == Some(&plugin.digest));
+    let is_deployed =
+        (admin.plugins)().iter().any(|deployed| deployed.digest.as_ref() == Some(&plugin.digest));
     // Offer a redrive only for the topics that were tried.
     let topics: BTreeSet<&str> = outcomes.iter().map(|outcome| outcome.topic.as_str()).collect();
     let redrive_terms = fields.terms().with("state", &[]).with("topic", &Vec::from_iter(topics));
@@ -121,12 +128,19 @@ fn parse_responses(fields: &Fields) -> Result<ResponseSource, String> {
         (_, Some(body)) => Body::Given(vec![body.replace("\r\n", "\n")]),
         (_, None) => Body::Empty,
     };
-    let status =
-        fields.get(STATUS_FIELD).map(|text| text.parse().map_err(|_| format!("{text:?} is not an HTTP status")));
-    let lines = fields.get(HEADERS_FIELD).unwrap_or_default().lines().filter(|line| !line.trim().is_empty());
+    let status = fields
+        .get(STATUS_FIELD)
+        .map(|text| text.parse().map_err(|_| format!("{text:?} is not an HTTP status")));
+    let lines = fields
+        .get(HEADERS_FIELD)
+        .unwrap_or_default()
+        .lines()
+        .filter(|line| !line.trim().is_empty());
     let headers = lines.map(|line| match line.split_once(':') {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
-        None => Err(format!("the response header {line:?} has no colon; write one \"Name: value\" per line")),
+        None => Err(format!(
+            "the response header {line:?} has no colon; write one \"Name: value\" per line"
+        )),
     });
     let status = status.transpose()?;
     let headers = headers.collect::<Result<Vec<_>, _>>()?;

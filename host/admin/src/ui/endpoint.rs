@@ -23,7 +23,8 @@ pub async fn show(
     fields.reject_unknown(&[&["after"], &deliveries::FILTERS, notice::PARAMETERS])?;
     let endpoint = endpoints::find(&*admin.store, &id, None).await?;
     let page_path = path(&endpoint.id);
-    let (rate, log) = deliveries::success_rate_and_log(&admin, &endpoint, &page_path, &fields).await?;
+    let (rate, log) =
+        deliveries::success_rate_and_log(&admin, &endpoint, &page_path, &fields).await?;
     let hidden_fields = html! { (hidden("id", &endpoint.id)) (hidden("back", &page_path)) };
     let body = html! {
         div.head {
@@ -64,8 +65,7 @@ pub fn health_tag(endpoint: &Endpoint) -> Markup {
 }
 
 fn facts(endpoint: &Endpoint, success_rate: Markup) -> Markup {
-    let time_fact =
-        |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
+    let time_fact = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
     html! {
         dl.facts {
             dt { "state" } dd { (health_tag(endpoint)) @if let Some(reason) = &endpoint.disabled_reason { " " (text(reason, 300)) } }

@@ -49,7 +49,8 @@ pub async fn add(
     fields.reject_unknown(&[&["tenant", "url", "topics", "headers", "secret"]])?;
     let tenant = fields.get("tenant").unwrap_or_default();
     let secret = fields.get("secret").map(Into::into);
-    let (id, secret) = endpoints::add(&*admin.store, &operator, tenant, parse_update(fields)?, secret).await?;
+    let (id, secret) =
+        endpoints::add(&*admin.store, &operator, tenant, parse_update(fields)?, secret).await?;
     Ok(secret_page("The endpoint was added", &id, &secret))
 }
 
@@ -78,7 +79,9 @@ pub async fn act(
     let mut changed = 1;
     let mut in_doubt_skipped = 0;
     match action {
-        Action::Update => endpoints::update(store, &operator, &endpoint, parse_update(fields)?).await?,
+        Action::Update => {
+            endpoints::update(store, &operator, &endpoint, parse_update(fields)?).await?
+        }
         Action::Rotate => {
             let secret = fields.get("secret").map(Into::into);
             let grace = parse_grace(fields.get("grace"))?;
@@ -89,34 +92,50 @@ pub async fn act(
         Action::Enable => endpoints::enable(store, &operator, &endpoint).await?,
         Action::Resend => {
             let default_spacing = parse_rate(None)?;
-            let resent = endpoints::resend(store, &operator, &endpoint, default_spacing, admin.event_types()).await?;
+            let resent = endpoints::resend(
+                store,
+                &operator,
+                &endpoint,
+                default_spacing,
+                admin.event_types(),
+            )
+            .await?;
             changed = resent.count;
             in_doubt_skipped = resent.in_doubt_skipped;
         }
         Action::ResendOne => {
             let ids = vec![parse_id(fields.get("message").unwrap_or_default())?];
             let request = Request { ids, endpoint: Some(endpoint.id), ..Request::default() };
-            let replay =
-                Replay::new(store, request, admin.handlers.routing(), now_ms()).await?.with_types(admin.event_types());
+            let replay = Replay::new(store, request, admin.handlers.routing(), now_ms())
+                .await?
+                .with_types(admin.event_types());
             let selection = replay.select(store, 1).await?;
             let ignore_progress = |_: u64| {};
-            changed = replay.carry_out(store, &selection, &operator, &ignore_progress).await?.changed;
+            changed =
+                replay.carry_out(store, &selection, &operator, &ignore_progress).await?.changed;
         }
         Action::Delete => endpoints::delete(store, &operator, &endpoint).await?,
-        Action::Test => endpoints::send_test_event(store, &operator, &endpoint).await.map(|_| ())?,
+        Action::Test => {
+            endpoints::send_test_event(store, &operator, &endpoint).await.map(|_| ())?
+        }
     }
-    let back = form.redirect_url(Done { changed, more: false }) + &super::notice::in_doubt_parameter(in_doubt_skipped);
+    let back = form.redirect_url(Done { changed, more: false })
+        + &super::notice::in_doubt_parameter(in_doubt_skipped);
     Ok(Redirect::to(&back).into_response())
 }
 
 /// Reads the URL, topics and headers from a form. An empty field changes nothing, and `no_headers`
 /// removes all headers.
 fn parse_update(fields: &Fields) -> Result<Update, RequestError> {
-    let lines = |name: &str| fields.get(name).map(|text| text.lines().map(str::trim).filter(|line| !line.is_empty()));
+    let lines = |name: &str| {
+        fields.get(name).map(|text| text.lines().map(str::trim).filter(|line| !line.is_empty()))
+    };
     // The error does not quote the line, which may be a credential.
     let header = |line: &str| match line.split_once('=') {
         Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
-        None => Err(RequestError::BadRequest("write each header on its own line, as NAME=VALUE".into())),
+        None => {
+            Err(RequestError::BadRequest("write each header on its own line, as NAME=VALUE".into()))
+        }
     };
     let headers: Option<BTreeMap<String, String>> =
         lines("headers").map(|lines| lines.map(header).collect::<Result<_, _>>()).transpose()?;

@@ -18,17 +18,25 @@ use crate::query::Fields;
 /// Most endpoints on one page.
 const PAGE_SIZE: u32 = 50;
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
+pub async fn show(
+    State(admin): State<Admin>,
+    fields: Result<Query<Fields>, QueryRejection>,
+) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&["tenant", "state", "after"], notice::PARAMETERS])?;
     if let Err(OperationError::Invalid(why)) = endpoints::require_enabled(&*admin.store).await {
-        return Ok(Page::new("Endpoints", html! { h1 { "Endpoints" } p.panel.empty { (sentence(&why)) "." } }));
+        return Ok(Page::new(
+            "Endpoints",
+            html! { h1 { "Endpoints" } p.panel.empty { (sentence(&why)) "." } },
+        ));
     }
     let tenant = fields.get("tenant");
     let state = fields.get("state");
     let after = fields.get("after");
     let found = endpoints::list_by_state(&*admin.store, (tenant, state), after, PAGE_SIZE).await?;
-    let page_link = |after: Option<&str>| link("/endpoints", &[("tenant", tenant), ("state", state), ("after", after)]);
+    let page_link = |after: Option<&str>| {
+        link("/endpoints", &[("tenant", tenant), ("state", state), ("after", after)])
+    };
     let body = html! {
         h1 { "Endpoints" }
         p.hint { "Your customers' webhook endpoints, oldest first." }
@@ -71,7 +79,9 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
 /// no tenant has that name.
 pub async fn of_tenant(admin: &Admin, name: Option<&str>) -> Markup {
     let found = match name {
-        Some(name) => endpoints::list_by_state(&*admin.store, (Some(name), None), None, PAGE_SIZE).await.ok(),
+        Some(name) => {
+            endpoints::list_by_state(&*admin.store, (Some(name), None), None, PAGE_SIZE).await.ok()
+        }
         None => None,
     };
     html! {

@@ -26,7 +26,10 @@ use crate::topics::causes;
 /// Most groups on the page.
 const GROUPS_MAX: usize = 100;
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
+pub async fn show(
+    State(admin): State<Admin>,
+    fields: Result<Query<Fields>, QueryRejection>,
+) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&["topic", "plugin", "cause", "period", "at"], notice::PARAMETERS])?;
     let period = fields.period()?;
@@ -61,7 +64,10 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
 
 /// Parses the parameter `at`, which a click on a bar of the chart sets.
 pub fn selected_time(fields: &Fields) -> Result<Option<i64>, RequestError> {
-    let parse = |at| parse_moment(at, now_ms()).ok_or(RequestError::BadRequest(format!("at {at:?} is not a time")));
+    let parse = |at| {
+        parse_moment(at, now_ms())
+            .ok_or(RequestError::BadRequest(format!("at {at:?} is not a time")))
+    };
     fields.get("at").map(parse).transpose()
 }
 
@@ -71,7 +77,8 @@ pub fn retain_failed_at(groups: &mut Vec<Group>, activity: &Activity, at: Option
     let offset_ms = at.saturating_sub(activity.since_ms);
     // A time before the first slot gets an index that no curve has, so no group is kept.
     let slot = usize::try_from(offset_ms.div_euclid(activity.slot_ms)).unwrap_or(usize::MAX);
-    groups.retain(|group| group.curve.get(slot).is_some_and(|failed_attempts| *failed_attempts > 0));
+    groups
+        .retain(|group| group.curve.get(slot).is_some_and(|failed_attempts| *failed_attempts > 0));
 }
 
 fn topic_title(topic: &str) -> String {
@@ -85,7 +92,8 @@ fn topic_title(topic: &str) -> String {
 fn row(group: &Group, terms: &Terms) -> Markup {
     let terms = terms.with("cause", &[&group.cause]);
     // Links to a page for this cause's messages, optionally only for those in `state`.
-    let link_in_state = |path: &str, state: Option<&str>| link_with(path, &terms, &[("state", state)]);
+    let link_in_state =
+        |path: &str, state: Option<&str>| link_with(path, &terms, &[("state", state)]);
     html! {
         li.group {
             div {

@@ -37,7 +37,9 @@ impl FromRequest<Admin> for SubmittedForm {
     type Rejection = ErrorPage;
 
     async fn from_request(request: Request, admin: &Admin) -> Result<Self, ErrorPage> {
-        if !request.headers().contains_key(ORIGIN) && !request.headers().contains_key("sec-fetch-site") {
+        if !request.headers().contains_key(ORIGIN)
+            && !request.headers().contains_key("sec-fetch-site")
+        {
             let why = "the request has no Origin, as forms of a browser have; programs use /api";
             return Err(RequestError::BadRequest(why.into()).into());
         }
@@ -57,7 +59,8 @@ impl SubmittedForm {
     fn redirect_url_for(&self, action: &str, done: Done) -> String {
         let is_local_path = |path: &&str| {
             // Browsers read `//host` as another server, and treat a backslash like a slash.
-            let has_only_safe_characters = path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+            let has_only_safe_characters =
+                path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
             path.starts_with('/') && !path.starts_with("//") && has_only_safe_characters
         };
         let path = self.fields.get("back").filter(is_local_path).unwrap_or("/");
@@ -78,7 +81,8 @@ pub async fn act_on_messages(
     let fields = &form.fields;
     let field = |name: &str| fields.get(name).map(str::to_owned);
     let filter_names = Terms::ALL_NAMES.map(|name| format!("{FILTER_PREFIX}{name}"));
-    let option_names = ["id", "topic", "reason", "all", "rate", "include_expired", "selection", "back"];
+    let option_names =
+        ["id", "topic", "reason", "all", "rate", "include_expired", "selection", "back"];
     fields.reject_unknown(&[&option_names, &filter_names.each_ref().map(String::as_str)])?;
     let filters = fields.pairs().filter_map(|(name, value)| {
         let is_filter_without_prefix = matches!(name, "topic" | "reason");
@@ -121,8 +125,13 @@ pub async fn act_on_topic(
     action: Result<Path<TopicAction>, PathRejection>,
     form: SubmittedForm,
 ) -> Result<Redirect, ErrorPage> {
-    let done =
-        actions::act_on_topic(&admin, &operator, action?.0, form.fields.get("topic").unwrap_or_default()).await?;
+    let done = actions::act_on_topic(
+        &admin,
+        &operator,
+        action?.0,
+        form.fields.get("topic").unwrap_or_default(),
+    )
+    .await?;
     Ok(Redirect::to(&form.redirect_url(done)))
 }
 
@@ -133,8 +142,13 @@ pub async fn act_on_plugin(
     action: Result<Path<TopicAction>, PathRejection>,
     form: SubmittedForm,
 ) -> Result<Redirect, ErrorPage> {
-    let done =
-        actions::act_on_plugin(&admin, &operator, action?.0, form.fields.get("plugin").unwrap_or_default()).await?;
+    let done = actions::act_on_plugin(
+        &admin,
+        &operator,
+        action?.0,
+        form.fields.get("plugin").unwrap_or_default(),
+    )
+    .await?;
     // The suffix lets the notice tell a plugin's pause from a topic's.
     Ok(Redirect::to(&form.redirect_url_for(&format!("{}-plugin", form.action), done)))
 }
@@ -149,13 +163,18 @@ pub async fn act_on_key(
 ) -> Result<Redirect, ErrorPage> {
     let Path(action) = action?;
     let fields = &form.fields;
-    let mut keys: Vec<(String, String)> =
-        fields.get_all("chosen").iter().filter_map(|pair| serde_json::from_str(pair).ok()).collect();
+    let mut keys: Vec<(String, String)> = fields
+        .get_all("chosen")
+        .iter()
+        .filter_map(|pair| serde_json::from_str(pair).ok())
+        .collect();
     if let Some(topic) = fields.get("topic") {
         keys.push((topic.into(), fields.get("key").unwrap_or_default().into()));
     }
     if keys.is_empty() {
-        return Err(RequestError::BadRequest("select a key, or name a topic and a key".into()).into());
+        return Err(
+            RequestError::BadRequest("select a key, or name a topic and a key".into()).into()
+        );
     }
     let mut changed = 0;
     for (topic, key) in &keys {

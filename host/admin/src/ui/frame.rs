@@ -76,8 +76,13 @@ impl IntoResponse for ErrorPage {
 
 /// Runs a handler within the request's [`Context`]. If it returns a [`Page`], this renders the page
 /// in the frame. If it redirects, this makes the location relative.
-pub async fn render_in_frame(State(relay): State<RelayInfo>, request: Request, next: Next) -> Response {
-    let Session { access, csrf_token, .. } = request.extensions().get::<Session>().cloned().unwrap_or_default();
+pub async fn render_in_frame(
+    State(relay): State<RelayInfo>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Session { access, csrf_token, .. } =
+        request.extensions().get::<Session>().cloned().unwrap_or_default();
     // Only a relay with several outboxes sets this.
     let outbox_scope = request.extensions().get::<OutboxScope>().cloned();
     let outbox_name = outbox_scope.as_ref().and_then(|scope| scope.name.as_deref());
@@ -88,18 +93,28 @@ pub async fn render_in_frame(State(relay): State<RelayInfo>, request: Request, n
             Err(rejection) => (html! {}, ErrorPage::from(rejection).into_response()),
         };
         if let Some(location) = response.headers_mut().get_mut(LOCATION)
-            && let Some(relative_location) = location.to_str().ok().and_then(|path| url(path).parse().ok())
+            && let Some(relative_location) =
+                location.to_str().ok().and_then(|path| url(path).parse().ok())
         {
             *location = relative_location;
         }
         let Some(page) = response.extensions_mut().remove::<Page>() else { return response };
-        (response.status(), Html(document(&relay, outbox_scope.as_ref(), access, notice, page).into_string()))
+        (
+            response.status(),
+            Html(document(&relay, outbox_scope.as_ref(), access, notice, page).into_string()),
+        )
             .into_response()
     };
     context.scope(respond).await
 }
 
-fn document(relay: &RelayInfo, scope: Option<&OutboxScope>, access: Access, notice: Markup, page: Page) -> Markup {
+fn document(
+    relay: &RelayInfo,
+    scope: Option<&OutboxScope>,
+    access: Access,
+    notice: Markup,
+    page: Page,
+) -> Markup {
     let outbox = scope.and_then(|scope| scope.name.as_deref());
     let database_and_table = match scope {
         Some(scope) => scope.outbox.as_ref().map(|outbox| (&outbox.database, &outbox.table)),

@@ -1,4 +1,5 @@
-//! The keys of topics that are ordered or limited by key: which are waiting and why, and how to resume them.
+//! The keys of topics that are ordered or limited by key: which are waiting and why, and how to
+//! resume them.
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -27,7 +28,8 @@ pub async fn show(
     let Query(query) = query?;
     let keys = admin.store.keys(&query.filter()?, LIMIT + 1).await?;
     let tenants = tenants_of_keys(&*admin.store, &keys).await;
-    let back = link("/keys", &[("topic", query.topic.as_deref()), ("state", query.state.as_deref())]);
+    let back =
+        link("/keys", &[("topic", query.topic.as_deref()), ("state", query.state.as_deref())]);
     let body = html! {
         h1 { "Keys" }
         p.hint { "Keys with waiting messages, in topics that are ordered or limited by key. The longest wait comes first." }

@@ -49,7 +49,8 @@ pub fn link_with(path: &str, terms: &Terms, more: &[(&str, Option<&str>)]) -> St
 /// Builds a URL from a path and parameters. It escapes the values, and leaves out those that are
 /// `None`.
 pub fn link(path: &str, query: &[(&str, Option<&str>)]) -> String {
-    let pairs: Vec<(&str, &str)> = query.iter().filter_map(|(name, value)| Some((*name, (*value)?))).collect();
+    let pairs: Vec<(&str, &str)> =
+        query.iter().filter_map(|(name, value)| Some((*name, (*value)?))).collect();
     let mut link = path.to_owned();
     for (index, (name, value)) in pairs.into_iter().enumerate() {
         link.push(if index == 0 { '?' } else { '&' });
@@ -57,7 +58,9 @@ pub fn link(path: &str, query: &[(&str, Option<&str>)]) -> String {
         link.push('=');
         for byte in value.bytes() {
             match byte {
-                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => link.push(char::from(byte)),
+                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => {
+                    link.push(char::from(byte))
+                }
                 _ => link.push_str(&format!("%{byte:02X}")),
             }
         }

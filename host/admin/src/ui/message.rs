@@ -36,10 +36,15 @@ const JSON_BYTES_MAX: usize = 256 << 10;
 /// Most bytes of a binary payload in its hex dump.
 const HEX_DUMP_BYTES_MAX: usize = 4 << 10;
 
-pub async fn show(State(admin): State<Admin>, id: Result<Path<String>, PathRejection>) -> Result<Response, ErrorPage> {
+pub async fn show(
+    State(admin): State<Admin>,
+    id: Result<Path<String>, PathRejection>,
+) -> Result<Response, ErrorPage> {
     // The ID that a target saw for a copy may differ from the ID of the copy's row.
     let id = row_id(&*admin.store, parse_id(&id?.0)?).await?;
-    let Some(full_story) = admin.load_message(id).await? else { return deleted_message_page(&admin, id).await };
+    let Some(full_story) = admin.load_message(id).await? else {
+        return deleted_message_page(&admin, id).await;
+    };
     let story = &full_story.story;
     let message = &story.message;
     let summary = &story.message.summary;
@@ -47,14 +52,17 @@ pub async fn show(State(admin): State<Admin>, id: Result<Path<String>, PathRejec
     // Each refresh searches for related messages, so the page only refreshes while it may change.
     let needs_refresh = shows_undelivered_message(&full_story);
     let (progress, children) = match &full_story.recipients {
-        Some(recipients) => (related::progress(recipients), recipients::list(&admin, recipients).await?),
+        Some(recipients) => {
+            (related::progress(recipients), recipients::list(&admin, recipients).await?)
+        }
         None => (state_tag(&summary.state), related::children(&story.children)),
     };
     let waits = waits::section(&admin, id, message).await?;
     // If this message is a copy, the page shows the topic and key of its event.
     let copy_info = CopyInfo::of(message);
     let topic = copy_info.as_ref().map_or(&summary.topic, |info| &info.topic);
-    let disabled_endpoint = find_disabled_endpoint(&admin, copy_info.as_ref(), full_story.recipients.as_ref()).await?;
+    let disabled_endpoint =
+        find_disabled_endpoint(&admin, copy_info.as_ref(), full_story.recipients.as_ref()).await?;
     // An event's own attempts only make its copies, so they matter only if there were several.
     let shows_attempts = !is_event || message.history.len() > 1;
     // The list of attempts uses this to replace a long text that recurs with "(shown above)".
@@ -88,7 +96,10 @@ fn shows_undelivered_message(FullStory { story, recipients, .. }: &FullStory) ->
     is_undelivered(&story.message.summary)
         || story.children.copies.iter().any(is_undelivered)
         || story.children.follow_ups.iter().any(is_undelivered)
-        || recipients.iter().flat_map(|recipients| &recipients.copies).any(|copy| is_undelivered(&copy.summary))
+        || recipients
+            .iter()
+            .flat_map(|recipients| &recipients.copies)
+            .any(|copy| is_undelivered(&copy.summary))
 }
 
 /// Returns the ID of a disabled endpoint that the page offers to enable. For a copy, that is its
@@ -101,7 +112,9 @@ async fn find_disabled_endpoint(
     let copy_info = copy_info.or(recipients.and_then(only_dead_copy));
     let Some(id) = copy_info.and_then(|info| info.endpoint.as_ref()) else { return Ok(None) };
     let endpoint = admin.store.endpoint(id).await?;
-    Ok(endpoint.filter(|endpoint| endpoint.state == EndpointState::Disabled).map(|endpoint| endpoint.id))
+    Ok(endpoint
+        .filter(|endpoint| endpoint.state == EndpointState::Disabled)
+        .map(|endpoint| endpoint.id))
 }
 
 fn only_dead_copy(recipients: &Recipients) -> Option<&CopyInfo> {
@@ -128,7 +141,11 @@ async fn deleted_message_page(admin: &Admin, id: MessageId) -> Result<Response, 
 
 /// Shows the buttons for the message's state. If its endpoint is disabled, it offers to enable that
 /// instead of a redrive, which would only fail again.
-fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_endpoint: Option<&str>) -> Markup {
+fn actions(
+    summary: &MessageSummary,
+    recipients: Option<&Recipients>,
+    disabled_endpoint: Option<&str>,
+) -> Markup {
     let is_event = recipients.is_some();
     let disabled_recipient = if is_event { disabled_endpoint } else { None };
     let has_failing_recipients = recipients.is_some_and(|recipients| recipients.failing > 0);
@@ -169,16 +186,25 @@ fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_e
     }
 }
 
-fn facts(story: &Story, event_type: Option<&str>, copy_info: Option<&CopyInfo>, is_event: bool) -> Markup {
+fn facts(
+    story: &Story,
+    event_type: Option<&str>,
+    copy_info: Option<&CopyInfo>,
+    is_event: bool,
+) -> Markup {
     let message = &story.message;
     let summary = &story.message.summary;
     let key = copy_info.map_or(&summary.key, |info| &info.key);
-    let reason = shown_reason(summary.reason.as_deref(), summary.last_error.as_deref()).and_then(describe_reason);
+    let reason = shown_reason(summary.reason.as_deref(), summary.last_error.as_deref())
+        .and_then(describe_reason);
     // An error that the list of attempts shows is not repeated here.
-    let error = if attempts::latest_attempt_has_last_error(message) { None } else { summary.last_error.as_deref() };
+    let error = if attempts::latest_attempt_has_last_error(message) {
+        None
+    } else {
+        summary.last_error.as_deref()
+    };
     let delivered_label = if is_event { "routed" } else { "delivered" };
-    let time_fact =
-        |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
+    let time_fact = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (timestamp(at)) } } };
     html! {
         dl.facts {
             (optional_fact("ID", Some(&summary.id)))

@@ -50,15 +50,23 @@ impl MessageSearch {
         let title = if lists_dead_letters { "Dead letters" } else { "Messages" };
         // Discarded messages need no more attention, so they are not listed among the dead letters
         // unless the operator asks for a reason or an ID. The filter `failed` excludes them.
-        let hides_discarded = lists_dead_letters && query.search.reasons.is_empty() && query.id.is_none();
+        let hides_discarded =
+            lists_dead_letters && query.search.reasons.is_empty() && query.id.is_none();
         query.search.failed |= hides_discarded;
-        Ok(MessageSearch { title, terms: fields.terms(), filter, after: fields.after()?, hides_discarded })
+        Ok(MessageSearch {
+            title,
+            terms: fields.terms(),
+            filter,
+            after: fields.after()?,
+            hides_discarded,
+        })
     }
 
     /// Links to the discarded messages, if they are hidden.
     pub fn discarded_link(&self) -> Markup {
         // The link removes `failed` and `cause`, and searches for the reason instead.
-        let discarded = self.terms.with("reason", &["discarded"]).with("failed", &[]).with("cause", &[]);
+        let discarded =
+            self.terms.with("reason", &["discarded"]).with("failed", &[]).with("cause", &[]);
         html! {
             @if self.hides_discarded {
                 p.hint { "Discarded messages are not listed. " a href=(url(link_with("/messages", &discarded, &[]))) { "Show discarded messages" } }
@@ -67,7 +75,10 @@ impl MessageSearch {
     }
 }
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
+pub async fn show(
+    State(admin): State<Admin>,
+    fields: Result<Query<Fields>, QueryRejection>,
+) -> PageResult {
     let Query(fields) = fields?;
     let search = MessageSearch::parse(&fields, &admin.handlers.routing())?;
     let discarded_link = search.discarded_link();
@@ -76,12 +87,15 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     // A search reads only a limited number of messages. With no extra time, it stops there even if
     // the page isn't full, and `found.searched` is then that number.
     let time_to_fill_page = Duration::ZERO;
-    let found = find::page_of(Rows::Events, &*admin.store, &filter, after, PAGE_SIZE, time_to_fill_page).await?;
+    let found =
+        find::page_of(Rows::Events, &*admin.store, &filter, after, PAGE_SIZE, time_to_fill_page)
+            .await?;
     // The text in the search field may be a tenant's name. If so, its endpoints are shown too.
     let possible_tenant = fields.get("tenant").or(query.search.text.as_deref());
     let tenant_endpoints = endpoints::of_tenant(&admin, possible_tenant).await;
     let has_stopped_early = found.searched.is_some();
-    let index_advice = if has_stopped_early { find::index_advice(&*admin.store, query).await } else { None };
+    let index_advice =
+        if has_stopped_early { find::index_advice(&*admin.store, query).await } else { None };
     let page_link = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
     let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
     let events = Event::all(&*admin.store, found.messages, &admin.event_types()).await?;
@@ -220,7 +234,8 @@ pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) 
         ("since", "2h or 02:14"),
         ("until", "2026-11-30"),
     ];
-    let uses_more_filters = terms.pairs().any(|(name, _)| !["text", "state", "topic", "cause"].contains(&name));
+    let uses_more_filters =
+        terms.pairs().any(|(name, _)| !["text", "state", "topic", "cause"].contains(&name));
     html! {
         form.filter.panel action=(relative("/messages")) aria-label="Filter" {
             (outbox_field())

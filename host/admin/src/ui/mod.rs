@@ -74,9 +74,17 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
 }
 
 fn assets<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    let file = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
+    let file = |kind: &'static str, text: &'static str| {
+        get(move || async move { ([(CONTENT_TYPE, kind)], text) })
+    };
     Router::new()
-        .route("/assets/style.css", file("text/css; charset=utf-8", include_str!("assets/style.css")))
-        .route("/assets/page.js", file("text/javascript; charset=utf-8", include_str!("assets/page.js")))
+        .route(
+            "/assets/style.css",
+            file("text/css; charset=utf-8", include_str!("assets/style.css")),
+        )
+        .route(
+            "/assets/page.js",
+            file("text/javascript; charset=utf-8", include_str!("assets/page.js")),
+        )
         .route("/assets/icon.svg", file("image/svg+xml", include_str!("assets/icon.svg")))
 }

@@ -23,7 +23,8 @@ pub struct Notice {
 }
 
 /// The parameters of a [`Notice`], which any page that a form leads back to must accept.
-pub const PARAMETERS: &[&str] = &["done", "changed", "more", "spacing_ms", "skipped", "expired", "in_doubt_skipped"];
+pub const PARAMETERS: &[&str] =
+    &["done", "changed", "more", "spacing_ms", "skipped", "expired", "in_doubt_skipped"];
 
 /// Returns the part of a notice's URL for the messages that were skipped because they are in doubt.
 pub fn in_doubt_parameter(count: u64) -> String {
@@ -75,30 +76,48 @@ impl Notice {
         let count = self.changed.unwrap_or(0);
         let text = match (self.done?, count) {
             (_, 0) if self.skipped.is_some() => "Nothing was changed.".to_owned(),
-            (DoneAction::Redrive, 0) if self.in_doubt_skipped.is_some() => "Nothing was redriven.".to_owned(),
-            (DoneAction::Redrive, 0) => "Nothing was redriven: only dead letters can be.".to_owned(),
-            (DoneAction::RetryNow, 0) => "Nothing was changed: only pending messages can be retried now.".to_owned(),
+            (DoneAction::Redrive, 0) if self.in_doubt_skipped.is_some() => {
+                "Nothing was redriven.".to_owned()
+            }
+            (DoneAction::Redrive, 0) => {
+                "Nothing was redriven: only dead letters can be.".to_owned()
+            }
+            (DoneAction::RetryNow, 0) => {
+                "Nothing was changed: only pending messages can be retried now.".to_owned()
+            }
             (DoneAction::Discard, 0) => {
-                "Nothing was discarded: the messages were already delivered or discarded.".to_owned()
+                "Nothing was discarded: the messages were already delivered or discarded."
+                    .to_owned()
             }
             (DoneAction::Redrive, count) => {
-                let spread_over =
-                    |ms: u64| format!("spread over {}", outboxd_base::times::span(ms.saturating_mul(count)));
+                let spread_over = |ms: u64| {
+                    format!("spread over {}", outboxd_base::times::span(ms.saturating_mul(count)))
+                };
                 format!(
                     "Redriven: {count}. They will be delivered again, {}.",
                     self.spacing_ms.map_or("100 per second".into(), spread_over)
                 )
             }
-            (DoneAction::StopRedrive, count) => format!("Stopped: {count}. They are dead letters again."),
+            (DoneAction::StopRedrive, count) => {
+                format!("Stopped: {count}. They are dead letters again.")
+            }
             (DoneAction::ResumeKey | DoneAction::Skip, 2..) => format!("{count} keys are resumed."),
             (DoneAction::RetryNow, count) => format!("Due now: {count}."),
             (DoneAction::Discard, count) => format!("Discarded: {count}."),
-            (DoneAction::Replay, count) => format!("Replayed: {count}. They will be sent at the rate that you chose."),
-            (DoneAction::Repair, _) => "The payload is corrected, and the message will be retried.".to_owned(),
+            (DoneAction::Replay, count) => {
+                format!("Replayed: {count}. They will be sent at the rate that you chose.")
+            }
+            (DoneAction::Repair, _) => {
+                "The payload is corrected, and the message will be retried.".to_owned()
+            }
             (DoneAction::Update, _) => "The endpoint is updated.".to_owned(),
-            (DoneAction::Disable, _) => "The endpoint is disabled. Its deliveries become dead letters.".to_owned(),
+            (DoneAction::Disable, _) => {
+                "The endpoint is disabled. Its deliveries become dead letters.".to_owned()
+            }
             (DoneAction::Enable, _) => "The endpoint is enabled.".to_owned(),
-            (DoneAction::Resend, count) => format!("The endpoint is enabled. Messages to resend: {count}."),
+            (DoneAction::Resend, count) => {
+                format!("The endpoint is enabled. Messages to resend: {count}.")
+            }
             (DoneAction::ResendOne, 0) => {
                 "Nothing was resent: the webhook is already on its way, or was deleted.".to_owned()
             }
@@ -106,7 +125,9 @@ impl Notice {
             (DoneAction::PausePlugin, _) => "The plugin is paused on every relay.".to_owned(),
             (DoneAction::ResumePlugin, _) => "The plugin is resumed.".to_owned(),
             (DoneAction::Delete, _) => "The endpoint is deleted.".to_owned(),
-            (DoneAction::Test, _) => "The test event is published. It will appear among the deliveries.".to_owned(),
+            (DoneAction::Test, _) => {
+                "The test event is published. It will appear among the deliveries.".to_owned()
+            }
             (DoneAction::Pause, 0) => "The topic was already paused.".to_owned(),
             (DoneAction::Pause, _) => "The topic is paused on every relay.".to_owned(),
             (DoneAction::Resume, 0) => "The topic was not paused.".to_owned(),
@@ -116,8 +137,14 @@ impl Notice {
             (DoneAction::Skip, 0) => "The key was not blocked.".to_owned(),
             (DoneAction::Skip, _) => "The key is unblocked. Its dead letter stays dead.".to_owned(),
         };
-        let more = if self.more == Some(true) { " More messages may match: repeat the action." } else { "" };
-        let skipped = self.skipped.map(|count| format!(" Skipped: {count}, which changed after they were counted."));
+        let more = if self.more == Some(true) {
+            " More messages may match: repeat the action."
+        } else {
+            ""
+        };
+        let skipped = self
+            .skipped
+            .map(|count| format!(" Skipped: {count}, which changed after they were counted."));
         let expired = self.expired.map(|count| format!(" Sent although expired: {count}."));
         Some(text + &expired.unwrap_or_default() + &skipped.unwrap_or_default() + more)
     }

@@ -13,10 +13,12 @@ use crate::operations::orphans::{Orphans, find};
 pub async fn list(admin: &Admin, plugins: &[PluginInfo]) -> Markup {
     let broken = plugins.iter().filter(|plugin| plugin.error.is_some());
     let broken: Vec<String> = broken.map(|plugin| plugin.name.clone()).collect();
-    let is_loading =
-        |copies: CopyTopic| plugins.iter().any(|plugin| plugin.is_loading() && plugin.name == copies.plugin());
-    let has_plugin =
-        |topic: &str| admin.handlers.route(topic).is_some() || CopyTopic::parse(topic).is_some_and(is_loading);
+    let is_loading = |copies: CopyTopic| {
+        plugins.iter().any(|plugin| plugin.is_loading() && plugin.name == copies.plugin())
+    };
+    let has_plugin = |topic: &str| {
+        admin.handlers.route(topic).is_some() || CopyTopic::parse(topic).is_some_and(is_loading)
+    };
     // `find` guesses from the topics' names, and `confirmed` checks that they really hold copies.
     let suspected = find(&admin.snapshot.load().topics, has_plugin, &broken);
     let found = match confirmed(&*admin.store, suspected, Orphans::topic).await {

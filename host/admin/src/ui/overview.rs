@@ -24,7 +24,10 @@ use crate::topics::{Topic, activity_without_fan_out, by_urgency};
 /// Most causes on this page.
 const CAUSES_MAX: usize = 3;
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
+pub async fn show(
+    State(admin): State<Admin>,
+    fields: Result<Query<Fields>, QueryRejection>,
+) -> PageResult {
     let Query(fields) = fields?;
     let period = fields.period()?;
     let sort = fields.get("sort");
@@ -36,7 +39,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let schedule_statuses = crate::schedules::list(&admin).await;
     let copies_without_plugin = orphans::list(&admin, &loaded_plugins).await;
     // The table uses the manifests' routing to tell which topics belong to which plugin.
-    let table = Table { activity: &activity, routing: &admin.handlers.routing(), period, path: "/", sort };
+    let table =
+        Table { activity: &activity, routing: &admin.handlers.routing(), period, path: "/", sort };
     let mut topics = by_urgency(&admin, &activity);
     // Each plugin takes its topics out of the list, which leaves those without a plugin.
     let mut groups = Vec::from_iter(loaded_plugins.iter().map(|plugin| PluginGroup {
@@ -45,7 +49,9 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         topics: table.take_topics_of(&plugin.name, &mut topics),
     }));
     // Plugins that failed to load come first. The others are sorted by their most urgent topic.
-    groups.sort_by_key(|group| Reverse((group.plugin.error.is_some(), group.topics.first().map(Topic::urgency))));
+    groups.sort_by_key(|group| {
+        Reverse((group.plugin.error.is_some(), group.topics.first().map(Topic::urgency)))
+    });
     let counted_at = admin.snapshot.load().counted_at;
     let hint = html! { @if let Some(at) = counted_at { "Counted " (span(at.elapsed().as_secs() * 1000)) " ago." } };
     let body = html! {
@@ -86,7 +92,8 @@ fn most_common_failures(activity: &Activity, period: Period) -> Markup {
     // Only the counts of failed attempts are grouped, since loading failed messages needs a query.
     let failed_messages = &[];
     let failures = causes::group(activity, failed_messages);
-    let page_link = |cause| link("/failures", &[("period", Some(period.as_str())), ("cause", cause)]);
+    let page_link =
+        |cause| link("/failures", &[("period", Some(period.as_str())), ("cause", cause)]);
     html! {
         h3 { "Most common failures" }
         @if failures.is_empty() { p.hint { "No attempts failed in the last " (period.as_str()) "." } }

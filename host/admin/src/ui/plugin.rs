@@ -27,7 +27,8 @@ pub async fn show(
     let Path(name) = name?;
     let Query(fields) = fields?;
     let plugin = (admin.plugins)().into_iter().find(|plugin| plugin.name == name);
-    let plugin = &plugin.ok_or_else(|| RequestError::NotFound(format!("this relay has no plugin {name:?}")))?;
+    let plugin = &plugin
+        .ok_or_else(|| RequestError::NotFound(format!("this relay has no plugin {name:?}")))?;
     let period = fields.period()?;
     // The traffic in that period, in which making a message's copies doesn't count as a delivery.
     let activity = &activity_without_fan_out(&admin, period).await;
@@ -36,10 +37,17 @@ pub async fn show(
     let status = plugins::statuses(&admin).into_iter().find(|status| *status.plugin == name);
     let path = &plugins::path(&name);
     // The table lists this plugin's topics, with the most urgent first unless `sort` is given.
-    let table = Table { activity, routing: &admin.handlers.routing(), period, path, sort: fields.get("sort") };
+    let table = Table {
+        activity,
+        routing: &admin.handlers.routing(),
+        period,
+        path,
+        sort: fields.get("sort"),
+    };
     let topics = table.take_topics_of(&name, &mut by_urgency(&admin, activity));
     // Only a plugin that delivers to endpoints says where a message names its tenant.
-    let has_endpoints = table.routing.iter().any(|routing| routing.plugin == name && routing.tenant.is_some());
+    let has_endpoints =
+        table.routing.iter().any(|routing| routing.plugin == name && routing.tenant.is_some());
     let body = html! {
         div.head {
             h1 { (text(&name, 100)) (plugins::tags(plugin, is_paused)) }
@@ -73,7 +81,8 @@ pub async fn show(
 }
 
 fn versions(plugin: &PluginInfo) -> Markup {
-    let version = |digest: &str| html! { code title=(digest) { (text(&short_digest(digest), 100)) } };
+    let version =
+        |digest: &str| html! { code title=(digest) { (text(&short_digest(digest), 100)) } };
     let calls = |calls, faults| format!("{}, {}", counted(calls, "call"), counted(faults, "fault"));
     html! {
         dl.facts {
@@ -108,7 +117,8 @@ fn access(plugin: &PluginInfo, has_endpoints: bool) -> Markup {
 }
 
 fn limits(plugin: &PluginInfo, status: Option<&PluginStatus>) -> Markup {
-    let current_limit = status.and_then(|status| describe_concurrency(status.concurrency.as_ref()?));
+    let current_limit =
+        status.and_then(|status| describe_concurrency(status.concurrency.as_ref()?));
     html! {
         @if let Some(limits) = &plugin.limits {
             dl.facts {
@@ -141,7 +151,9 @@ fn describe_concurrency(
         Restraint::PluginSetting => {
             "all are in use, so messages may wait. Raise limits.concurrency in its manifest, or leave that out and set relay.concurrency = \"auto\""
         }
-        Restraint::RelaySetting => "the relay's slots are all in use, so messages may wait. Raise relay.concurrency",
+        Restraint::RelaySetting => {
+            "the relay's slots are all in use, so messages may wait. Raise relay.concurrency"
+        }
     };
     Some(format!("{} at once: {why}.", counted(*limit as u64, "call")))
 }

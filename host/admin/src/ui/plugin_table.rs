@@ -63,7 +63,9 @@ impl Table<'_> {
     /// Moves the topics that a plugin handles out of `topics`.
     pub fn take_topics_of(&self, plugin: &str, topics: &mut Vec<Topic>) -> Vec<Topic> {
         let routing = self.routing.iter().find(|routing| routing.plugin == plugin);
-        topics.extract_if(.., |topic| routing.is_some_and(|routing| routing.owns(&topic.stats.topic))).collect()
+        topics
+            .extract_if(.., |topic| routing.is_some_and(|routing| routing.owns(&topic.stats.topic)))
+            .collect()
     }
 
     /// Shows the plugins, and then `others`, the topics without a plugin. Both keep their order
@@ -71,7 +73,9 @@ impl Table<'_> {
     pub fn render_plugins(&self, mut groups: Vec<PluginGroup<'_>>, others: Vec<Topic>) -> Markup {
         match self.sort {
             Some("topic") => groups.sort_by_key(|group| group.plugin.name.as_str()),
-            Some(column) => groups.sort_by_key(|group| Reverse(self.column_value(column, &group.topics))),
+            Some(column) => {
+                groups.sort_by_key(|group| Reverse(self.column_value(column, &group.topics)))
+            }
             None => {}
         }
         self.with_header(html! {
@@ -81,7 +85,10 @@ impl Table<'_> {
     }
 
     /// Shows one plugin's topics.
-    pub fn render_topics(&self, PluginGroup { plugin, topics, is_paused }: PluginGroup<'_>) -> Markup {
+    pub fn render_topics(
+        &self,
+        PluginGroup { plugin, topics, is_paused }: PluginGroup<'_>,
+    ) -> Markup {
         self.with_header(
             html! { tbody { @for topic in &self.visible_topics(topics) { (self.topic_row(topic, Some((plugin, is_paused)), RowKind::Standalone)) } } },
         )
@@ -105,7 +112,8 @@ impl Table<'_> {
         }
     }
 
-    /// Shows a column's heading. A click sorts by the column, and a second click removes the sorting.
+    /// Shows a column's heading. A click sorts by the column, and a second click removes the
+    /// sorting.
     fn heading(&self, column: &str, name: &str) -> Markup {
         let is_sorted = self.sort == Some(column);
         let direction = if column == "topic" { "ascending" } else { "descending" };
@@ -121,12 +129,15 @@ impl Table<'_> {
     fn visible_topics(&self, mut topics: Vec<Topic>) -> Vec<Topic> {
         topics.retain(|topic| {
             let stats = &topic.stats;
-            let needs_attention = stats.dead_letters() > 0 || stats.oldest_due_ms > Some(SLOW_FAN_OUT_MS);
+            let needs_attention =
+                stats.dead_letters() > 0 || stats.oldest_due_ms > Some(SLOW_FAN_OUT_MS);
             !self.is_only_fanned_out(&stats.topic) || needs_attention || stats.paused
         });
         match self.sort {
             Some("topic") => topics.sort_by(|a, b| a.stats.topic.cmp(&b.stats.topic)),
-            Some(column) => topics.sort_by_key(|topic| Reverse(self.column_value(column, std::slice::from_ref(topic)))),
+            Some(column) => topics.sort_by_key(|topic| {
+                Reverse(self.column_value(column, std::slice::from_ref(topic)))
+            }),
             None => {}
         }
         topics
@@ -134,7 +145,8 @@ impl Table<'_> {
 
     fn is_only_fanned_out(&self, topic: &str) -> bool {
         match self.routing.iter().find(|plugin| plugin.owns(topic)) {
-            // A plugin for endpoints delivers only its endpoint copies, and fans out its other topics.
+            // A plugin for endpoints delivers only its endpoint copies, and fans out its other
+            // topics.
             Some(owner) => {
                 let delivers_to_endpoints = owner.tenant.is_some();
                 delivers_to_endpoints && !CopyTopic::is_for_endpoints(topic)
@@ -157,7 +169,8 @@ impl Table<'_> {
 
     /// Returns the points of a column's sparkline for these topics together, if it has one.
     fn column_curve(&self, column: &str, topics: &[Topic]) -> Vec<i64> {
-        let activities = topics.iter().filter_map(|topic| self.activity.topics.get(&topic.stats.topic));
+        let activities =
+            topics.iter().filter_map(|topic| self.activity.topics.get(&topic.stats.topic));
         let curves = activities.map(|activity| match column {
             "delivered" => activity.delivered.clone(),
             "failed" => activity.failed.clone(),
@@ -165,9 +178,12 @@ impl Table<'_> {
             _ => Vec::new(),
         });
         // Combine the curves point by point: waits by their maximum, and counts by their sum.
-        let combine = |a: i64, b: i64| if column == "wait" { a.max(b) } else { a.saturating_add(b) };
+        let combine =
+            |a: i64, b: i64| if column == "wait" { a.max(b) } else { a.saturating_add(b) };
         curves
-            .reduce(|total, curve| total.into_iter().zip(curve).map(|(a, b)| combine(a, b)).collect())
+            .reduce(|total, curve| {
+                total.into_iter().zip(curve).map(|(a, b)| combine(a, b)).collect()
+            })
             .unwrap_or_default()
     }
 
@@ -198,17 +214,23 @@ impl Table<'_> {
     }
 
     /// Shows one topic. `plugin` is its plugin, and whether that is paused.
-    fn topic_row(&self, topic: &Topic, plugin: Option<(&PluginInfo, bool)>, kind: RowKind) -> Markup {
+    fn topic_row(
+        &self,
+        topic: &Topic,
+        plugin: Option<(&PluginInfo, bool)>,
+        kind: RowKind,
+    ) -> Markup {
         let is_standalone = matches!(kind, RowKind::Standalone);
         let is_plugin_paused = plugin.is_some_and(|(_, is_paused)| is_paused);
         let plugin = plugin.map(|(plugin, _)| plugin);
         let stats = &topic.stats;
-        let page_link =
-            |path: &str, state: &str| url(link(path, &[("topic", Some(&stats.topic)), ("state", Some(state))]));
+        let page_link = |path: &str, state: &str| {
+            url(link(path, &[("topic", Some(&stats.topic)), ("state", Some(state))]))
+        };
         let error = if is_standalone { last_error(topic) } else { None };
         // The topic of a plugin's copies starts with the plugin's name, which needn't be repeated.
-        let own_copies =
-            CopyTopic::parse(&stats.topic).filter(|copies| plugin.is_some_and(|plugin| plugin.name == copies.plugin()));
+        let own_copies = CopyTopic::parse(&stats.topic)
+            .filter(|copies| plugin.is_some_and(|plugin| plugin.name == copies.plugin()));
         let name = match own_copies {
             Some(CopyTopic::Endpoints { .. }) => "Customer endpoints",
             Some(CopyTopic::Subscriber { original, .. }) => original,
@@ -234,11 +256,12 @@ impl Table<'_> {
         }
     }
 
-    /// Shows the numeric cells of a row. Each links to a page that is filtered by the row's topic or
-    /// plugin. `kind` is `topic` or `plugin`, and `row_name` is its name.
+    /// Shows the numeric cells of a row. Each links to a page that is filtered by the row's topic
+    /// or plugin. `kind` is `topic` or `plugin`, and `row_name` is its name.
     fn cells(&self, kind: &str, row_name: &str, topics: &[Topic]) -> Markup {
-        let page_link =
-            |path: &str, parameter: &str, value: &str| link(path, &[(kind, Some(row_name)), (parameter, Some(value))]);
+        let page_link = |path: &str, parameter: &str, value: &str| {
+            link(path, &[(kind, Some(row_name)), (parameter, Some(value))])
+        };
         // The link and the sparkline's colour, for each of `COLUMNS` after the name.
         let links = [
             (page_link("/messages", "state", "pending,processing,held"), ""),

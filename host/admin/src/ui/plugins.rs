@@ -26,7 +26,11 @@ pub async fn paused_names(admin: &Admin) -> BTreeSet<String> {
     if !is_database_available {
         return BTreeSet::new();
     }
-    timeout(READ_TIMEOUT, paused_plugins(&*admin.store)).await.ok().and_then(Result::ok).unwrap_or_default()
+    timeout(READ_TIMEOUT, paused_plugins(&*admin.store))
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default()
 }
 
 /// Names the shared limit that a plugin's messages wait for, as the end of a sentence.

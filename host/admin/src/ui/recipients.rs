@@ -56,7 +56,8 @@ fn row(Recipient { summary: copy, info }: &Recipient, attempts: Markup) -> Marku
 /// Shows a copy's latest attempts. They are collapsed if it was delivered.
 async fn latest_attempts(admin: &Admin, copy: &MessageSummary) -> Result<Markup, RequestError> {
     let id = parse_id(&copy.id)?;
-    let Some(message) = admin.store.show(id).await?.filter(|message| !message.history.is_empty()) else {
+    let Some(message) = admin.store.show(id).await?.filter(|message| !message.history.is_empty())
+    else {
         return Ok(html! {});
     };
     let records = AttemptRecord::load(&*admin.store, id, &message).await?;

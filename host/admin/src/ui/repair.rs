@@ -21,7 +21,10 @@ use crate::operations::stable_ids::row_id;
 use crate::operations::{OperationError, repair};
 use crate::query::{Fields, parse_id};
 
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
+pub async fn show(
+    State(admin): State<Admin>,
+    fields: Result<Query<Fields>, QueryRejection>,
+) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&["id"]])?;
     render_form(&admin, parse_id(fields.get("id").unwrap_or_default())?, None).await
@@ -38,7 +41,8 @@ pub async fn run(
     match repair::repair(&*admin.store, &operator, id, payload.as_bytes()).await {
         Ok(_) => Ok(Redirect::to(&form.redirect_url(Changed::Yes.into())).into_response()),
         Err(OperationError::Invalid(why)) => {
-            Ok((StatusCode::BAD_REQUEST, render_form(&admin, id, Some((&payload, &why))).await?).into_response())
+            Ok((StatusCode::BAD_REQUEST, render_form(&admin, id, Some((&payload, &why))).await?)
+                .into_response())
         }
         Err(error) => Err(RequestError::from(error).into()),
     }

@@ -28,7 +28,8 @@ use crate::query::Fields;
 use crate::replays::{ReplayRequest, too_large_error};
 
 /// The fields that a replay accepts in addition to the message filters.
-const OPTIONS: [&str; 5] = ["subscriber", "endpoint", "missed", "include_recipients", "include_expired"];
+const OPTIONS: [&str; 5] =
+    ["subscriber", "endpoint", "missed", "include_recipients", "include_expired"];
 
 fn parse_request(fields: &Fields) -> ReplayRequest {
     let field = |name: &str| fields.get(name).map(str::to_owned);
@@ -37,7 +38,10 @@ fn parse_request(fields: &Fields) -> ReplayRequest {
     ReplayRequest {
         // A request without any filter is allowed, and selects every delivered message.
         all: true,
-        filters: filters.pairs().map(|(name, value)| (name.to_owned(), FilterValue::One(value.into()))).collect(),
+        filters: filters
+            .pairs()
+            .map(|(name, value)| (name.to_owned(), FilterValue::One(value.into())))
+            .collect(),
         subscriber: field("subscriber"),
         endpoint: field("endpoint"),
         missed: fields.get("missed") == Some("true"),
@@ -50,7 +54,10 @@ fn parse_request(fields: &Fields) -> ReplayRequest {
 }
 
 /// Shows what the replay would send, and asks for confirmation.
-pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> PageResult {
+pub async fn show(
+    State(admin): State<Admin>,
+    fields: Result<Query<Fields>, QueryRejection>,
+) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS])?;
     // `terms` are the search filters. `prepare` selects the messages, and changes nothing.
@@ -126,8 +133,11 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
 fn options_form(admin: &Admin, fields: &Fields) -> Markup {
     let plugins = admin.handlers.routing();
     let terms = fields.terms();
-    let subscribers: Vec<&str> =
-        plugins.iter().filter(|plugin| !plugin.subscriptions.is_empty()).map(|plugin| plugin.plugin.as_str()).collect();
+    let subscribers: Vec<&str> = plugins
+        .iter()
+        .filter(|plugin| !plugin.subscriptions.is_empty())
+        .map(|plugin| plugin.plugin.as_str())
+        .collect();
     let any_plugin_has_endpoints = plugins.iter().any(|plugin| plugin.tenant.is_some());
     let has_endpoints = any_plugin_has_endpoints || fields.get("endpoint").is_some();
     let input = |label: &str, name: &str, example: &str| {

@@ -26,7 +26,8 @@ pub fn section(schedules: &Result<Vec<ScheduleStatus>, StoreError>) -> Markup {
 }
 
 fn card(schedule: &ScheduleStatus) -> Markup {
-    let runs = link("/messages", &[("topic", Some(&schedule.topic)), ("key", Some(&schedule.name))]);
+    let runs =
+        link("/messages", &[("topic", Some(&schedule.topic)), ("key", Some(&schedule.name))]);
     html! {
         li.card {
             h3 { a href=(url(&runs)) { (text(&schedule.name, 255)) } }

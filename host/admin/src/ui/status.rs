@@ -15,9 +15,11 @@ const TOPIC_PROBLEMS_MAX: usize = 8;
 
 pub fn panel(problems: &[RelayProblem], hint: Markup) -> Markup {
     let problems = &merge_pauses(problems);
-    let (of_topics, others): (Vec<_>, Vec<_>) = problems.iter().partition(|problem| problem.topic.is_some());
-    let shown =
-        Vec::from_iter(others.into_iter().take(PROBLEMS_MAX).chain(of_topics.into_iter().take(TOPIC_PROBLEMS_MAX)));
+    let (of_topics, others): (Vec<_>, Vec<_>) =
+        problems.iter().partition(|problem| problem.topic.is_some());
+    let shown = Vec::from_iter(
+        others.into_iter().take(PROBLEMS_MAX).chain(of_topics.into_iter().take(TOPIC_PROBLEMS_MAX)),
+    );
     html! {
         div.verdict.panel.pad.well[problems.is_empty()].ill[!problems.is_empty()] {
             h1 {

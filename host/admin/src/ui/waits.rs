@@ -17,15 +17,21 @@ use super::plugins;
 use crate::Admin;
 use crate::operations::message_context::{is_redriven_before, is_replayed_before};
 
-/// Lists everything that keeps a pending or held message from its next attempt. It is empty for other messages.
-pub async fn section(admin: &Admin, id: MessageId, message: &MessageDetail) -> Result<Markup, StoreError> {
+/// Lists everything that keeps a pending or held message from its next attempt. It is empty for
+/// other messages.
+pub async fn section(
+    admin: &Admin,
+    id: MessageId,
+    message: &MessageDetail,
+) -> Result<Markup, StoreError> {
     let summary = &message.summary;
     if !matches!(summary.state.as_str(), "pending" | "held") {
         return Ok(html! {});
     }
     let route = admin.handlers.route(&summary.topic);
     let mut reasons = Vec::new();
-    if admin.snapshot.load().topics.iter().any(|stats| stats.topic == summary.topic && stats.paused) {
+    if admin.snapshot.load().topics.iter().any(|stats| stats.topic == summary.topic && stats.paused)
+    {
         reasons.push(html! { "An operator to resume its " a href=(url("/#plugins")) { "paused topic or plugin" } "." });
     }
     if route.is_none() {
@@ -69,8 +75,10 @@ fn delay_reason(message: &MessageDetail) -> Markup {
     // if the message was redriven or replayed since its last attempt.
     let is_redriven_or_replayed =
         is_redriven_before(message, next_attempt) || is_replayed_before(message, next_attempt);
-    let is_held_back =
-        summary.last_error.as_ref().is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK));
+    let is_held_back = summary
+        .last_error
+        .as_ref()
+        .is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK));
     html! {
         @if is_redriven_or_replayed {
             "Its place in a redrive or replay. It is due " (due) "."

@@ -31,7 +31,17 @@ impl<P: Plugins + 'static> Handlers for P {
         let plugins::Route { plugin, handler, policy, limits, order, spacing, admission } =
             Plugins::route(self, topic)?;
         let PluginLimits { concurrency, batch, rate, .. } = limits;
-        Some(Route { plugin, handler: Arc::new(handler), policy, concurrency, batch, order, spacing, rate, admission })
+        Some(Route {
+            plugin,
+            handler: Arc::new(handler),
+            policy,
+            concurrency,
+            batch,
+            order,
+            spacing,
+            rate,
+            admission,
+        })
     }
 
     fn plugins(&self) -> usize {
@@ -74,11 +84,24 @@ impl<H: plugins::Handler + ?Sized> Handler for Arc<H> {
         handled
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        past: &Past,
+        call: CallControl,
+    ) -> (Handled, CallDetails) {
         let CallControl { stop, checkpoints, outbox, endpoints, recipient, batch_wait } = call;
-        let call =
-            plugins::CallControl { stop, checkpoints, outbox, endpoints, recipient, batch_wait, ..Default::default() };
-        let CallResult { handled, contacts, log, .. } = H::attempt(self, claim, &past.clone().into(), call).await;
+        let call = plugins::CallControl {
+            stop,
+            checkpoints,
+            outbox,
+            endpoints,
+            recipient,
+            batch_wait,
+            ..Default::default()
+        };
+        let CallResult { handled, contacts, log, .. } =
+            H::attempt(self, claim, &past.clone().into(), call).await;
         (handled, CallDetails { contacts, log })
     }
 
@@ -99,7 +122,14 @@ impl Plugins for ForeignHandlers {
         let offered_scaling = self.0.scaling(&plugin);
         let scaling = if may_scale { offered_scaling } else { None };
         // The released `CallControl` has no field for pacing, so these handlers can't be paced.
-        let limits = PluginLimits { concurrency, scaling, batch, rate, pacing: Some(false), ..PluginLimits::default() };
+        let limits = PluginLimits {
+            concurrency,
+            scaling,
+            batch,
+            rate,
+            pacing: Some(false),
+            ..PluginLimits::default()
+        };
         Some(plugins::Route {
             plugin,
             handler: Arc::new(ForeignHandler(handler)),
@@ -158,10 +188,24 @@ struct ForeignHandler(Arc<dyn Handler>);
 
 #[async_trait]
 impl plugins::Handler for ForeignHandler {
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: plugins::CallControl) -> CallResult {
-        let plugins::CallControl { stop, checkpoints, outbox, endpoints, recipient, batch_wait, .. } = call;
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: plugins::CallControl,
+    ) -> CallResult {
+        let plugins::CallControl {
+            stop,
+            checkpoints,
+            outbox,
+            endpoints,
+            recipient,
+            batch_wait,
+            ..
+        } = call;
         let call = CallControl { stop, checkpoints, outbox, endpoints, recipient, batch_wait };
-        let (handled, CallDetails { contacts, log }) = self.0.attempt(claim, &previous.past, call).await;
+        let (handled, CallDetails { contacts, log }) =
+            self.0.attempt(claim, &previous.past, call).await;
         CallResult { contacts, log, ..handled.into() }
     }
 

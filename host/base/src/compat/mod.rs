@@ -18,25 +18,32 @@ use tokio_util::sync::CancellationToken;
 #[doc(hidden)]
 pub use self::adapters::adapt;
 use crate::endpoints::{Endpoints, Recipient};
-pub use crate::plugins::types::{CheckpointError, Checkpoints, Handled, PluginConcurrency, Scaling};
+pub use crate::plugins::types::{
+    CheckpointError, Checkpoints, Handled, PluginConcurrency, Scaling,
+};
 use crate::schedule::Schedule;
 
 /// Delivers messages. Every failure is returned as an outcome, not as an error.
 #[async_trait]
 pub trait Handler: Send + Sync {
-    /// Handles one attempt, and enforces its own deadline. If `call.stop` is cancelled, it returns promptly with the
-    /// host fault `interrupted`.
+    /// Handles one attempt, and enforces its own deadline. If `call.stop` is cancelled, it returns
+    /// promptly with the host fault `interrupted`.
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled;
 
     /// Like [`Handler::handle`], and also returns which dependencies the call has used, so that a
     /// failure slows only the retries that share its cause. The relay calls this method. By
     /// default, every failure is attributed to the plugin as a whole.
-    async fn attempt(&self, claim: &Arc<Claim>, _past: &Past, call: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        _past: &Past,
+        call: CallControl,
+    ) -> (Handled, CallDetails) {
         (self.handle(claim, call).await, CallDetails::default())
     }
 
-    /// Returns the runtime that its calls run on, if that is not the relay's. Running the whole attempt there saves two
-    /// thread switches.
+    /// Returns the runtime that its calls run on, if that is not the relay's. Running the whole
+    /// attempt there saves two thread switches.
     fn threads(&self) -> Option<Handle> {
         None
     }
@@ -47,7 +54,8 @@ pub trait Handler: Send + Sync {
 pub struct CallControl {
     /// Cancelled when the lease is lost or the relay shuts down.
     pub stop: CancellationToken,
-    /// `None` if there is no outbox. The call then starts without a checkpoint, and those it saves are not stored.
+    /// `None` if there is no outbox. The call then starts without a checkpoint, and those it saves
+    /// are not stored.
     pub checkpoints: Option<Arc<dyn Checkpoints>>,
     /// The name of the message's outbox. `None` if the relay has a single database.
     pub outbox: Option<Arc<str>>,
@@ -55,11 +63,13 @@ pub struct CallControl {
     pub endpoints: Option<Arc<dyn Endpoints>>,
     /// The endpoint of an endpoint copy, once the plugin host has loaded and checked it.
     pub recipient: Option<Arc<Recipient>>,
-    /// A batch may wait for more messages until this is cancelled. `None` if the relay won't send enough to fill one.
+    /// A batch may wait for more messages until this is cancelled. `None` if the relay won't send
+    /// enough to fill one.
     pub batch_wait: Option<CancellationToken>,
 }
 
-/// Routes topics to handlers. A reload changes the routes, but an attempt in flight keeps its handler.
+/// Routes topics to handlers. A reload changes the routes, but an attempt in flight keeps its
+/// handler.
 pub trait Handlers: Send + Sync {
     /// Returns the route of `topic`, or `None` if no plugin handles it. Its messages then wait.
     fn route(&self, topic: &str) -> Option<Route>;
@@ -67,7 +77,8 @@ pub trait Handlers: Send + Sync {
     /// Returns how many plugins share the relay's concurrency.
     fn plugins(&self) -> usize;
 
-    /// Returns the digest of the version that handles `topic`. Messages that failed on another one are retried early.
+    /// Returns the digest of the version that handles `topic`. Messages that failed on another one
+    /// are retried early.
     fn digest(&self, _topic: &str) -> Option<Arc<str>> {
         None
     }
@@ -118,11 +129,13 @@ pub struct Route {
     pub policy: Arc<RetryPolicy>,
     /// The plugin's maximum number of concurrent calls.
     pub concurrency: usize,
-    /// Set if the handler collects its attempts into batches. Each of its calls then serves many of them.
+    /// Set if the handler collects its attempts into batches. Each of its calls then serves many of
+    /// them.
     pub batch: Option<BatchLimits>,
     /// How messages with the same key are ordered or limited.
     pub order: Order,
-    /// The per-key rate limit, as the minimum interval between calls across all relays. Zero means no limit.
+    /// The per-key rate limit, as the minimum interval between calls across all relays. Zero means
+    /// no limit.
     pub spacing: Duration,
     /// The plugin's rate limit on each relay.
     pub rate: Option<Rate>,

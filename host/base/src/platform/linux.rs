@@ -7,7 +7,9 @@ use std::os::unix::net::SocketAddr;
 use std::time::Duration;
 use std::{fs, io};
 
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, nice, set_parent_process_death_signal, setrlimit};
+use rustix::process::{
+    Resource, Rlimit, Signal, getrlimit, nice, set_parent_process_death_signal, setrlimit,
+};
 use socket2::SockRef;
 
 /// What to do if a folder cannot be watched.
@@ -35,7 +37,8 @@ pub fn allow_many_files() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?)
 }
 
-/// Makes a TCP connection fail if sent data stays unacknowledged for this long. `None` restores the default.
+/// Makes a TCP connection fail if sent data stays unacknowledged for this long. `None` restores the
+/// default.
 pub fn set_ack_timeout(socket: BorrowedFd<'_>, timeout: Option<Duration>) -> io::Result<()> {
     SockRef::from(&socket).set_tcp_user_timeout(timeout)
 }
@@ -71,7 +74,8 @@ pub fn memory_bytes() -> Option<u64> {
     let v1_file = String::from("/sys/fs/cgroup/memory/memory.limit_in_bytes");
     let container_limits = v2_files.chain([v1_file]).filter_map(read_number);
     let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let machine_kib =
-        meminfo.strip_prefix("MemTotal:").and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+    let machine_kib = meminfo
+        .strip_prefix("MemTotal:")
+        .and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
     container_limits.chain(machine_kib.map(|kib| kib << 10)).min()
 }

@@ -6,7 +6,10 @@
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(any(test, not(target_os = "linux")))]
-#[cfg_attr(target_os = "linux", allow(dead_code, reason = "Linux compiles the fallbacks only to test them"))]
+#[cfg_attr(
+    target_os = "linux",
+    allow(dead_code, reason = "Linux compiles the fallbacks only to test them")
+)]
 mod portable;
 
 #[cfg(target_os = "linux")]
@@ -14,5 +17,6 @@ pub use linux::*;
 #[cfg(not(target_os = "linux"))]
 pub use portable::*;
 
-/// The flag of `open` that keeps it from waiting for a pipe's writer. Its value depends on the system.
+/// The flag of `open` that keeps it from waiting for a pipe's writer. Its value depends on the
+/// system.
 pub const O_NONBLOCK: i32 = rustix::fs::OFlags::NONBLOCK.bits() as i32;

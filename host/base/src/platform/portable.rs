@@ -13,7 +13,8 @@ pub const WATCH_ADVICE: &str = "check that this user may read the folder";
 /// macOS reports no maximum of open files, but may reject a limit above its `OPEN_MAX`.
 const OPEN_MAX: u64 = 10_240;
 
-/// Sets no limit. A process on macOS starts with hundreds of gigabytes reserved, and a lower limit is rejected.
+/// Sets no limit. A process on macOS starts with hundreds of gigabytes reserved, and a lower limit
+/// is rejected.
 pub fn limit_address_space(_bytes: u64) -> io::Result<()> {
     Ok(())
 }
@@ -61,7 +62,8 @@ pub fn user_id() -> Option<u32> {
 }
 
 pub fn host_name() -> Option<String> {
-    let output = Command::new("uname").arg("-n").output().ok().filter(|output| output.status.success())?;
+    let output =
+        Command::new("uname").arg("-n").output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().into())
 }
 

@@ -15,13 +15,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::failure::{Contacts, Previous};
 use outboxd_core::transcript::Transcript;
-use outboxd_core::{Admission, BatchLimits, Claim, EventTypes, Order, Outcome, Rate, RetryPolicy, Routing};
+use outboxd_core::{
+    Admission, BatchLimits, Claim, EventTypes, Order, Outcome, Rate, RetryPolicy, Routing,
+};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use self::pacing::{CallPacing, Paced};
-// Not exported here: cargo-semver-checks considers a trait sealed if a hidden module exports it too.
+// Not exported here: cargo-semver-checks considers a trait sealed if a hidden module exports it
+// too.
 use self::types::Checkpoints;
 pub use self::types::{CheckpointError, Handled, PluginConcurrency, Scaling};
 use crate::endpoints::{Endpoints, Recipient};
@@ -30,12 +33,17 @@ use crate::schedule::Schedule;
 /// Delivers messages. Every failure is returned as an outcome, not as an error.
 #[async_trait]
 pub trait Handler: Send + Sync {
-    /// Makes one attempt, and enforces its own deadline. If `call.stop` is cancelled, it returns promptly with the host
-    /// fault `interrupted`.
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult;
+    /// Makes one attempt, and enforces its own deadline. If `call.stop` is cancelled, it returns
+    /// promptly with the host fault `interrupted`.
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult;
 
-    /// Returns the runtime that its calls run on, if that is not the relay's. Running the whole attempt there saves two
-    /// thread switches.
+    /// Returns the runtime that its calls run on, if that is not the relay's. Running the whole
+    /// attempt there saves two thread switches.
     fn threads(&self) -> Option<Handle>;
 }
 
@@ -44,7 +52,8 @@ pub trait Handler: Send + Sync {
 pub struct CallControl {
     /// Cancelled when the lease is lost or the relay shuts down.
     pub stop: CancellationToken,
-    /// `None` if there is no outbox. The call then starts without a checkpoint, and those it saves are not stored.
+    /// `None` if there is no outbox. The call then starts without a checkpoint, and those it saves
+    /// are not stored.
     pub checkpoints: Option<Arc<dyn Checkpoints>>,
     /// The name of the message's outbox. `None` if the relay has a single database.
     pub outbox: Option<Arc<str>>,
@@ -52,7 +61,8 @@ pub struct CallControl {
     pub endpoints: Option<Arc<dyn Endpoints>>,
     /// The endpoint of an endpoint copy, once the plugin host has loaded and checked it.
     pub recipient: Option<Arc<Recipient>>,
-    /// A batch may wait for more messages until this is cancelled. `None` if the relay won't send enough to fill one.
+    /// A batch may wait for more messages until this is cancelled. `None` if the relay won't send
+    /// enough to fill one.
     pub batch_wait: Option<CancellationToken>,
     /// Set if the plugin is paced. Each request must then ask it for permission before it is sent.
     pub pacing: Option<Arc<CallPacing>>,
@@ -89,7 +99,8 @@ pub struct CallResult {
     pub transcript: Transcript,
     /// Whether the call may have changed something outside the relay.
     pub had_effects: bool,
-    /// Set if `retry.at_most_once` forbids repeating the call. It says which write may have arrived.
+    /// Set if `retry.at_most_once` forbids repeating the call. It says which write may have
+    /// arrived.
     pub doubt: Option<String>,
     /// Whether the call was held back, or a destination refused its requests.
     pub paced: Paced,
@@ -116,7 +127,8 @@ impl From<Handled> for CallResult {
     }
 }
 
-/// Routes topics to handlers. A reload changes the routes, but an attempt in flight keeps its handler.
+/// Routes topics to handlers. A reload changes the routes, but an attempt in flight keeps its
+/// handler.
 pub trait Plugins: Send + Sync {
     /// Returns the route of `topic`, or `None` if no plugin handles it. Its messages then wait.
     fn route(&self, topic: &str) -> Option<Route>;
@@ -124,7 +136,8 @@ pub trait Plugins: Send + Sync {
     /// Returns how many plugins share the relay's concurrency.
     fn count(&self) -> usize;
 
-    /// Returns the digest of the version that handles `topic`. Messages that failed on another one are retried early.
+    /// Returns the digest of the version that handles `topic`. Messages that failed on another one
+    /// are retried early.
     fn digest(&self, topic: &str) -> Option<Arc<str>>;
 
     /// Returns the topics that get an event when a message of `topic` is dead-lettered.
@@ -214,7 +227,8 @@ pub struct Route {
     pub limits: PluginLimits,
     /// How messages with the same key are ordered or limited.
     pub order: Order,
-    /// The per-key rate limit, as the minimum interval between calls across all relays. Zero means no limit.
+    /// The per-key rate limit, as the minimum interval between calls across all relays. Zero means
+    /// no limit.
     pub spacing: Duration,
     /// Whether its messages may be claimed now.
     pub admission: Admission,
@@ -227,7 +241,8 @@ pub struct PluginLimits {
     pub concurrency: usize,
     /// Set if the relay may choose the concurrency.
     pub scaling: Option<Scaling>,
-    /// Set if the handler collects its attempts into batches. Each of its calls then serves many of them.
+    /// Set if the handler collects its attempts into batches. Each of its calls then serves many of
+    /// them.
     pub batch: Option<BatchLimits>,
     /// The rate limit on each relay.
     pub rate: Option<Rate>,
@@ -240,7 +255,8 @@ pub struct PluginLimits {
     pub has_several_servers: bool,
     /// The longest time that a call can take, if that is known.
     pub deadline: Option<Duration>,
-    /// `retry.at_most_once`: each lease must be durable before its call, and its expiry puts the message in doubt.
+    /// `retry.at_most_once`: each lease must be durable before its call, and its expiry puts the
+    /// message in doubt.
     pub at_most_once: bool,
 }
 

@@ -178,7 +178,8 @@ impl CallPacing {
         // A first request waits for at most a quarter of its time, to leave the call most of its
         // deadline.
         let total_wait_max = if can_hold { LONG_WAIT.min(wait_max / 4) } else { wait_max };
-        let request = PacingRequest { to, wait_max: total_wait_max.saturating_sub(waited), can_hold };
+        let request =
+            PacingRequest { to, wait_max: total_wait_max.saturating_sub(waited), can_hold };
         let decision = match state.held_back_in {
             // A concurrent request of this call has already been held back.
             Some(line) => PacingDecision::HoldBack(line),
@@ -186,7 +187,13 @@ impl CallPacing {
         };
         match decision {
             PacingDecision::SendAfter { ticket, .. } => {
-                state.requests.push(Request { to, ticket, is_write, reply: None, is_reported: false });
+                state.requests.push(Request {
+                    to,
+                    ticket,
+                    is_write,
+                    reply: None,
+                    is_reported: false,
+                });
             }
             PacingDecision::AskAgain => {}
             PacingDecision::HoldBack(line) => {
@@ -219,7 +226,9 @@ impl CallPacing {
         let old_reply = request.reply.replace(Reply::Throttled);
         // If the pacer already has the old reply and took it for no refusal, correct that now.
         if request.is_reported && old_reply.is_some_and(|reply| !reply.is_refusal()) {
-            self.pacer.with_paces(&self.caller.plugin, &mut |paces, now| paces.slow_down(request.ticket, now));
+            self.pacer.with_paces(&self.caller.plugin, &mut |paces, now| {
+                paces.slow_down(request.ticket, now)
+            });
         }
     }
 
@@ -240,7 +249,9 @@ impl CallPacing {
         if let Some(line) = state.held_back_in {
             return Paced::HeldBack(line);
         }
-        let Some(last) = state.last_replied.map(|index| &state.requests[index]) else { return Paced::No };
+        let Some(last) = state.last_replied.map(|index| &state.requests[index]) else {
+            return Paced::No;
+        };
         let was_refused = last.reply.is_some_and(Reply::is_refusal);
         if !was_refused {
             return Paced::No;
@@ -248,7 +259,9 @@ impl CallPacing {
         // A refusal counts as throttling only if the destination accepts other requests.
         // Otherwise it may be down, or refuse everything.
         let mut accepts_others = false;
-        let mut ask = |paces: &mut Paces, now| accepts_others = paces.accepts_others(last.ticket, last.to, now);
+        let mut ask = |paces: &mut Paces, now| {
+            accepts_others = paces.accepts_others(last.ticket, last.to, now)
+        };
         self.pacer.with_paces(&self.caller.plugin, &mut ask);
         let is_throttled = |request: &Request| request.reply == Some(Reply::Throttled);
         let mut writes = state.requests.iter().filter(|request| request.is_write);
@@ -268,7 +281,9 @@ impl CallPacing {
         for request in state.requests.iter_mut().filter(|request| !request.is_reported) {
             if let Some(reply) = request.reply {
                 request.is_reported = true;
-                self.pacer.with_paces(&self.caller.plugin, &mut |paces, now| paces.end(request.ticket, reply, now));
+                self.pacer.with_paces(&self.caller.plugin, &mut |paces, now| {
+                    paces.end(request.ticket, reply, now)
+                });
             }
         }
     }

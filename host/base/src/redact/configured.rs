@@ -16,7 +16,8 @@ const BASE64_BYTES_MAX: usize = 256;
 /// global.
 pub(super) static CONFIGURED: LazyLock<ArcSwap<Values>> = LazyLock::new(ArcSwap::default);
 
-/// Redacts these secrets from now on. Earlier ones stay redacted, since a rotated secret often remains valid for a while.
+/// Redacts these secrets from now on. Earlier ones stay redacted, since a rotated secret often
+/// remains valid for a while.
 pub fn configure<'a>(secrets: impl IntoIterator<Item = &'a str>) {
     let added = searchable_secrets(secrets);
     CONFIGURED.rcu(|known| Arc::new(known.union(&added)));
@@ -27,10 +28,15 @@ pub fn configure<'a>(secrets: impl IntoIterator<Item = &'a str>) {
 pub(super) fn searchable_secrets<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Values {
     // Leave out a lowercase word of fewer than `WINDOW` bytes, such as the password "postgres". It
     // would be masked in ordinary text, which would also give it away.
-    let is_word = |value: &str| value.len() < WINDOW && value.bytes().all(|byte| byte.is_ascii_lowercase());
+    let is_word =
+        |value: &str| value.len() < WINDOW && value.bytes().all(|byte| byte.is_ascii_lowercase());
     // For the same reason, leave out a secret URL's path if it is like "/api/orders".
-    let is_plain_path = |value: &str| value.starts_with('/') && value.split(['/', '-', '_']).all(is_word);
-    let values = secrets.into_iter().flat_map(secret_parts).filter(|value| !is_word(value) && !is_plain_path(value));
+    let is_plain_path =
+        |value: &str| value.starts_with('/') && value.split(['/', '-', '_']).all(is_word);
+    let values = secrets
+        .into_iter()
+        .flat_map(secret_parts)
+        .filter(|value| !is_word(value) && !is_plain_path(value));
     Values::of(values.flat_map(|value| base64_forms(value).chain([value.to_owned()])))
 }
 
@@ -38,7 +44,8 @@ pub(super) fn searchable_secrets<'a>(secrets: impl IntoIterator<Item = &'a str>)
 /// its path. Its host stays readable, because the grant names it anyway and errors need it.
 pub(super) fn secret_parts(secret: &str) -> Vec<&str> {
     let secret = secret.trim();
-    let is_url = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_url =
+        |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let Some((_, rest)) = secret.split_once("://").filter(is_url) else { return vec![secret] };
     let path_and_query = rest.find(['/', '?']).map_or("", |at| &rest[at..]);
     let mut parts = url_credentials(secret);
@@ -53,6 +60,7 @@ pub(super) fn secret_parts(secret: &str) -> Vec<&str> {
 fn base64_forms(value: &str) -> impl Iterator<Item = String> {
     let bytes = if value.len() <= BASE64_BYTES_MAX { value.as_bytes() } else { &[] };
     // Keep only whole groups, since the encoding of a partial one depends on the bytes around it.
-    let aligned = (0..3).filter_map(|skip| bytes.get(skip..)).map(|rest| &rest[..rest.len() / 3 * 3]);
+    let aligned =
+        (0..3).filter_map(|skip| bytes.get(skip..)).map(|rest| &rest[..rest.len() / 3 * 3]);
     aligned.flat_map(|bytes| [STANDARD_NO_PAD.encode(bytes), URL_SAFE_NO_PAD.encode(bytes)])
 }

@@ -18,8 +18,11 @@ pub(super) struct Layer<'a> {
 
 /// Returns the text itself, then each further level of decoding that changes it.
 pub(super) fn layers(text: &str) -> impl Iterator<Item = Layer<'_>> {
-    std::iter::successors(Some(Layer { text: text.into(), offsets: Vec::new() }), Layer::decoded_once)
-        .take(DEPTH_MAX + 1)
+    std::iter::successors(
+        Some(Layer { text: text.into(), offsets: Vec::new() }),
+        Layer::decoded_once,
+    )
+    .take(DEPTH_MAX + 1)
 }
 
 /// Returns a text with its escapes decoded, also nested ones.
@@ -40,12 +43,15 @@ impl<'a> Layer<'a> {
 
     /// Decodes one more level. Returns `None` if the text has no escapes left.
     fn decoded_once(&self) -> Option<Layer<'a>> {
-        self.text.match_indices(['%', '\\', '&']).find(|(at, _)| parse_escape(&self.text[*at..]).is_some())?;
+        self.text
+            .match_indices(['%', '\\', '&'])
+            .find(|(at, _)| parse_escape(&self.text[*at..]).is_some())?;
         let mut text = String::with_capacity(self.text.len());
         let mut offsets = Vec::with_capacity(self.text.len() + 1);
         let mut at = 0;
         while let Some(plain) = self.text[at..].chars().next() {
-            let (char, length) = parse_escape(&self.text[at..]).unwrap_or((plain, plain.len_utf8()));
+            let (char, length) =
+                parse_escape(&self.text[at..]).unwrap_or((plain, plain.len_utf8()));
             text.push(char);
             offsets.resize(text.len(), self.original_offset(at));
             at += length;
@@ -67,9 +73,11 @@ fn parse_escape(text: &str) -> Option<(char, usize)> {
         [b'\\', byte @ (b'\\' | b'/' | b'"' | b'\''), ..] => Some((char::from(*byte), 2)),
         [b'&', b'#', b'x' | b'X', ..] => parse_code_point(text, 3, b';', 16),
         [b'&', b'#', ..] => parse_code_point(text, 2, b';', 10),
-        [b'&', ..] => [("&amp;", '&'), ("&lt;", '<'), ("&gt;", '>'), ("&quot;", '"'), ("&apos;", '\'')]
-            .into_iter()
-            .find_map(|(entity, char)| text.starts_with(entity).then_some((char, entity.len()))),
+        [b'&', ..] => {
+            [("&amp;", '&'), ("&lt;", '<'), ("&gt;", '>'), ("&quot;", '"'), ("&apos;", '\'')]
+                .into_iter()
+                .find_map(|(entity, char)| text.starts_with(entity).then_some((char, entity.len())))
+        }
         _ => None,
     }
 }
@@ -78,7 +86,8 @@ fn parse_escape(text: &str) -> Option<(char, usize)> {
 fn parse_percent(text: &str) -> Option<(char, usize)> {
     let mut bytes = [0; 4];
     for count in 1..=bytes.len() {
-        bytes[count - 1] = u8::from_str_radix(text.get(3 * count - 3..3 * count)?.strip_prefix('%')?, 16).ok()?;
+        bytes[count - 1] =
+            u8::from_str_radix(text.get(3 * count - 3..3 * count)?.strip_prefix('%')?, 16).ok()?;
         if let Ok(decoded) = str::from_utf8(&bytes[..count]) {
             return Some((decoded.chars().next()?, 3 * count));
         }

@@ -24,9 +24,11 @@ pub fn text_with_urls(text: &str) -> Cow<'_, str> {
     redact_values(text, &Values::of(patterns::urls(text).flat_map(url_credentials)))
 }
 
-/// Like [`text_with_urls`], and also redacts JSON fields such as `access_token`. For data that a plugin stored verbatim.
+/// Like [`text_with_urls`], and also redacts JSON fields such as `access_token`. For data that a
+/// plugin stored verbatim.
 pub fn stored_by_plugin(text: &str) -> Cow<'_, str> {
-    let values = patterns::credential_fields(text).chain(patterns::urls(text).flat_map(url_credentials));
+    let values =
+        patterns::credential_fields(text).chain(patterns::urls(text).flat_map(url_credentials));
     redact_values(text, &Values::of(values))
 }
 
@@ -40,7 +42,11 @@ pub fn sent_payload(text: &str) -> Cow<'_, str> {
             field_values.push(value.to_owned());
         }
     });
-    let search = Search { credentials: &[&Values::of(field_values)], suspects: &[], parameters: &BTreeSet::new() };
+    let search = Search {
+        credentials: &[&Values::of(field_values)],
+        suspects: &[],
+        parameters: &BTreeSet::new(),
+    };
     let always_readable = |_: &str| true;
     apply_masks(text, &search.find(text, &always_readable))
 }
@@ -133,7 +139,12 @@ mod tests {
         |text| serde_json::Value::from(text).to_string().replace('/', "\\/"),
         |text| text.encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect(),
         |text| format!("{text:?}"),
-        |text| text.replace('&', "&amp;").replace('"', "&quot;").replace('+', "&#43;").replace('/', "&#x2F;"),
+        |text| {
+            text.replace('&', "&amp;")
+                .replace('"', "&quot;")
+                .replace('+', "&#43;")
+                .replace('/', "&#x2F;")
+        },
         |text| text.replace(' ', "+"),
     ];
 
@@ -205,7 +216,10 @@ mod tests {
         let shown = redacted(secret, "https://hooks.example.com has no /T0/B0/abc");
 
         assert_eq!(shown, "https://hooks.example.com has no [secret]");
-        assert_eq!(redacted("https://crm.example.com/orders", "crm/orders.created"), "crm/orders.created");
+        assert_eq!(
+            redacted("https://crm.example.com/orders", "crm/orders.created"),
+            "crm/orders.created"
+        );
     }
 
     #[test]
@@ -227,6 +241,9 @@ mod tests {
         let error = "\"https://a.example/hooks/Abcdefghij0123456789\" has more than a host";
 
         assert_eq!(text(error), error);
-        assert_eq!(text_with_urls(error), "\"https://a.example/hooks/[secret]\" has more than a host");
+        assert_eq!(
+            text_with_urls(error),
+            "\"https://a.example/hooks/[secret]\" has more than a host"
+        );
     }
 }

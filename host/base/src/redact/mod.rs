@@ -1,7 +1,7 @@
 //! Redaction: the one place that decides what is secret, and removes it from text.
 //!
-//! Text passes through here before it is logged or stored, so the history, the API and the admin UI show only what was
-//! already redacted. The first of these rules that applies decides:
+//! Text passes through here before it is logged or stored, so the history, the API and the admin UI
+//! show only what was already redacted. The first of these rules that applies decides:
 //!
 //! 1. A configured secret, a token in a plugin's settings, and a credential that the host fetched
 //!    are masked everywhere.
@@ -33,4 +33,6 @@ pub use patterns::MASK;
 pub use redactor::{Redactor, settings_credentials};
 pub use values::Values;
 #[doc(hidden)]
-pub use {escapes::unescaped, mask::sent_payload, record::RecordRedactor, uses::is_missing_credential};
+pub use {
+    escapes::unescaped, mask::sent_payload, record::RecordRedactor, uses::is_missing_credential,
+};

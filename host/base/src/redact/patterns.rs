@@ -21,7 +21,8 @@ pub(super) fn credential_ranges(text: &str, parameters: &BTreeSet<String>) -> Ve
     // `url_password` returns the user if there is no password. Here that is usually just a name, as
     // in `postgres://shop@db`, so keep only what follows a colon.
     let passwords = urls(text).filter_map(url_password).map(|password| range_in(text, password));
-    let mut found: Vec<_> = passwords.filter(|password| text[..password.start].ends_with(':')).collect();
+    let mut found: Vec<_> =
+        passwords.filter(|password| text[..password.start].ends_with(':')).collect();
     let mut previous_value_end = 0;
     for (at, _) in text.match_indices('=') {
         let is_inside_previous_value = at < previous_value_end;
@@ -30,7 +31,8 @@ pub(super) fn credential_ranges(text: &str, parameters: &BTreeSet<String>) -> Ve
         }
         let name = name_at_end(&text[..at]);
         let is_in_query = text[..at - name.len()].ends_with(['?', '&']);
-        let is_credential = if is_in_query { is_credential_parameter(name) } else { is_credential_name(name) };
+        let is_credential =
+            if is_in_query { is_credential_parameter(name) } else { is_credential_name(name) };
         let is_listed_parameter = is_in_query && parameters.contains(name);
         if !is_credential && !is_listed_parameter {
             continue;
@@ -75,7 +77,9 @@ pub(super) fn urls(text: &str) -> impl Iterator<Item = &str> {
     text.split(ends_word).flat_map(|word| {
         // A word may contain several URLs, as in a list of servers or a redirect parameter. Each
         // starts at its scheme, and ends where the next one starts.
-        let starts = move || word.match_indices("://").map(move |(at, _)| at - name_at_end(&word[..at]).len());
+        let starts = move || {
+            word.match_indices("://").map(move |(at, _)| at - name_at_end(&word[..at]).len())
+        };
         let ends = starts().skip(1).chain([word.len()]);
         starts().zip(ends).map(move |(start, end)| &word[start..end])
     })
@@ -102,26 +106,32 @@ pub(super) fn may_name_credential(name: &str) -> bool {
 /// Whether a value looks like a generated token, rather than a word or an email address. It needs
 /// [`BYTES_MIN`] (6) bytes, and a digit, an inner capital or more than [`WINDOW`] (12) letters.
 pub(super) fn looks_generated(value: &str) -> bool {
-    let has_inner_capital = value.chars().skip(1).any(char::is_uppercase) && value.contains(char::is_lowercase);
-    let is_long_run_of_letters = value.len() > WINDOW && value.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let has_inner_capital =
+        value.chars().skip(1).any(char::is_uppercase) && value.contains(char::is_lowercase);
+    let is_long_run_of_letters =
+        value.len() > WINDOW && value.bytes().all(|byte| byte.is_ascii_alphabetic());
     let has_digit = value.contains(|char: char| char.is_ascii_digit());
     let is_unlike_a_word = has_digit || has_inner_capital || is_long_run_of_letters;
     value.len() >= BYTES_MIN && !value.contains('@') && is_unlike_a_word
 }
 
-/// Returns the values of JSON fields and XML elements that hold credentials, such as an OAuth response's `access_token`. The text
-/// may be truncated.
+/// Returns the values of JSON fields and XML elements that hold credentials, such as an OAuth
+/// response's `access_token`. The text may be truncated.
 pub(super) fn all_credential_fields(text: &str) -> impl Iterator<Item = &str> {
     let is_credential = |(name, value): &(&str, &str)| {
         is_credential_name(name) || (may_name_credential(name) && looks_generated(value))
     };
-    fields(text).filter(is_credential).map(|(_, value)| without_scheme(value)).filter(|value| *value != "undefined")
+    fields(text)
+        .filter(is_credential)
+        .map(|(_, value)| without_scheme(value))
+        .filter(|value| *value != "undefined")
 }
 
 /// Like [`all_credential_fields`], for a text that may be a validation error. There, a value with
 /// spaces is a sentence about the field, such as "is too short", unless it is a PEM key.
 pub(super) fn credential_fields(text: &str) -> impl Iterator<Item = &str> {
-    all_credential_fields(text).filter(|value| !value.contains(' ') || value.starts_with("-----BEGIN"))
+    all_credential_fields(text)
+        .filter(|value| !value.contains(' ') || value.starts_with("-----BEGIN"))
 }
 
 /// Returns the names and values of JSON's string fields and of XML's elements.
@@ -152,7 +162,8 @@ fn xml_fields(xml: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Returns the names and values of a form, URL-encoded or multipart. The name of `user[password]` is `password`.
+/// Returns the names and values of a form, URL-encoded or multipart. The name of `user[password]`
+/// is `password`.
 pub(super) fn form_fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let may_be_url_encoded = !text.trim_start().starts_with(['{', '[', '<', '"', '-']);
     let url_encoded = if may_be_url_encoded { text } else { "" };
@@ -164,13 +175,20 @@ pub(super) fn form_fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
     });
     let fields = url_encoded_fields.chain(multipart_fields);
     // `%5D` is an encoded `]`.
-    fields.map(|(name, value)| (name_at_end(name.trim_end_matches(']').trim_end_matches("%5D")), value))
+    fields.map(|(name, value)| {
+        (name_at_end(name.trim_end_matches(']').trim_end_matches("%5D")), value)
+    })
 }
 
 /// Removes the scheme from the value of an `Authorization` header.
 pub(super) fn without_scheme(value: &str) -> &str {
-    let is_scheme = |word: &str| ["bearer", "basic", "token", "apikey"].iter().any(|s| word.eq_ignore_ascii_case(s));
-    value.split_once(' ').filter(|(scheme, _)| is_scheme(scheme)).map_or(value, |(_, credential)| credential)
+    let is_scheme = |word: &str| {
+        ["bearer", "basic", "token", "apikey"].iter().any(|s| word.eq_ignore_ascii_case(s))
+    };
+    value
+        .split_once(' ')
+        .filter(|(scheme, _)| is_scheme(scheme))
+        .map_or(value, |(_, credential)| credential)
 }
 
 fn ends_word(char: char) -> bool {
@@ -189,7 +207,8 @@ fn range_in(text: &str, part: &str) -> Range<usize> {
     start..start + part.len()
 }
 
-/// Returns the signatures of the JSON Web Tokens in a text. The host signs them for plugins, and whoever has one can use it.
+/// Returns the signatures of the JSON Web Tokens in a text. The host signs them for plugins, and
+/// whoever has one can use it.
 pub(super) fn jwt_signatures(text: &str) -> impl Iterator<Item = &str> {
     let is_separator = |char: char| !char.is_ascii_alphanumeric() && !"-_.".contains(char);
     // A token is `HEADER.PAYLOAD.SIGNATURE`, and starts with `eyJ`, which is `{"` in base64. Most
@@ -218,14 +237,17 @@ mod tests {
         ] {
             let found = credential_ranges(text, &["tenant".into(), "v".into()].into());
 
-            assert_eq!(found.into_iter().map(|range| &text[range]).collect::<Vec<_>>(), expected, "{text}");
+            assert_eq!(
+                found.into_iter().map(|range| &text[range]).collect::<Vec<_>>(),
+                expected,
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn credential_fields_are_found_in_truncated_json() {
-        let json =
-            r#"{"token_type":"bearer","password":"is too short","key":"a.png","access_token": "abc","id_token":"de"#;
+        let json = r#"{"token_type":"bearer","password":"is too short","key":"a.png","access_token": "abc","id_token":"de"#;
 
         assert_eq!(credential_fields(json).collect::<Vec<_>>(), ["abc", "de"]);
     }

@@ -35,13 +35,19 @@ pub struct RecordRedactor<'a> {
 
 impl<'a> RecordRedactor<'a> {
     pub fn new(redactor: &'a Redactor, message: Option<&'a Message>) -> Self {
-        RecordRedactor { redactor, message, message_values: OnceCell::new(), masked_values: RefCell::default() }
+        RecordRedactor {
+            redactor,
+            message,
+            message_values: OnceCell::new(),
+            masked_values: RefCell::default(),
+        }
     }
 
     /// Masks the credentials that the call has used, and the suspects that are not in the message.
     pub fn text(&self, text: &str) -> String {
         let no_extra_suspects = Values::default();
-        let ranges = self.redactor.find(text, &no_extra_suspects, &|value| self.is_in_message(value));
+        let ranges =
+            self.redactor.find(text, &no_extra_suspects, &|value| self.is_in_message(value));
         apply_masks(text, &ranges).into_owned()
     }
 
@@ -52,11 +58,15 @@ impl<'a> RecordRedactor<'a> {
     /// same value have the same number, so that a replay can use the same substitute for them.
     pub fn body(&self, text: &str) -> (String, Vec<u8>) {
         let in_urls = patterns::urls(text).flat_map(url_credentials);
-        let suspects =
-            Values::of(patterns::credential_fields(text).chain(patterns::jwt_signatures(text)).chain(in_urls));
+        let suspects = Values::of(
+            patterns::credential_fields(text).chain(patterns::jwt_signatures(text)).chain(in_urls),
+        );
         let ranges = self.redactor.find(text, &suspects, &|value| self.is_in_message(value));
-        let numbers =
-            ranges.iter().take(NUMBERED_MASKS_MAX).map_while(|range| self.mask_number(&text[range.clone()])).collect();
+        let numbers = ranges
+            .iter()
+            .take(NUMBERED_MASKS_MAX)
+            .map_while(|range| self.mask_number(&text[range.clone()]))
+            .collect();
         (apply_masks(text, &ranges).into_owned(), numbers)
     }
 
@@ -72,8 +82,9 @@ impl<'a> RecordRedactor<'a> {
         };
         // Whether the whole value is `{{secret:NAME}}`, apart from a scheme such as `Bearer`.
         let after_prefix = patterns::without_scheme(value).strip_prefix("{{secret:");
-        let is_placeholder =
-            after_prefix.and_then(|rest| rest.split_once("}}")).is_some_and(|(_, rest)| rest.is_empty());
+        let is_placeholder = after_prefix
+            .and_then(|rest| rest.split_once("}}"))
+            .is_some_and(|(_, rest)| rest.is_empty());
         // A missing credential, such as `Bearer undefined`, stays readable too.
         if is_sensitive && !is_placeholder && !uses::is_missing_credential(value) {
             return MASK.into();
@@ -107,14 +118,17 @@ impl<'a> RecordRedactor<'a> {
         let values = self.message_values.get_or_init(|| values_of(message));
         let value = normalize(value);
         let only_adds_a_label = || {
-            let (in_message, not_in_message): (Vec<_>, Vec<_>) =
-                value.split(['-', '_', '.', '/', ' ']).partition(|word| contains_value(values, word));
+            let (in_message, not_in_message): (Vec<_>, Vec<_>) = value
+                .split(['-', '_', '.', '/', ' '])
+                .partition(|word| contains_value(values, word));
             // One word must be a value of the message with at least `BYTES_MIN` (6) bytes.
             let has_value_of_message = in_message.iter().any(|word| word.len() >= BYTES_MIN);
             // The rest is the label. It consists of words and of short parts such as `v2`, and has
             // fewer than `WINDOW` (12) bytes, which is too short for a token.
             has_value_of_message
-                && not_in_message.iter().all(|word| word.chars().all(char::is_alphabetic) || word.len() <= 2)
+                && not_in_message
+                    .iter()
+                    .all(|word| word.chars().all(char::is_alphabetic) || word.len() <= 2)
                 && not_in_message.concat().len() < WINDOW
         };
         contains_value(values, &value) || only_adds_a_label()
@@ -125,7 +139,8 @@ fn values_of(message: &Message) -> String {
     let id = message.shown_id().to_string();
     let payload = String::from_utf8_lossy(message.payload.as_bytes());
     let headers = message.headers.iter().map(|(_, value)| value.as_str());
-    let values = [&*id, &*message.topic, &*payload].into_iter().chain(message.key.as_deref()).chain(headers);
+    let values =
+        [&*id, &*message.topic, &*payload].into_iter().chain(message.key.as_deref()).chain(headers);
     Vec::from_iter(values.map(normalize)).join("\n")
 }
 
@@ -139,7 +154,8 @@ fn normalize(text: &str) -> String {
 /// or any PIN would be found in some longer number.
 fn contains_value(text: &str, value: &str) -> bool {
     let is_whole_word = |at: usize| {
-        !text[..at].ends_with(char::is_alphanumeric) && !text[at + value.len()..].starts_with(char::is_alphanumeric)
+        !text[..at].ends_with(char::is_alphanumeric)
+            && !text[at + value.len()..].starts_with(char::is_alphanumeric)
     };
     let mut matches = memmem::find_iter(text.as_bytes(), value).take(MATCHES_MAX);
     let is_long = value.len() >= WINDOW;
@@ -168,7 +184,9 @@ mod tests {
     fn an_id_of_the_message_is_readable_beside_a_fetched_one_that_starts_like_it() {
         let redactor = Redactor::default();
         let message = message(r#"{"payment":"pi_3MtwBwLkdIwHu7ix28a3tqPa"}"#);
-        redactor.watch_url("https://a.example/ch_3MtwBwLkdIwHu7ix0snN0B15/receipt-pi_3MtwBwLkdIwHu7ix28a3tqPa.pdf");
+        redactor.watch_url(
+            "https://a.example/ch_3MtwBwLkdIwHu7ix0snN0B15/receipt-pi_3MtwBwLkdIwHu7ix28a3tqPa.pdf",
+        );
         let text = "ch_3MtwBwLkdIwHu7ix0snN0B15 pays pi_3MtwBwLkdIwHu7ix28a3tqPa";
 
         assert_eq!(
@@ -195,8 +213,14 @@ mod tests {
         let message = message(r#"{"user":"tenant42"}"#);
         let record = RecordRedactor::new(&redactor, Some(&message));
 
-        assert_eq!(record.request_line("GET", "https://a?auth=tenant42:horse"), "GET https://a?auth=***");
-        assert_eq!(record.body(r#"{"api_key":"tenant42-7H2K-9QW3"}"#).0, r#"{"api_key":"[secret]"}"#);
+        assert_eq!(
+            record.request_line("GET", "https://a?auth=tenant42:horse"),
+            "GET https://a?auth=***"
+        );
+        assert_eq!(
+            record.body(r#"{"api_key":"tenant42-7H2K-9QW3"}"#).0,
+            r#"{"api_key":"[secret]"}"#
+        );
     }
 
     #[test]

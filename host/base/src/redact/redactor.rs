@@ -30,7 +30,8 @@ const PARAMETERS_MAX: usize = 64;
 /// Only this much of a response is searched for tokens. Bytes.
 const RESPONSE_BYTES_MAX: usize = 8 << 10;
 
-/// Redacts the configured secrets, and every credential that an instance has sent or received. Clones share their state.
+/// Redacts the configured secrets, and every credential that an instance has sent or received.
+/// Clones share their state.
 #[derive(Clone, Default)]
 pub struct Redactor(Arc<Mutex<State>>);
 
@@ -74,7 +75,9 @@ impl Redactor {
     /// Watches a secret that a request contains, even if it is an ordinary word.
     pub fn watch_secret(&self, secret: &SecretString) {
         let mut state = self.0.lock();
-        secret_parts(secret.expose_secret()).into_iter().for_each(|part| state.watch(Kind::Secret, part));
+        secret_parts(secret.expose_secret())
+            .into_iter()
+            .for_each(|part| state.watch(Kind::Secret, part));
     }
 
     /// Watches the credentials in a URL, which may be malformed.
@@ -102,13 +105,17 @@ impl Redactor {
     /// Watches the credentials in the fields of a body that is sent.
     #[doc(hidden)]
     pub fn watch_body(&self, body: &[u8]) {
-        uses::find_in_body(&String::from_utf8_lossy(body), |kind, value| self.0.lock().watch(kind, value));
+        uses::find_in_body(&String::from_utf8_lossy(body), |kind, value| {
+            self.0.lock().watch(kind, value)
+        });
     }
 
     /// Watches the tokens that a response hands out.
     pub fn watch_response(&self, body: &[u8]) {
         let text = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
-        self.watch_suspects(patterns::credential_fields(&text).chain(patterns::jwt_signatures(&text)));
+        self.watch_suspects(
+            patterns::credential_fields(&text).chain(patterns::jwt_signatures(&text)),
+        );
     }
 
     /// Like [`Self::watch_response`], but also watches values with spaces. In an error response,
@@ -116,7 +123,9 @@ impl Redactor {
     #[doc(hidden)]
     pub fn watch_successful_response(&self, body: &[u8]) {
         let text = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
-        self.watch_suspects(patterns::all_credential_fields(&text).chain(patterns::jwt_signatures(&text)));
+        self.watch_suspects(
+            patterns::all_credential_fields(&text).chain(patterns::jwt_signatures(&text)),
+        );
     }
 
     fn watch_suspects<'a>(&self, values: impl Iterator<Item = &'a str>) {
@@ -149,12 +158,14 @@ impl Redactor {
     }
 }
 
-/// Returns the credentials that are written into a plugin's settings: in URLs, and under names such as
-/// `header.authorization`. Such a setting usually names a secret instead, and names must stay readable.
+/// Returns the credentials that are written into a plugin's settings: in URLs, and under names such
+/// as `header.authorization`. Such a setting usually names a secret instead, and names must stay
+/// readable.
 pub fn settings_credentials(settings: &BTreeMap<String, String>) -> Values {
     // Names look like `STRIPE_KEY_2` or `stripe`. A token mixes cases, or has digits and no `_`.
     let looks_like_secret_name = |value: &str| {
-        let has_both_cases = value.contains(char::is_lowercase) && value.contains(char::is_uppercase);
+        let has_both_cases =
+            value.contains(char::is_lowercase) && value.contains(char::is_uppercase);
         !has_both_cases && (value.contains('_') || !value.contains(char::is_numeric))
     };
     let mut credentials = Vec::new();
@@ -171,11 +182,12 @@ pub fn settings_credentials(settings: &BTreeMap<String, String>) -> Values {
 }
 
 impl State {
-    /// Remembers a value, unless it is too short to search for. Except for a secret, it also skips a
-    /// word such as `undefined`, and a value that starts with the message's ID.
+    /// Remembers a value, unless it is too short to search for. Except for a secret, it also skips
+    /// a word such as `undefined`, and a value that starts with the message's ID.
     fn watch(&mut self, kind: Kind, value: &str) {
         let is_harmless = || {
-            uses::is_missing_credential(value) || self.message_id.is_some_and(|id| value.starts_with(&id.to_string()))
+            uses::is_missing_credential(value)
+                || self.message_id.is_some_and(|id| value.starts_with(&id.to_string()))
         };
         if value.len() >= BYTES_MIN && (kind == Kind::Secret || !is_harmless()) {
             self.watched[kind as usize].add(value);
@@ -216,9 +228,11 @@ mod tests {
     #[test]
     fn whatever_the_history_masks_in_a_url_is_masked_in_its_echo() {
         let redactor = Redactor::default();
-        redactor.watch_url("https://a.example/hooks/Abcdefghij0123456789?tenant=acme-inc&key=hunter2");
+        redactor
+            .watch_url("https://a.example/hooks/Abcdefghij0123456789?tenant=acme-inc&key=hunter2");
 
-        let shown = redactor.redact("no route for /hooks/Abcdefghij0123456789?tenant=acme-inc; hunter2 is wrong");
+        let shown = redactor
+            .redact("no route for /hooks/Abcdefghij0123456789?tenant=acme-inc; hunter2 is wrong");
 
         assert_eq!(shown, "no route for /hooks/[secret]?tenant=[secret]; [secret] is wrong");
     }
@@ -239,12 +253,19 @@ mod tests {
 
     #[test]
     fn a_credential_in_the_settings_is_masked_and_the_name_of_a_secret_is_not() {
-        let settings = [("header.authorization", "Bearer {abc123"), ("secret", "KEY_2024"), ("table", "events2024")];
+        let settings = [
+            ("header.authorization", "Bearer {abc123"),
+            ("secret", "KEY_2024"),
+            ("table", "events2024"),
+        ];
         let redactor = Redactor::default();
         let settings = settings.map(|(name, value)| (name.into(), value.into())).into();
         redactor.begin(&Arc::new(settings_credentials(&settings)), None);
 
-        assert_eq!(redactor.redact("Bearer {abc123, KEY_2024, events2024"), "Bearer [secret], KEY_2024, events2024");
+        assert_eq!(
+            redactor.redact("Bearer {abc123, KEY_2024, events2024"),
+            "Bearer [secret], KEY_2024, events2024"
+        );
     }
 
     #[test]
@@ -263,7 +284,14 @@ mod tests {
         (0..1000).for_each(|n| redactor.watch_url(&format!("https://a.example/?token={n:x>100}")));
 
         assert!(
-            redactor.0.lock().watched.iter().flat_map(|watched| &watched.values).map(String::len).sum::<usize>()
+            redactor
+                .0
+                .lock()
+                .watched
+                .iter()
+                .flat_map(|watched| &watched.values)
+                .map(String::len)
+                .sum::<usize>()
                 <= WATCHED_BYTES_MAX
         );
         assert_eq!(redactor.redact("token xxxxxxxxx999"), "token [secret]");

@@ -10,7 +10,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use outboxd_core::{
-    ends_with_word, is_credential_name, is_credential_parameter, query_parameters, url_credentials, url_password,
+    ends_with_word, is_credential_name, is_credential_parameter, query_parameters, url_credentials,
+    url_password,
 };
 
 use super::patterns::{self, without_scheme};
@@ -38,8 +39,12 @@ pub(super) enum Kind {
 /// ordinary header.
 pub(super) fn kind_of_header(name: &str) -> Option<Kind> {
     let has_word = |words: [&str; 2]| name.split(['-', '_']).any(|word| words.contains(&word));
-    let is_key = name.ends_with("-key") && !name.contains("idempotency") && !name.starts_with("outboxd-");
-    if is_credential_name(name) || has_word(["auth", "session"]) || patterns::may_name_credential(name) {
+    let is_key =
+        name.ends_with("-key") && !name.contains("idempotency") && !name.starts_with("outboxd-");
+    if is_credential_name(name)
+        || has_word(["auth", "session"])
+        || patterns::may_name_credential(name)
+    {
         Some(Kind::Credential)
     } else if is_key || (is_credential_parameter(name) && !is_signature(name)) {
         Some(Kind::Suspect)
@@ -76,8 +81,11 @@ pub(super) fn find_in_header(name: &str, value: &[u8], mut on_found: impl FnMut(
     }
     on_found(kind, credential);
     // The value may have several parts, such as cookies or the parameters of another scheme.
-    let parts = credential.split([';', ',', '=', '"', ' ']).filter(|part| part.len() < credential.len());
-    parts.filter(|part| patterns::looks_generated(part)).for_each(|part| on_found(Kind::Suspect, part));
+    let parts =
+        credential.split([';', ',', '=', '"', ' ']).filter(|part| part.len() < credential.len());
+    parts
+        .filter(|part| patterns::looks_generated(part))
+        .for_each(|part| on_found(Kind::Suspect, part));
     match decode_basic_auth(&value).as_deref().and_then(|login| login.split_once(':')) {
         // Many APIs take their key as the user, with an empty or dummy password.
         Some((user, password)) if password.len() < BYTES_MIN => on_found(kind, user),
@@ -92,7 +100,8 @@ pub(super) fn find_in_header(name: &str, value: &[u8], mut on_found: impl FnMut(
 }
 
 fn decode_basic_auth(header: &str) -> Option<String> {
-    let (_, encoded) = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+    let (_, encoded) =
+        header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
     String::from_utf8(STANDARD_NO_PAD.decode(encoded.trim().trim_end_matches('=')).ok()?).ok()
 }
 
@@ -104,11 +113,12 @@ pub(super) fn find_in_url(url: &str, mut on_found: impl FnMut(Kind, &str)) {
     // `url_credentials` returns the values that may be credentials. One is certain if it is the
     // URL's password, or if its parameter has a name such as `token`.
     for value in url_credentials(url) {
-        let is_certain =
-            url_password(url) == Some(value) || values_named(is_credential_name).any(|named| named == value);
+        let is_certain = url_password(url) == Some(value)
+            || values_named(is_credential_name).any(|named| named == value);
         on_found(if is_certain { Kind::Credential } else { Kind::Suspect }, value);
     }
-    let suspects = values_named(patterns::may_name_credential).filter(|value| patterns::looks_generated(value));
+    let suspects = values_named(patterns::may_name_credential)
+        .filter(|value| patterns::looks_generated(value));
     suspects.for_each(|value| on_found(Kind::Suspect, value));
 }
 
@@ -117,7 +127,8 @@ pub(super) fn find_in_body(text: &str, mut on_found: impl FnMut(Kind, &str)) {
     let kind_of_field = |name: &str, value: &str| {
         // A `key` that is short, or has a slash or a dot, usually names an object or a file.
         let is_key = name == "key" && value.len() >= 16 && !value.contains(['/', '.']);
-        let is_suspect = (is_key || patterns::may_name_credential(name)) && patterns::looks_generated(value);
+        let is_suspect =
+            (is_key || patterns::may_name_credential(name)) && patterns::looks_generated(value);
         if is_credential_name(name) {
             Some(Kind::Field)
         } else if is_suspect {
@@ -127,6 +138,7 @@ pub(super) fn find_in_body(text: &str, mut on_found: impl FnMut(Kind, &str)) {
         }
     };
     let fields = patterns::fields(text).chain(patterns::form_fields(text));
-    let credentials = fields.filter_map(|(name, value)| Some((kind_of_field(name, value)?, without_scheme(value))));
+    let credentials = fields
+        .filter_map(|(name, value)| Some((kind_of_field(name, value)?, without_scheme(value))));
     credentials.take(FIELDS_MAX).for_each(|(kind, value)| on_found(kind, value));
 }

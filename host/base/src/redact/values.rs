@@ -32,7 +32,8 @@ enum Position {
 pub struct Values {
     /// The hash of each piece and its [`Position`], sorted for binary search.
     pieces: Vec<u64>,
-    /// A Bloom filter over the first bytes of the pieces. It rejects most positions of a text with one lookup.
+    /// A Bloom filter over the first bytes of the pieces. It rejects most positions of a text with
+    /// one lookup.
     filter: Vec<u64>,
 }
 
@@ -42,7 +43,8 @@ impl Values {
         let mut set = Values::default();
         for value in values {
             let value = value.as_ref();
-            escapes::layers(&value[..value.floor_char_boundary(BYTES_MAX)]).for_each(|layer| set.add(&layer.text));
+            escapes::layers(&value[..value.floor_char_boundary(BYTES_MAX)])
+                .for_each(|layer| set.add(&layer.text));
         }
         set.into_sorted()
     }
@@ -66,9 +68,10 @@ impl Values {
         if value.len() < BYTES_MIN {
             return;
         }
-        // Indentation and rows of dashes or zeros are not secret, and occur elsewhere. So skip a piece
-        // that repeats one byte, unless it is the whole value.
-        let is_uniform = |piece: &&[u8]| piece.len() < value.len() && piece.iter().all(|byte| *byte == piece[0]);
+        // Indentation and rows of dashes or zeros are not secret, and occur elsewhere. So skip a
+        // piece that repeats one byte, unless it is the whole value.
+        let is_uniform =
+            |piece: &&[u8]| piece.len() < value.len() && piece.iter().all(|byte| *byte == piece[0]);
         let piece_length = WINDOW.min(value.len());
         for piece in value.windows(piece_length).filter(|piece| !is_uniform(piece)) {
             self.insert(Position::Anywhere, piece);
@@ -99,7 +102,9 @@ impl Values {
                 continue;
             }
             let is_match = |end: &usize| {
-                let has_piece = |position| self.pieces.binary_search(&hash(position, &bytes[start..*end])).is_ok();
+                let has_piece = |position| {
+                    self.pieces.binary_search(&hash(position, &bytes[start..*end])).is_ok()
+                };
                 has_piece(Position::Anywhere)
                     || (is_truncation(&bytes[*end..]) && has_piece(Position::BeforeTruncation))
                     || (start == 0 && has_piece(Position::AtTextStart))
@@ -119,8 +124,11 @@ impl Values {
 fn is_truncation(rest: &[u8]) -> bool {
     let is_escape_byte = |byte: &&u8| byte.is_ascii_alphanumeric() || b"%\\&#{".contains(byte);
     let starts_with_escape = matches!(rest, [b'%' | b'\\' | b'&', ..]);
-    let escape_length =
-        if starts_with_escape { rest.iter().take(WINDOW).take_while(is_escape_byte).count() } else { 0 };
+    let escape_length = if starts_with_escape {
+        rest.iter().take(WINDOW).take_while(is_escape_byte).count()
+    } else {
+        0
+    };
     let rest = &rest[escape_length..];
     rest.is_empty() || ["…", "...", "\u{fffd}"].iter().any(|mark| rest.starts_with(mark.as_bytes()))
 }

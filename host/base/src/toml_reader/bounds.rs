@@ -23,8 +23,9 @@ pub(super) fn check(text: &str) -> Result<(), (usize, String)> {
     let mut depth = 0;
     let mut dots = 0;
     let mut open_brackets = Vec::new();
-    let tokens =
-        Source::new(text).lex().filter(|token| !matches!(token.kind(), TokenKind::Whitespace | TokenKind::Eof));
+    let tokens = Source::new(text)
+        .lex()
+        .filter(|token| !matches!(token.kind(), TokenKind::Whitespace | TokenKind::Eof));
     for (index, token) in tokens.enumerate() {
         match token.kind() {
             TokenKind::Dot => {
@@ -36,15 +37,21 @@ pub(super) fn check(text: &str) -> Result<(), (usize, String)> {
                 open_brackets.push(depth);
             }
             TokenKind::RightCurlyBracket | TokenKind::RightSquareBracket => _ = open_brackets.pop(),
-            TokenKind::Comma | TokenKind::Newline => depth = open_brackets.last().copied().unwrap_or(0),
+            TokenKind::Comma | TokenKind::Newline => {
+                depth = open_brackets.last().copied().unwrap_or(0)
+            }
             _ => {}
         }
         let why = if index == TOKENS_MAX {
-            format!("the file has more than {TOKENS_MAX} keys, values, punctuation marks and line breaks; shorten it")
+            format!(
+                "the file has more than {TOKENS_MAX} keys, values, punctuation marks and line breaks; shorten it"
+            )
         } else if dots > DOTS_MAX {
             format!("the file has more than {DOTS_MAX} dots in keys and numbers; shorten it")
         } else if depth > DEPTH_MAX {
-            format!("tables and lists are nested more than {DEPTH_MAX} levels deep; look for a missing bracket")
+            format!(
+                "tables and lists are nested more than {DEPTH_MAX} levels deep; look for a missing bracket"
+            )
         } else {
             continue;
         };
@@ -93,8 +100,10 @@ mod tests {
 
     #[test]
     fn dots_and_brackets_add_up_to_the_depth_but_neighbours_do_not() {
-        let nested = format!("a = {}1{}", format!("{{ {}a = ", "a.".repeat(20)).repeat(20), "}".repeat(20));
-        let neighbours = format!("a = [{}]\n{}", "{ b.c = 1.5 },".repeat(200), "[[d.e]]\nf.g = 1\n".repeat(200));
+        let nested =
+            format!("a = {}1{}", format!("{{ {}a = ", "a.".repeat(20)).repeat(20), "}".repeat(20));
+        let neighbours =
+            format!("a = [{}]\n{}", "{ b.c = 1.5 },".repeat(200), "[[d.e]]\nf.g = 1\n".repeat(200));
 
         assert!(check(&nested).unwrap_err().1.contains("nested"));
         assert_eq!(check(&neighbours), Ok(()));

@@ -1,7 +1,7 @@
 //! Reads a TOML file key by key and reports all errors at once, each with its file, line and key.
 //!
-//! A getter marks its key as known, even if the key is absent. [`Reader::finish`] then reports every other key, and
-//! suggests the most similar known one.
+//! A getter marks its key as known, even if the key is absent. [`Reader::finish`] then reports
+//! every other key, and suggests the most similar known one.
 
 mod bounds;
 mod tree;
@@ -20,7 +20,8 @@ pub use units::{parse_duration, parse_rate, parse_size};
 /// The most errors that are reported for one file. A last line then says that there are more.
 const ERRORS_MAX: usize = 100;
 
-/// An error in a settings file, shown as `outboxd.toml:12: unknown key "concurency"; did you mean "concurrency"?`.
+/// An error in a settings file, shown as `outboxd.toml:12: unknown key "concurency"; did you mean
+/// "concurrency"?`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     pub file: String,
@@ -74,7 +75,10 @@ impl Reader {
                 message: error.message().lines().collect::<Vec<_>>().join("; "),
             };
             // Take one more than the limit, so that `truncate_errors` sees that there are more.
-            return Err(truncate_errors(file, errors.into_iter().take(ERRORS_MAX + 1).map(to_error).collect()));
+            return Err(truncate_errors(
+                file,
+                errors.into_iter().take(ERRORS_MAX + 1).map(to_error).collect(),
+            ));
         }
         let node = Rc::new(Node::of(table.get_ref(), 1, &lines));
         let source = Rc::new(Source { file: file.into(), errors: RefCell::default() });
@@ -100,7 +104,8 @@ impl Reader {
         }
     }
 
-    /// Opens the table `key`. Returns `None` if it is absent, or records an error if it is not a table.
+    /// Opens the table `key`. Returns `None` if it is absent, or records an error if it is not a
+    /// table.
     pub fn table(&self, key: &str) -> Option<Reader> {
         let node = self.read(key, "a table", |value| match value {
             Value::Table(node) => Some(node.clone()),
@@ -109,12 +114,14 @@ impl Reader {
         Some(self.open(key, node))
     }
 
-    /// Opens the table `key`, or an empty one if it is absent, so that hints about unknown keys can name its keys.
+    /// Opens the table `key`, or an empty one if it is absent, so that hints about unknown keys can
+    /// name its keys.
     pub fn section(&self, key: &str) -> Reader {
         self.table(key).unwrap_or_else(|| self.open(key, Rc::default()))
     }
 
-    /// Returns the reader of a nested table, and remembers the table so that `finish` checks its keys.
+    /// Returns the reader of a nested table, and remembers the table so that `finish` checks its
+    /// keys.
     fn open(&self, key: &str, node: Rc<Node>) -> Reader {
         self.node.opened.borrow_mut().insert(key.into(), node.clone());
         Reader { source: self.source.clone(), node, path: self.path_of(key).into() }
@@ -173,7 +180,11 @@ impl Reader {
             }
             let place = if path.is_empty() { String::new() } else { format!(" in [{path}]") };
             let hint = self.hint_for_unknown(key, &known_keys);
-            self.record_error(entry.line, join(path, key), format!("unknown key {key:?}{place}; {hint}"));
+            self.record_error(
+                entry.line,
+                join(path, key),
+                format!("unknown key {key:?}{place}; {hint}"),
+            );
         }
         for (name, child) in node.opened.borrow().iter() {
             self.report_unknown(child, &join(path, name));
@@ -186,9 +197,13 @@ impl Reader {
             return format!("did you mean {similar:?}?");
         }
         match self.node.find_table_for(key, &self.path) {
-            Some(table) if table.is_empty() => format!("{key:?} belongs at the top, before the first [section]"),
+            Some(table) if table.is_empty() => {
+                format!("{key:?} belongs at the top, before the first [section]")
+            }
             Some(table) => format!("{key:?} belongs in [{table}]"),
-            None => format!("known here: {}", known_keys.iter().cloned().collect::<Vec<_>>().join(", ")),
+            None => {
+                format!("known here: {}", known_keys.iter().cloned().collect::<Vec<_>>().join(", "))
+            }
         }
     }
 
@@ -202,7 +217,12 @@ impl Reader {
         }
         // An error quotes its value, which may be a URL with credentials.
         let message = crate::redact::text_with_urls(&message).into_owned();
-        self.source.errors.borrow_mut().push(ConfigError { file: self.source.file.clone(), line, key, message });
+        self.source.errors.borrow_mut().push(ConfigError {
+            file: self.source.file.clone(),
+            line,
+            key,
+            message,
+        });
     }
 
     fn path_of(&self, key: &str) -> String {
@@ -214,7 +234,8 @@ impl Reader {
 fn truncate_errors(file: &str, mut errors: Vec<ConfigError>) -> Vec<ConfigError> {
     if errors.len() > ERRORS_MAX {
         errors.truncate(ERRORS_MAX);
-        let message = format!("there are more than {ERRORS_MAX} errors; fix these to see the others");
+        let message =
+            format!("there are more than {ERRORS_MAX} errors; fix these to see the others");
         errors.push(ConfigError { file: file.into(), line: 0, key: String::new(), message });
     }
     errors
@@ -233,11 +254,14 @@ pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Opt
     // Allow one typo for every three characters, and at least two.
     let distance_max = (length / 3).max(2);
     candidates
-        // Skip hopeless candidates, since the comparison's memory grows with the product of the lengths.
+        // Skip hopeless candidates, since the comparison's memory grows with the product of the
+        // lengths.
         .filter(|candidate| length <= candidate.len() + distance_max)
         .map(|candidate| (strsim::damerau_levenshtein(&word.to_lowercase(), candidate), candidate))
         // A short candidate is not similar if every one of its characters had to change.
-        .filter(|(distance, candidate)| *distance <= distance_max && *distance < candidate.chars().count())
+        .filter(|(distance, candidate)| {
+            *distance <= distance_max && *distance < candidate.chars().count()
+        })
         .min()
         .map(|(_, candidate)| candidate)
 }
@@ -254,7 +278,9 @@ mod tests {
 
     #[test]
     fn an_unknown_key_is_named_with_its_line_and_the_nearest_known_key() {
-        let reader = Reader::parse("outboxd.toml", "# top\ntable = \"outbox\"\n[relay]\nconcurency = 4\n").unwrap();
+        let reader =
+            Reader::parse("outboxd.toml", "# top\ntable = \"outbox\"\n[relay]\nconcurency = 4\n")
+                .unwrap();
         reader.string("table");
         reader.table("relay").unwrap().integer("concurrency", 1..=10);
 
@@ -269,7 +295,10 @@ mod tests {
         let reader = Reader::parse("f", "poll_interval = \"1s\"\n").unwrap();
         reader.section("relay").duration("poll_interval");
 
-        assert_eq!(errors(&reader), [r#"f:1: unknown key "poll_interval"; "poll_interval" belongs in [relay]"#]);
+        assert_eq!(
+            errors(&reader),
+            [r#"f:1: unknown key "poll_interval"; "poll_interval" belongs in [relay]"#]
+        );
     }
 
     #[test]
@@ -284,7 +313,10 @@ mod tests {
 
         assert_eq!(errors.len(), 4);
         assert_eq!(errors[0], "f:1: a: expected a string, found 1");
-        assert_eq!(errors[1], r#"f:2: b: expected a time such as "500ms", "5s", "10m" or "7d", found "soon""#);
+        assert_eq!(
+            errors[1],
+            r#"f:2: b: expected a time such as "500ms", "5s", "10m" or "7d", found "soon""#
+        );
         assert_eq!(errors[2], "f:3: c: expected an integer from 0 to 9, found -1");
     }
 
@@ -297,8 +329,9 @@ mod tests {
 
     #[test]
     fn a_file_with_too_many_tables_gets_one_error_before_it_is_parsed() {
-        let text: String =
-            (0..100_000).map(|number| format!("[outboxes.o{number}]\ndatabase = 'sqlite:a'\n")).collect();
+        let text: String = (0..100_000)
+            .map(|number| format!("[outboxes.o{number}]\ndatabase = 'sqlite:a'\n"))
+            .collect();
 
         let errors = Reader::parse("f", &text).err().unwrap();
 
@@ -318,13 +351,21 @@ mod tests {
 
         assert_eq!(errors.len(), ERRORS_MAX + 1);
         assert!(errors.iter().all(|error| error.len() < 400));
-        assert_eq!(errors[ERRORS_MAX], "f: there are more than 100 errors; fix these to see the others");
-        assert_eq!(Reader::parse("f", &"a = = 1\n".repeat(1000)).err().unwrap().len(), ERRORS_MAX + 1);
+        assert_eq!(
+            errors[ERRORS_MAX],
+            "f: there are more than 100 errors; fix these to see the others"
+        );
+        assert_eq!(
+            Reader::parse("f", &"a = = 1\n".repeat(1000)).err().unwrap().len(),
+            ERRORS_MAX + 1
+        );
     }
 
     #[test]
     fn the_users_own_names_are_not_unknown_keys() {
-        let reader = Reader::parse("f", "[settings]\nurl = \"u\"\n[secrets]\nK = [\"https://a\"]\n").unwrap();
+        let reader =
+            Reader::parse("f", "[settings]\nurl = \"u\"\n[secrets]\nK = [\"https://a\"]\n")
+                .unwrap();
 
         assert_eq!(reader.map("settings").unwrap()["url"], "u");
         assert_eq!(reader.lists("secrets").unwrap()["K"], ["https://a"]);
@@ -336,7 +377,10 @@ mod tests {
         let reader = Reader::parse("f", "watch = \"atuo\"\n").unwrap();
 
         assert_eq!(reader.word("watch", &["auto", "off"]), None);
-        assert_eq!(errors(&reader), [r#"f:1: watch: "atuo" is not one of "auto", "off"; did you mean "auto"?"#]);
+        assert_eq!(
+            errors(&reader),
+            [r#"f:1: watch: "atuo" is not one of "auto", "off"; did you mean "auto"?"#]
+        );
     }
 
     #[test]
@@ -353,7 +397,16 @@ mod tests {
         assert_eq!(parse_size("1 KiB"), Some(1024));
         assert_eq!(parse_size("10MB"), Some(10_000_000));
         assert_eq!(parse_size("0B"), Some(0));
-        for wrong in ["", "64", "MiB", "-1MiB", "1.5MiB", "99999999999999999999B", "18446744073709551615GiB", "1 TiB"] {
+        for wrong in [
+            "",
+            "64",
+            "MiB",
+            "-1MiB",
+            "1.5MiB",
+            "99999999999999999999B",
+            "18446744073709551615GiB",
+            "1 TiB",
+        ] {
             assert_eq!(parse_size(wrong), None, "{wrong}");
         }
     }

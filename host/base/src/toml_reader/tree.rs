@@ -62,11 +62,13 @@ impl Value {
             DeValue::String(text) => Value::Text(text.to_string()),
             DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
                 .map_or(Value::Other("a number that is too large"), Value::Integer),
-            DeValue::Float(number) => number.as_str().parse().map_or(Value::Other("no number"), Value::Float),
-            DeValue::Boolean(flag) => Value::Bool(*flag),
-            DeValue::Array(items) => {
-                Value::List(items.iter().map(|item| Value::of(item.get_ref(), line, lines)).collect())
+            DeValue::Float(number) => {
+                number.as_str().parse().map_or(Value::Other("no number"), Value::Float)
             }
+            DeValue::Boolean(flag) => Value::Bool(*flag),
+            DeValue::Array(items) => Value::List(
+                items.iter().map(|item| Value::of(item.get_ref(), line, lines)).collect(),
+            ),
             DeValue::Table(table) => Value::Table(Rc::new(Node::of(table, line, lines))),
             DeValue::Datetime(_) => Value::Other("a date or time"),
         }
@@ -94,7 +96,10 @@ impl Node {
     pub(super) fn of(table: &DeTable<'_>, line: usize, lines: &Lines) -> Node {
         let to_entry = |(key, value): (&Spanned<DeString<'_>>, &Spanned<DeValue<'_>>)| {
             let line = lines.at(key.span());
-            (key.get_ref().to_string(), Entry { line, value: Value::of(value.get_ref(), line, lines) })
+            (
+                key.get_ref().to_string(),
+                Entry { line, value: Value::of(value.get_ref(), line, lines) },
+            )
         };
         Node { entries: table.iter().map(to_entry).collect(), line, ..Node::default() }
     }
@@ -105,7 +110,10 @@ impl Node {
         if self.known.borrow().contains(key) {
             return Some(path.into());
         }
-        self.opened.borrow().iter().find_map(|(name, child)| child.find_table_for(key, &join(path, name)))
+        self.opened
+            .borrow()
+            .iter()
+            .find_map(|(name, child)| child.find_table_for(key, &join(path, name)))
     }
 }
 
@@ -114,7 +122,9 @@ pub(super) struct Lines(Vec<usize>);
 
 impl Lines {
     pub(super) fn of(text: &str) -> Lines {
-        Lines(text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at).collect())
+        Lines(
+            text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at).collect(),
+        )
     }
 
     /// Number of the line in which a span starts, counted from 1.

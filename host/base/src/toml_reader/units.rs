@@ -20,8 +20,8 @@ pub fn parse_rate(text: &str) -> Option<f64> {
     (rate.is_finite() && rate > 0.0).then_some(rate)
 }
 
-/// Parses a size into bytes. The unit is `B`, `KiB`, `MiB`, `GiB` (powers of 1024) or `KB`, `MB`, `GB` (powers of
-/// 1000).
+/// Parses a size into bytes. The unit is `B`, `KiB`, `MiB`, `GiB` (powers of 1024) or `KB`, `MB`,
+/// `GB` (powers of 1000).
 pub fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim();
     let digits = text.len() - text.trim_start_matches(|char: char| char.is_ascii_digit()).len();

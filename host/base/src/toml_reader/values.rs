@@ -24,8 +24,12 @@ impl Reader {
         let text = self.string(key)?;
         let word = words.iter().find(|word| **word == text).copied();
         if word.is_none() {
-            let hint = nearest(&text, words.iter().copied()).map(|word| format!("; did you mean {word:?}?"));
-            self.error(key, format!("{text:?} is not one of {}{}", quoted(words), hint.unwrap_or_default()));
+            let hint = nearest(&text, words.iter().copied())
+                .map(|word| format!("; did you mean {word:?}?"));
+            self.error(
+                key,
+                format!("{text:?} is not one of {}{}", quoted(words), hint.unwrap_or_default()),
+            );
         }
         word
     }
@@ -41,7 +45,9 @@ impl Reader {
     pub fn integer(&self, key: &str, range: RangeInclusive<u64>) -> Option<u64> {
         let expected = format!("an integer from {} to {}", range.start(), range.end());
         self.read(key, &expected, |value| match value {
-            Value::Integer(number) => u64::try_from(*number).ok().filter(|number| range.contains(number)),
+            Value::Integer(number) => {
+                u64::try_from(*number).ok().filter(|number| range.contains(number))
+            }
             _ => None,
         })
     }
@@ -66,10 +72,14 @@ impl Reader {
 
     /// Reads a time such as `"5s"`, `"10m"`, `"1h 30m"`, `"7d"`, `"0s"`.
     pub fn duration(&self, key: &str) -> Option<Duration> {
-        let duration = self.read(key, r#"a time such as "500ms", "5s", "10m" or "7d""#, |value| match value {
-            Value::Text(text) => parse_duration(text),
-            _ => None,
-        })?;
+        let duration = self.read(
+            key,
+            r#"a time such as "500ms", "5s", "10m" or "7d""#,
+            |value| match value {
+                Value::Text(text) => parse_duration(text),
+                _ => None,
+            },
+        )?;
         self.check_duration(key, duration)
     }
 
@@ -84,11 +94,12 @@ impl Reader {
 
     /// Reads a duration, or `"never"`, which returns `Some(None)`.
     pub fn duration_or_never(&self, key: &str) -> Option<Option<Duration>> {
-        let duration = self.read(key, r#"a time such as "5s" or "7d", or "never""#, |value| match value {
-            Value::Text(text) if text == "never" => Some(None),
-            Value::Text(text) => parse_duration(text).map(Some),
-            _ => None,
-        })?;
+        let duration =
+            self.read(key, r#"a time such as "5s" or "7d", or "never""#, |value| match value {
+                Value::Text(text) if text == "never" => Some(None),
+                Value::Text(text) => parse_duration(text).map(Some),
+                _ => None,
+            })?;
         match duration {
             Some(duration) => self.check_duration(key, duration).map(Some),
             None => Some(None),
@@ -126,10 +137,12 @@ impl Reader {
         self.read(key, "a string", Value::scalar)
     }
 
-    /// Reads a table of strings with user-defined keys. Numbers and booleans are converted to strings.
+    /// Reads a table of strings with user-defined keys. Numbers and booleans are converted to
+    /// strings.
     pub fn map(&self, key: &str) -> Option<BTreeMap<String, String>> {
         if let Some(Entry { value: Value::Table(node), .. }) = self.node.entries.get(key)
-            && let Some((name, entry)) = node.entries.iter().find(|(_, entry)| entry.value.scalar().is_none())
+            && let Some((name, entry)) =
+                node.entries.iter().find(|(_, entry)| entry.value.scalar().is_none())
         {
             let hint = format!("if it does not belong to [{key}], move it above the first table");
             self.skip(key);
@@ -137,9 +150,11 @@ impl Reader {
             return None;
         }
         self.read(key, "a table of strings", |value| match value {
-            Value::Table(node) => {
-                node.entries.iter().map(|(name, entry)| Some((name.clone(), entry.value.scalar()?))).collect()
-            }
+            Value::Table(node) => node
+                .entries
+                .iter()
+                .map(|(name, entry)| Some((name.clone(), entry.value.scalar()?)))
+                .collect(),
             _ => None,
         })
     }
@@ -151,7 +166,8 @@ impl Reader {
         let Value::Table(table) = &self.node.entries.get(key)?.value else { return None };
         table.entries.iter().find_map(|(name, entry)| {
             let Value::Table(inner) = &entry.value else { return None };
-            let source = ["env", "file"].into_iter().find(|source| inner.entries.contains_key(*source))?;
+            let source =
+                ["env", "file"].into_iter().find(|source| inner.entries.contains_key(*source))?;
             Some((name.clone(), source))
         })
     }
@@ -161,7 +177,9 @@ impl Reader {
         self.read(key, "a table of lists of strings", |value| match value {
             Value::Table(node) => {
                 let to_list = |(name, entry): (&String, &Entry)| match &entry.value {
-                    Value::List(items) => Some((name.clone(), items.iter().map(Value::text).collect::<Option<_>>()?)),
+                    Value::List(items) => {
+                        Some((name.clone(), items.iter().map(Value::text).collect::<Option<_>>()?))
+                    }
                     _ => None,
                 };
                 node.entries.iter().map(to_list).collect()
@@ -172,7 +190,12 @@ impl Reader {
 
     /// Marks the key as known and converts its value. If that fails, it records an error, in which
     /// `expected` describes a valid value.
-    pub(super) fn read<T>(&self, key: &str, expected: &str, convert: impl Fn(&Value) -> Option<T>) -> Option<T> {
+    pub(super) fn read<T>(
+        &self,
+        key: &str,
+        expected: &str,
+        convert: impl Fn(&Value) -> Option<T>,
+    ) -> Option<T> {
         self.node.known.borrow_mut().insert(key.into());
         let entry = self.node.entries.get(key)?;
         let converted = convert(&entry.value);

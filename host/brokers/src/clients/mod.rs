@@ -21,10 +21,15 @@ use super::route::Route;
 
 /// Opens a connection and logs in. The error is `Denied` or `Unavailable`.
 pub async fn connect(route: &Route) -> Result<Arc<dyn Connection>, SendError> {
-    // The box hides the clients' futures, which nest too deeply for the compiler's check that they are `Send`.
-    open(route).boxed().await.map_err(|error| match (&error, advice::about_tls(&error.to_string(), &route.options)) {
-        (SendError::Unavailable(why), Some(advice)) => SendError::Unavailable(format!("{why}; {advice}")),
-        _ => error,
+    // The box hides the clients' futures, which nest too deeply for the compiler's check that they
+    // are `Send`.
+    open(route).boxed().await.map_err(|error| {
+        match (&error, advice::about_tls(&error.to_string(), &route.options)) {
+            (SendError::Unavailable(why), Some(advice)) => {
+                SendError::Unavailable(format!("{why}; {advice}"))
+            }
+            _ => error,
+        }
     })
 }
 

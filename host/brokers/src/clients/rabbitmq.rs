@@ -21,7 +21,9 @@ use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
 use lapin::tcp::RustlsConnector;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::uri::AMQPUri;
-use lapin::{AsyncTcpStream, BasicProperties, Channel, Confirmation, ConnectionProperties, ErrorKind, Event};
+use lapin::{
+    AsyncTcpStream, BasicProperties, Channel, Confirmation, ConnectionProperties, ErrorKind, Event,
+};
 use outboxd_core::safe_text;
 use parking_lot::Mutex;
 use secrecy::ExposeSecret as _;
@@ -61,7 +63,8 @@ pub(super) struct RabbitMq {
 pub(super) async fn connect(route: &Route) -> Result<RabbitMq, SendError> {
     let connection = route.first(|server, address| open(route, server, address)).await?;
     let channel_numbers = connection.configuration().channel_max();
-    // Use at most half of the channel numbers at a time, so that closed channels can use up the rest.
+    // Use at most half of the channel numbers at a time, so that closed channels can use up the
+    // rest.
     let in_flight_max = (channel_numbers / 2).clamp(1, CHANNELS_MAX);
     let spare_numbers = channel_numbers.saturating_sub(in_flight_max);
     let (alarm_sender, alarm) = watch::channel(None);
@@ -89,12 +92,17 @@ async fn watch_alarms(events: impl Stream<Item = Event>, alarm: watch::Sender<Op
     }
 }
 
-async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapin::Connection, SendError> {
+async fn open(
+    route: &Route,
+    server: Server,
+    address: SocketAddr,
+) -> Result<lapin::Connection, SendError> {
     let login = route.options.current_login();
     let mut uri = AMQPUri { vhost: route.options.vhost.clone(), ..AMQPUri::default() };
     // Two intervals exceed a send's timeout, so missed heartbeats don't close the connection of a
     // send that could still succeed.
-    uri.query.heartbeat = Some(HEARTBEAT_S_MIN.max((route.options.timeout * 5 / 8).as_secs() as u16));
+    uri.query.heartbeat =
+        Some(HEARTBEAT_S_MIN.max((route.options.timeout * 5 / 8).as_secs() as u16));
     uri.query.connection_timeout = Some(route.response_limit().as_millis() as u64);
     if let (Some(user), Some(password)) = (&login.user, &login.password) {
         uri.authority.userinfo.username = user.clone();
@@ -103,24 +111,31 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapi
     let runtime = lapin::runtime::default_runtime().map_err(unavailable)?;
     let mut stream = AsyncTcpStream::connect(&runtime, address).await.map_err(unavailable)?;
     if let Some(tls) = route.tls()? {
-        stream = stream.into_rustls(&RustlsConnector::from(tls.config), &server.host).await.map_err(unavailable)?;
+        stream = stream
+            .into_rustls(&RustlsConnector::from(tls.config), &server.host)
+            .await
+            .map_err(unavailable)?;
     }
     // lapin gets only this one stream, so it can't reconnect. Its own recovery lets sends hang, and
     // would bypass SSRF protection.
     let stream = Mutex::new(Some(stream));
-    let take_stream =
-        async move |_, _| stream.lock().take().ok_or_else(|| std::io::Error::other("the connection ended").into());
+    let take_stream = async move |_, _| {
+        stream.lock().take().ok_or_else(|| std::io::Error::other("the connection ended").into())
+    };
     let properties = ConnectionProperties::default().with_connection_name("outboxd".into());
     lapin::Connection::connector(uri, runtime, take_stream, properties).await.map_err(|error| {
         match close_reason(&error) {
             Some((AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED), why)) => {
                 SendError::Denied(format!("{LOGIN_REFUSED}: {why}"))
             }
-            // The password was accepted. The virtual host is missing, forbidden or at its limit of connections.
+            // The password was accepted. The virtual host is missing, forbidden or at its limit of
+            // connections.
             Some((AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED), why)) => {
                 SendError::Denied(format!("the connection is not allowed: {why}"))
             }
-            _ if matches!(error.kind(), ErrorKind::ParsingError(_)) => unavailable("the response is not AMQP"),
+            _ if matches!(error.kind(), ErrorKind::ParsingError(_)) => {
+                unavailable("the response is not AMQP")
+            }
             _ => unavailable(error),
         }
     })
@@ -129,7 +144,8 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapi
 impl RabbitMq {
     /// Takes an idle channel, or opens a new one.
     async fn channel(&self) -> lapin::Result<Channel> {
-        if let Some(channel) = self.idle.lock().pop().filter(|channel| channel.status().connected()) {
+        if let Some(channel) = self.idle.lock().pop().filter(|channel| channel.status().connected())
+        {
             return Ok(channel);
         }
         self.opened.fetch_add(1, Ordering::Relaxed);
@@ -138,20 +154,28 @@ impl RabbitMq {
         Ok(channel)
     }
 
-    async fn publish(&self, channel: &Channel, message: &Outgoing) -> Result<Confirmation, SendError> {
+    async fn publish(
+        &self,
+        channel: &Channel,
+        message: &Outgoing,
+    ) -> Result<Confirmation, SendError> {
         let destination = &message.destination;
         let (exchange, routing_key) = destination.split_once('/').unwrap_or(("", destination));
         let exchange = short_string(exchange)?;
         let routing_key = short_string(routing_key)?;
         let properties = properties(message)?;
         let options = BasicPublishOptions { mandatory: self.mandatory, immediate: false };
-        let published = channel.basic_publish(exchange, routing_key, options, message.body(), properties).await;
+        let published =
+            channel.basic_publish(exchange, routing_key, options, message.body(), properties).await;
         let pending_confirm = published.map_err(classify_error)?;
         pending_confirm.await.map_err(classify_error)
     }
 
     /// Publishes messages with one destination on one channel, and returns their confirmations.
-    async fn publish_all(&self, messages: &[&Outgoing]) -> Result<Vec<Result<Confirmation, SendError>>, SendError> {
+    async fn publish_all(
+        &self,
+        messages: &[&Outgoing],
+    ) -> Result<Vec<Result<Confirmation, SendError>>, SendError> {
         if let Some(obstacle) = self.obstacle() {
             return Err(obstacle);
         }
@@ -178,7 +202,8 @@ impl RabbitMq {
         };
         // A message that is too large closes the channel, and all unconfirmed messages get its
         // error. To find the real cause, each failed message is then sent again on its own.
-        let has_refusal = group.len() > 1 && results.iter().any(|result| matches!(result, Err(SendError::Refused(_))));
+        let has_refusal = group.len() > 1
+            && results.iter().any(|result| matches!(result, Err(SendError::Refused(_))));
         for (pending, result) in group.iter_mut().zip(results) {
             let must_resend = has_refusal && result.is_err();
             pending.result = if must_resend { None } else { Some(result) };
@@ -236,9 +261,10 @@ impl Connection for RabbitMq {
         )))
     }
 
-    /// Tests for an alarm, which the server reports only after a publish. So this publishes one byte
-    /// to the default exchange with an empty routing key, which no queue can have as its name. A
-    /// user who may not write there is blocked all the same, since the server checks the alarm first.
+    /// Tests for an alarm, which the server reports only after a publish. So this publishes one
+    /// byte to the default exchange with an empty routing key, which no queue can have as its name.
+    /// A user who may not write there is blocked all the same, since the server checks the alarm
+    /// first.
     async fn probe(&self) -> Result<(), SendError> {
         let channel = self.channel().await.map_err(unavailable)?;
         let mut alarm = self.alarm.clone();
@@ -246,7 +272,9 @@ impl Connection for RabbitMq {
         let properties = BasicProperties::default();
         let exchange = short_string("")?;
         let routing_key = short_string("")?;
-        let published = async { channel.basic_publish(exchange, routing_key, options, b"0", properties).await?.await };
+        let published = async {
+            channel.basic_publish(exchange, routing_key, options, b"0", properties).await?.await
+        };
         tokio::select! {
             _ = published => {}
             _ = alarm.wait_for(Option::is_some) => {}
@@ -273,7 +301,9 @@ fn classify_confirmations(
     let mut returned = HashSet::new();
     for confirmation in confirmations.iter().flatten() {
         if let Confirmation::Ack(Some(message)) | Confirmation::Nack(Some(message)) = confirmation {
-            returned.insert(message.delivery.properties.message_id().as_ref().map(|id| id.as_str().to_owned()));
+            returned.insert(
+                message.delivery.properties.message_id().as_ref().map(|id| id.as_str().to_owned()),
+            );
         }
     }
     let has_return_without_id = returned.contains(&None);
@@ -285,17 +315,21 @@ fn classify_confirmations(
         .filter_map(|confirmation| confirmation.as_ref().err())
         .find(|error| matches!(error, SendError::Denied(_)))
         .cloned();
-    let classify = |(message, confirmation): (&&Outgoing, Result<Confirmation, SendError>)| match confirmation {
-        Ok(Confirmation::Ack(_)) if returned.is_empty() => Ok(()),
-        Ok(Confirmation::Ack(_)) if returned.contains(&Some(message.id.clone())) => Err(unroutable(message)),
-        Ok(Confirmation::Ack(_)) if has_return_without_id || may_miss_returns => {
-            Err(SendError::Unknown(unroutable(message).to_string()))
-        }
-        Ok(Confirmation::Ack(_)) => Ok(()),
-        Ok(Confirmation::Nack(_) | Confirmation::NotRequested) => Err(rejected(message)),
-        Err(error @ SendError::Unknown(_)) => Err(denial.clone().unwrap_or(error)),
-        Err(error) => Err(error),
-    };
+    let classify =
+        |(message, confirmation): (&&Outgoing, Result<Confirmation, SendError>)| match confirmation
+        {
+            Ok(Confirmation::Ack(_)) if returned.is_empty() => Ok(()),
+            Ok(Confirmation::Ack(_)) if returned.contains(&Some(message.id.clone())) => {
+                Err(unroutable(message))
+            }
+            Ok(Confirmation::Ack(_)) if has_return_without_id || may_miss_returns => {
+                Err(SendError::Unknown(unroutable(message).to_string()))
+            }
+            Ok(Confirmation::Ack(_)) => Ok(()),
+            Ok(Confirmation::Nack(_) | Confirmation::NotRequested) => Err(rejected(message)),
+            Err(error @ SendError::Unknown(_)) => Err(denial.clone().unwrap_or(error)),
+            Err(error) => Err(error),
+        };
     messages.iter().zip(confirmations).map(classify).collect()
 }
 
@@ -306,17 +340,20 @@ fn unroutable(message: &Outgoing) -> SendError {
 /// The error for a negative confirm. It is `Unknown`, because other queues of the exchange may have
 /// taken the message.
 fn rejected(message: &Outgoing) -> SendError {
-    SendError::Unknown(format!("a queue of {:?} is full or has failed", message.destination)).throttled_if(true)
+    SendError::Unknown(format!("a queue of {:?} is full or has failed", message.destination))
+        .throttled_if(true)
 }
 
 fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
-    let mut properties =
-        BasicProperties::default().with_delivery_mode(PERSISTENT).with_message_id(short_string(&message.id)?);
+    let mut properties = BasicProperties::default()
+        .with_delivery_mode(PERSISTENT)
+        .with_message_id(short_string(&message.id)?);
     let mut headers = FieldTable::default();
     let mut seen_properties = vec![];
-    // A table has one value for each name. Go backwards, so that the last header of a name keeps it or
-    // sets its property, and earlier ones become other headers.
-    for (mut name, value) in Vec::from_iter(message.wire_headers(Protocol::Amqp)).into_iter().rev() {
+    // A table has one value for each name. Go backwards, so that the last header of a name keeps it
+    // or sets its property, and earlier ones become other headers.
+    for (mut name, value) in Vec::from_iter(message.wire_headers(Protocol::Amqp)).into_iter().rev()
+    {
         if name.eq_ignore_ascii_case("content-type") && properties.content_type().is_none() {
             properties = properties.with_content_type(short_string(value)?);
             continue;
@@ -337,7 +374,11 @@ fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
     Ok(properties.with_headers(headers))
 }
 
-fn with_property(all: BasicProperties, property: AmqpProperty, value: &str) -> Result<BasicProperties, SendError> {
+fn with_property(
+    all: BasicProperties,
+    property: AmqpProperty,
+    value: &str,
+) -> Result<BasicProperties, SendError> {
     if value.is_empty() {
         return Ok(all);
     }
@@ -350,12 +391,15 @@ fn with_property(all: BasicProperties, property: AmqpProperty, value: &str) -> R
 }
 
 fn short_string(text: &str) -> Result<ShortString, SendError> {
-    ShortString::try_new(text).map_err(|_| SendError::Refused(format!("AMQP allows only 255 bytes for {text:?}")))
+    ShortString::try_new(text)
+        .map_err(|_| SendError::Refused(format!("AMQP allows only 255 bytes for {text:?}")))
 }
 
 fn classify_error(error: lapin::Error) -> SendError {
     match close_reason(&error) {
-        Some((AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED), why)) if why.contains("message size") => {
+        Some((AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED), why))
+            if why.contains("message size") =>
+        {
             SendError::Refused(why.into())
         }
         // A soft error closes only the channel, as a missing exchange or permission does.

@@ -23,7 +23,8 @@ use redis::io::AsyncDNSResolver;
 use redis::io::tcp::TcpSettings;
 use redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, Cmd, ConnectionAddr, ConnectionInfo, ErrorKind,
-    IntoConnectionInfo as _, RedisConnectionInfo, RedisError, RedisFuture, TlsCertificates, Value, cmd,
+    IntoConnectionInfo as _, RedisConnectionInfo, RedisError, RedisFuture, TlsCertificates, Value,
+    cmd,
 };
 use secrecy::{ExposeSecret as _, SecretString};
 
@@ -67,7 +68,10 @@ pub(super) async fn connect(route: &Route) -> Result<Redis, SendError> {
         Some(name) => {
             let primary = connector.ask_sentinels(name).await?;
             // `limited` adds a timeout.
-            route.limited(connector.open(primary.clone())).await.map_err(|error| error.at(primary))?
+            route
+                .limited(connector.open(primary.clone()))
+                .await
+                .map_err(|error| error.at(primary))?
         }
         // Use the first server that is a primary or a node of a cluster.
         None => route.first(|server, _| connector.open(server)).await?,
@@ -138,9 +142,11 @@ impl Connection for Redis {
         // After a failover, the old primary accepts entries until it learns that it was replaced,
         // and then discards them. So ask the sentinels too, but don't fail if they are unavailable.
         if let Some(name) = &self.connector.route.options.redis.sentinel
-            && let Ok(Ok(primary)) =
-                tokio::time::timeout(self.connector.route.response_limit() / 2, self.connector.ask_sentinels(name))
-                    .await
+            && let Ok(Ok(primary)) = tokio::time::timeout(
+                self.connector.route.response_limit() / 2,
+                self.connector.ask_sentinels(name),
+            )
+            .await
             && primary != *server
         {
             return Err(SendError::Unavailable(format!("the sentinels have replaced {server}")));
@@ -158,7 +164,8 @@ impl Connection for Redis {
 fn is_stored(reply: &Value) -> bool {
     let text = redis::from_redis_value_ref::<String>(reply).unwrap_or_default();
     let is_number = |part: &str| part.parse::<u64>().is_ok();
-    text == "duplicate" || text.split_once('-').is_some_and(|(ms, sequence)| is_number(ms) && is_number(sequence))
+    text == "duplicate"
+        || text.split_once('-').is_some_and(|(ms, sequence)| is_number(ms) && is_number(sequence))
 }
 
 impl Redis {
@@ -173,14 +180,23 @@ impl Redis {
 
     /// Builds the command that adds a message to its stream.
     fn add_command_for(&self, message: &Outgoing) -> Result<Cmd, SendError> {
-        let RedisOptions { length: entries_max, remember: dedup_window, .. } = &self.connector.route.options.redis;
+        let RedisOptions { length: entries_max, remember: dedup_window, .. } =
+            &self.connector.route.options.redis;
         let stream = &message.destination;
         let mut add = Cmd::new();
         match dedup_window.as_millis() as u64 {
             // Deduplication is turned off.
             0 => add.arg(("XADD", stream, "MAXLEN", "~", entries_max, "*")),
             // 2 is the number of the script's `KEYS`.
-            lifetime_ms => add.arg(("EVAL", ADD_ONCE, 2, stream, self.dedup_key(message)?, lifetime_ms, entries_max)),
+            lifetime_ms => add.arg((
+                "EVAL",
+                ADD_ONCE,
+                2,
+                stream,
+                self.dedup_key(message)?,
+                lifetime_ms,
+                entries_max,
+            )),
         };
         for (name, value) in message.wire_headers(Protocol::Redis) {
             add.arg(&*name).arg(value);
@@ -192,14 +208,19 @@ impl Redis {
     /// Returns the key that records a message's ID, such as `{orders}:outboxd:ID` for the stream
     /// `orders`. A cluster places a key by its *hash tag*, the part in braces, so this key is on
     /// the same node as the stream.
-    fn dedup_key(&self, Outgoing { destination: stream, id, .. }: &Outgoing) -> Result<String, SendError> {
+    fn dedup_key(
+        &self,
+        Outgoing { destination: stream, id, .. }: &Outgoing,
+    ) -> Result<String, SendError> {
         if matches!(self.nodes, Nodes::Primary(..)) || !stream.contains('}') {
             return Ok(format!("{{{stream}}}:outboxd:{id}"));
         }
         // A name with a closing brace can't be a hash tag. If the stream has its own tag, use that.
         match stream.split_once('{').and_then(|(_, rest)| rest.split_once('}')) {
             Some((tag, _)) if !tag.is_empty() => Ok(format!("{{{tag}}}:{stream}:outboxd:{id}")),
-            _ => Err(SendError::Refused(format!("stream {stream:?} has a brace that closes no hash tag; remove it"))),
+            _ => Err(SendError::Refused(format!(
+                "stream {stream:?} has a brace that closes no hash tag; remove it"
+            ))),
         }
     }
 
@@ -217,7 +238,9 @@ impl Redis {
             // The node that has the stream is unreachable, probably because of SSRF protection.
             (None | Some("MOVED" | "ASK"), Some(ssrf_denial)) => ssrf_denial,
             // A server that is out of memory or busy with a script counts as throttling.
-            (Some(code), _) => SendError::Unavailable(why).throttled_if(matches!(code, "OOM" | "BUSY")),
+            (Some(code), _) => {
+                SendError::Unavailable(why).throttled_if(matches!(code, "OOM" | "BUSY"))
+            }
             (None, None) => SendError::Unknown(why),
         }
     }
@@ -246,7 +269,8 @@ impl Connector {
     async fn open(&self, server: Server) -> Result<Nodes, SendError> {
         let options = &self.route.options;
         let login = self.route.options.current_login();
-        let settings = credentials(login.user.as_ref(), login.password.as_ref()).set_db(options.redis.database.into());
+        let settings = credentials(login.user.as_ref(), login.password.as_ref())
+            .set_db(options.redis.database.into());
         let node = self.connection_info(&server, settings)?;
         let connection = self.connect_to(node.clone()).await?;
         match self.role(&connection).await? {
@@ -255,10 +279,12 @@ impl Connector {
                 self.check_cluster_reachable(&server, &node, connection).await?;
                 self.join_cluster(node).await
             }
-            Role::Replica => Err(SendError::Unavailable("it is a replica; name the primary in url too".into())),
-            Role::Sentinel => {
-                Err(SendError::Denied("it is a sentinel; set sentinel to the name of the primary".into()))
+            Role::Replica => {
+                Err(SendError::Unavailable("it is a replica; name the primary in url too".into()))
             }
+            Role::Sentinel => Err(SendError::Denied(
+                "it is a sentinel; set sentinel to the name of the primary".into(),
+            )),
         }
     }
 
@@ -266,12 +292,19 @@ impl Connector {
     async fn ask_sentinels(&self, name: &str) -> Result<Server, SendError> {
         let ask = |sentinel, _| async move {
             let login = self.route.options.current_login();
-            let settings = credentials(login.sentinel_user.as_ref(), login.sentinel_password.as_ref());
-            let mut connection = self.connect_to(self.connection_info(&sentinel, settings)?).await?;
-            let address = cmd("SENTINEL").arg(("GET-MASTER-ADDR-BY-NAME", name)).query_async(&mut connection).await;
+            let settings =
+                credentials(login.sentinel_user.as_ref(), login.sentinel_password.as_ref());
+            let mut connection =
+                self.connect_to(self.connection_info(&sentinel, settings)?).await?;
+            let address = cmd("SENTINEL")
+                .arg(("GET-MASTER-ADDR-BY-NAME", name))
+                .query_async(&mut connection)
+                .await;
             match address.map_err(|error| self.classify_error(error))? {
                 Some((host, port)) => Ok(Server { host, port }),
-                None => Err(SendError::Denied(format!("the sentinel has no primary named {name:?}"))),
+                None => {
+                    Err(SendError::Denied(format!("the sentinel has no primary named {name:?}")))
+                }
             }
         };
         self.route.first(ask).await.map_err(|error| match error {
@@ -282,14 +315,20 @@ impl Connector {
         })
     }
 
-    fn connection_info(&self, server: &Server, settings: RedisConnectionInfo) -> Result<ConnectionInfo, SendError> {
+    fn connection_info(
+        &self,
+        server: &Server,
+        settings: RedisConnectionInfo,
+    ) -> Result<ConnectionInfo, SendError> {
         let Server { host, port } = server.clone();
         let address = match self.route.options.tls {
             Some(_) => ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None },
             None => ConnectionAddr::Tcp(host, port),
         };
         let node = address.into_connection_info().map_err(|error| self.classify_error(error))?;
-        Ok(node.set_redis_settings(settings).set_tcp_settings(TcpSettings::default().set_nodelay(true)))
+        Ok(node
+            .set_redis_settings(settings)
+            .set_tcp_settings(TcpSettings::default().set_nodelay(true)))
     }
 
     async fn connect_to(&self, node: ConnectionInfo) -> Result<MultiplexedConnection, SendError> {
@@ -297,17 +336,24 @@ impl Connector {
             Some(certificates) => Client::build_with_tls(node, certificates),
             None => Client::open(node),
         };
-        let config = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+        let config =
+            AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
         let client = client.map_err(|error| self.classify_error(error))?;
         let config = config.set_dns_resolver(self.clone());
-        client.get_multiplexed_async_connection_with_config(&config).await.map_err(|error| self.classify_error(error))
+        client
+            .get_multiplexed_async_connection_with_config(&config)
+            .await
+            .map_err(|error| self.classify_error(error))
     }
 
     /// Asks a server for its role with `HELLO`, which every user may send.
     async fn role(&self, connection: &MultiplexedConnection) -> Result<Role, SendError> {
-        let hello = cmd("HELLO").query_async::<HashMap<String, Value>>(&mut connection.clone()).await;
+        let hello =
+            cmd("HELLO").query_async::<HashMap<String, Value>>(&mut connection.clone()).await;
         let hello = hello.map_err(|error| self.classify_error(error))?;
-        let text_of = |field| hello.get(field).and_then(|value| redis::from_redis_value_ref::<String>(value).ok());
+        let text_of = |field| {
+            hello.get(field).and_then(|value| redis::from_redis_value_ref::<String>(value).ok())
+        };
         Ok(match (text_of("mode").as_deref(), text_of("role").as_deref()) {
             (Some("cluster"), _) => Role::ClusterNode,
             (Some("sentinel"), _) => Role::Sentinel,
@@ -325,7 +371,8 @@ impl Connector {
         node: &ConnectionInfo,
         mut connection: MultiplexedConnection,
     ) -> Result<(), SendError> {
-        let reply = cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
+        let reply =
+            cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
         let slot_ranges = reply.map_err(|error| self.classify_error(error))?;
         let mut primaries: Vec<Server> =
             slot_ranges.iter().filter_map(|range| primary_of_range(range, asked)).collect();
@@ -336,8 +383,12 @@ impl Connector {
         }
         let attempts = primaries.iter().map(|primary| {
             Box::pin(async move {
-                let connected = self.connect_to(self.connection_info(primary, node.redis_settings().clone())?).await;
-                connected.map_err(|error| error.at(format_args!("the cluster announces its node as {primary}")))
+                let connected = self
+                    .connect_to(self.connection_info(primary, node.redis_settings().clone())?)
+                    .await;
+                connected.map_err(|error| {
+                    error.at(format_args!("the cluster announces its node as {primary}"))
+                })
             })
         });
         select_ok(attempts).await.map(drop)
@@ -354,9 +405,14 @@ impl Connector {
         if let Some(certificates) = self.certificates()? {
             builder = builder.certs(certificates);
         }
-        let joined = builder.build().map_err(|error| self.classify_error(error))?.get_async_connection().await;
+        let joined = builder
+            .build()
+            .map_err(|error| self.classify_error(error))?
+            .get_async_connection()
+            .await;
         let connection = joined.map_err(|error| self.classify_error(error))?;
-        // The client joins even if it can't reach some nodes, so check whether one of them was denied.
+        // The client joins even if it can't reach some nodes, so check whether one of them was
+        // denied.
         match self.ssrf_denial.lock().clone() {
             Some(ssrf_denial) => Err(ssrf_denial),
             None => Ok(Nodes::Cluster(connection)),
@@ -364,8 +420,10 @@ impl Connector {
     }
 
     fn certificates(&self) -> Result<Option<TlsCertificates>, SendError> {
-        let identity =
-            |(chain, key): (String, String)| ClientTlsConfig { client_cert: chain.into(), client_key: key.into() };
+        let identity = |(chain, key): (String, String)| ClientTlsConfig {
+            client_cert: chain.into(),
+            client_key: key.into(),
+        };
         Ok(self.route.tls()?.map(|tls| TlsCertificates {
             root_cert: Some(tls.authorities_pem.into()),
             client_tls: tls.identity_pem.map(identity),
@@ -378,7 +436,11 @@ impl Connector {
             (ErrorKind::AuthenticationFailed, _) | (_, Some("NOAUTH" | "WRONGPASS" | "NOPERM")) => {
                 SendError::Denied(format!("{LOGIN_REFUSED}: {error}"))
             }
-            _ => self.ssrf_denial.lock().clone().unwrap_or_else(|| SendError::Unavailable(error.to_string())),
+            _ => self
+                .ssrf_denial
+                .lock()
+                .clone()
+                .unwrap_or_else(|| SendError::Unavailable(error.to_string())),
         }
     }
 }
@@ -394,7 +456,8 @@ impl AsyncDNSResolver for Connector {
             if let Err(ssrf_denial @ SendError::Denied(_)) = &found {
                 *self.ssrf_denial.lock() = Some(ssrf_denial.clone());
             }
-            Ok(Box::new(found.map_err(std::io::Error::other)?.into_iter()) as Box<dyn Iterator<Item = _> + Send>)
+            Ok(Box::new(found.map_err(std::io::Error::other)?.into_iter())
+                as Box<dyn Iterator<Item = _> + Send>)
         })
     }
 }
@@ -406,7 +469,10 @@ fn primary_of_range(range: &[Value], asked: &Server) -> Option<Server> {
     let [host, port, ..] = range.get(2)?.as_sequence()? else { return None };
     let host = redis::from_redis_value_ref::<String>(host).ok();
     let host = host.filter(|host| !matches!(host.as_str(), "" | "0.0.0.0" | "::"));
-    Some(Server { host: host.unwrap_or_else(|| asked.host.clone()), port: redis::from_redis_value_ref(port).ok()? })
+    Some(Server {
+        host: host.unwrap_or_else(|| asked.host.clone()),
+        port: redis::from_redis_value_ref(port).ok()?,
+    })
 }
 
 fn credentials(user: Option<&String>, password: Option<&SecretString>) -> RedisConnectionInfo {
@@ -429,8 +495,14 @@ mod tests {
         let text = |text: &str| Value::BulkString(text.into());
 
         assert!([text("1700000000000-0"), text("duplicate")].iter().all(is_stored));
-        for reply in [Value::Nil, Value::Okay, Value::SimpleString("QUEUED".into()), Value::Int(1), text(""), text("-")]
-        {
+        for reply in [
+            Value::Nil,
+            Value::Okay,
+            Value::SimpleString("QUEUED".into()),
+            Value::Int(1),
+            text(""),
+            text("-"),
+        ] {
             assert!(!is_stored(&reply), "{reply:?}");
         }
     }

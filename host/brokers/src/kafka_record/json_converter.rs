@@ -1,5 +1,5 @@
-//! Writes a string as Kafka Connect's `JsonConverter` does. Equivalent JSON isn't enough, since a key's bytes choose its
-//! partition.
+//! Writes a string as Kafka Connect's `JsonConverter` does. Equivalent JSON isn't enough, since a
+//! key's bytes choose its partition.
 
 use serde_json::Value;
 
@@ -47,7 +47,9 @@ fn quote(text: &str) -> String {
             '\u{c}' => quoted.push_str("\\f"),
             '\r' => quoted.push_str("\\r"),
             ' '..='\u{ffff}' => quoted.push(character),
-            _ => quoted.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04X}"))),
+            _ => quoted.extend(
+                character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04X}")),
+            ),
         }
     }
     quoted.push('"');
@@ -61,14 +63,23 @@ mod tests {
 
     #[test]
     fn a_string_has_jacksons_escapes() {
-        assert_eq!(encode(Some("é😀/\"\u{1f}\u{7f}\t"), None), "\"é\\uD83D\\uDE00/\\\"\\u001F\u{7f}\\t\"");
+        assert_eq!(
+            encode(Some("é😀/\"\u{1f}\u{7f}\t"), None),
+            "\"é\\uD83D\\uDE00/\\\"\\u001F\u{7f}\\t\""
+        );
     }
 
     #[test]
     fn a_schema_wraps_the_string_without_spaces() {
         let schema = Some("{\n \"type\": \"string\", \"optional\": true }");
 
-        assert_eq!(encode(Some("k"), schema), r#"{"schema":{"type":"string","optional":true},"payload":"k"}"#);
-        assert_eq!(encode(None, schema), r#"{"schema":{"type":"string","optional":true},"payload":null}"#);
+        assert_eq!(
+            encode(Some("k"), schema),
+            r#"{"schema":{"type":"string","optional":true},"payload":"k"}"#
+        );
+        assert_eq!(
+            encode(None, schema),
+            r#"{"schema":{"type":"string","optional":true},"payload":null}"#
+        );
     }
 }

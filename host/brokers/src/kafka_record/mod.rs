@@ -13,7 +13,10 @@ use crate::message::{Outgoing, SendError};
 
 pub(crate) const OPTION_PREFIX: &str = "outboxd:kafka-";
 
-#[cfg_attr(not(feature = "kafka"), allow(dead_code, reason = "test cases check records without the client"))]
+#[cfg_attr(
+    not(feature = "kafka"),
+    allow(dead_code, reason = "test cases check records without the client")
+)]
 #[derive(Debug)]
 pub(crate) struct Record<'a> {
     pub(crate) message: &'a Outgoing,
@@ -33,7 +36,8 @@ struct Converter<'a> {
 
 impl Record<'_> {
     pub(crate) fn of(message: &Outgoing) -> Result<Record<'_>, SendError> {
-        let mut record = Record { message, key: None, value: None, partition: None, timestamp_ms: None };
+        let mut record =
+            Record { message, key: None, value: None, partition: None, timestamp_ms: None };
         let mut key_converter = Converter::default();
         let mut value_converter = Converter::default();
         for (name, text) in &message.headers {
@@ -43,12 +47,14 @@ impl Record<'_> {
                 _ if text.is_empty() => {}
                 "partition" => {
                     let number = text.parse().ok().filter(|number| *number >= 0);
-                    record.partition = Some(number.ok_or_else(|| invalid(option, text, "a whole number from 0"))?);
+                    record.partition =
+                        Some(number.ok_or_else(|| invalid(option, text, "a whole number from 0"))?);
                 }
                 "timestamp-ms" => {
                     // librdkafka would replace zero with the current time.
                     let number = text.parse().ok().filter(|number| *number > 0);
-                    let error = || invalid("timestamp", text, "a whole number of milliseconds after 1970");
+                    let error =
+                        || invalid("timestamp", text, "a whole number of milliseconds after 1970");
                     record.timestamp_ms = Some(number.ok_or_else(error)?);
                 }
                 "key-converter" => key_converter.name = Some(text),
@@ -63,7 +69,9 @@ impl Record<'_> {
             // A message without a body is a tombstone, which no converter changes.
             None => None,
             // The JSON converter writes this body as a null, not as the string "null".
-            Some(b"null") if value_converter.name == Some("json") => value_converter.convert("value", None)?,
+            Some(b"null") if value_converter.name == Some("json") => {
+                value_converter.convert("value", None)?
+            }
             body => value_converter.convert("value", body)?,
         };
         Ok(record)
@@ -72,24 +80,38 @@ impl Record<'_> {
 
 impl Converter<'_> {
     /// Encodes a key or a value. `part` says which of the two it is, for errors.
-    fn convert<'a>(&self, part: &str, bytes: Option<&'a [u8]>) -> Result<Option<Cow<'a, [u8]>>, SendError> {
+    fn convert<'a>(
+        &self,
+        part: &str,
+        bytes: Option<&'a [u8]>,
+    ) -> Result<Option<Cow<'a, [u8]>>, SendError> {
         match (self.name.unwrap_or("string"), self.schema) {
             ("json", Some(schema)) if !json_converter::is_string_schema(schema) => {
                 Err(invalid(&format!("{part} schema"), schema, "the schema of a string"))
             }
             ("json", schema) => {
-                let not_text = |_| SendError::Refused(format!("the {part} must be UTF-8 for the converter \"json\""));
+                let not_text = |_| {
+                    SendError::Refused(format!(
+                        "the {part} must be UTF-8 for the converter \"json\""
+                    ))
+                };
                 let text = bytes.map(str::from_utf8).transpose().map_err(not_text)?;
                 Ok(Some(json_converter::encode(text, schema).into_bytes().into()))
             }
-            (name, Some(_)) => Err(invalid(&format!("{part} converter"), name, "\"json\" if there is a schema")),
+            (name, Some(_)) => {
+                Err(invalid(&format!("{part} converter"), name, "\"json\" if there is a schema"))
+            }
             ("string", None) => Ok(bytes.map(Cow::Borrowed)),
             ("hex", None) => {
                 let Some(digits) = bytes else { return Ok(None) };
-                let error = |_| invalid(part, &String::from_utf8_lossy(digits), "pairs of hexadecimal digits");
+                let error = |_| {
+                    invalid(part, &String::from_utf8_lossy(digits), "pairs of hexadecimal digits")
+                };
                 Ok(Some(hex::decode(digits).map_err(error)?.into()))
             }
-            (name, None) => Err(invalid(&format!("{part} converter"), name, "\"string\", \"json\" or \"hex\"")),
+            (name, None) => {
+                Err(invalid(&format!("{part} converter"), name, "\"string\", \"json\" or \"hex\""))
+            }
         }
     }
 }
@@ -103,9 +125,15 @@ mod tests {
     use super::*;
     use crate::Protocol;
 
-    fn message(key: Option<&str>, body: Option<&'static [u8]>, options: &[(&str, &str)]) -> Outgoing {
-        let headers =
-            options.iter().map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.to_string())).collect();
+    fn message(
+        key: Option<&str>,
+        body: Option<&'static [u8]>,
+        options: &[(&str, &str)],
+    ) -> Outgoing {
+        let headers = options
+            .iter()
+            .map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.to_string()))
+            .collect();
         Outgoing {
             destination: "a".into(),
             id: "1".into(),
@@ -137,11 +165,15 @@ mod tests {
             (&[("key-converter", "hex")], "key \"abc\" must be pairs"),
             (&[("key-converter", "avro")], "key converter \"avro\""),
             (&[("key-schema", r#"{"type":"string"}"#)], "if there is a schema"),
-            (&[("key-converter", "json"), ("key-schema", r#"{"type":"int64"}"#)], "the schema of a string"),
+            (
+                &[("key-converter", "json"), ("key-schema", r#"{"type":"int64"}"#)],
+                "the schema of a string",
+            ),
             (&[("value-converter", "json")], "must be UTF-8"),
             (&[("offset", "1")], "a known option"),
         ] {
-            let error = message(Some("abc"), Some(b"\xff"), options).check(Protocol::Kafka).unwrap_err();
+            let error =
+                message(Some("abc"), Some(b"\xff"), options).check(Protocol::Kafka).unwrap_err();
 
             assert!(matches!(&error, SendError::Refused(why) if why.contains(words)), "{error}");
         }

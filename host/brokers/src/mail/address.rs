@@ -1,4 +1,5 @@
-//! Parses email addresses. One string is always one address, so a value from a payload cannot add a recipient.
+//! Parses email addresses. One string is always one address, so a value from a payload cannot add a
+//! recipient.
 
 use lettre::Address;
 use lettre::message::Mailbox;
@@ -35,7 +36,11 @@ fn mailbox(value: &Value) -> Result<Mailbox, String> {
     let (name, text) = match (value.as_str(), value["address"].as_str()) {
         (Some(text), _) => split_name(text.trim()).unwrap_or((String::new(), text)),
         (None, Some(text)) => (value["name"].as_str().unwrap_or_default().into(), text),
-        (None, None) => return Err(r#"expected an address, {"name": …, "address": …} or a list of them"#.into()),
+        (None, None) => {
+            return Err(
+                r#"expected an address, {"name": …, "address": …} or a list of them"#.into()
+            );
+        }
     };
     Ok(Mailbox::new(display_name(&name), address(text)?))
 }
@@ -59,10 +64,11 @@ pub(super) fn display_name(name: &str) -> Option<String> {
     Some(single_line(name)).filter(|name| !name.is_empty())
 }
 
-/// Reads `user@domain`, with the domain in its ASCII form. Quotes, comments and routes are rejected, because servers
-/// disagree about them.
+/// Reads `user@domain`, with the domain in its ASCII form. Quotes, comments and routes are
+/// rejected, because servers disagree about them.
 pub(super) fn address(text: &str) -> Result<Address, String> {
-    let is_special = |char: char| char.is_control() || char.is_whitespace() || "<>()[],;:\\\"@".contains(char);
+    let is_special =
+        |char: char| char.is_control() || char.is_whitespace() || "<>()[],;:\\\"@".contains(char);
     let parsed = || {
         if text.len() > ADDRESS_BYTES_MAX {
             return None;

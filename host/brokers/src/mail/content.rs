@@ -46,7 +46,8 @@ impl Content {
         html: Option<String>,
         files: Option<Vec<Attachment>>,
     ) -> Result<Content, String> {
-        let files: Vec<File> = files.into_iter().flatten().map(File::new).collect::<Result<_, _>>()?;
+        let files: Vec<File> =
+            files.into_iter().flatten().map(File::new).collect::<Result<_, _>>()?;
         if text.is_none() && html.is_none() && files.is_empty() {
             return Err(r#"the email has no content; set "text" or "html""#.into());
         }
@@ -65,7 +66,8 @@ impl Content {
             None => Part::Single(plain()),
         };
         let (inline, attached) = self.files.iter().partition(|file| file.content_id.is_some());
-        match body.with_files(MultiPart::related(), inline).with_files(MultiPart::mixed(), attached) {
+        match body.with_files(MultiPart::related(), inline).with_files(MultiPart::mixed(), attached)
+        {
             Part::Single(part) => part.formatted(),
             Part::Multi(part) => part.formatted(),
         }
@@ -88,20 +90,28 @@ impl Part {
 impl File {
     fn new(attachment: Attachment) -> Result<File, String> {
         let Attachment { filename, mut content, content_type, content_id } = attachment;
-        let [content_type, content_id] = [content_type, content_id].map(|text| text.filter(|text| !text.is_empty()));
+        let [content_type, content_id] =
+            [content_type, content_id].map(|text| text.filter(|text| !text.is_empty()));
         let invalid = |rule: &str| format!("attachment {:?}: {rule}", safe_text(&filename, 100));
         let name = single_line(&filename);
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             return Err(invalid("filename must have 1 to 255 bytes"));
         }
         let is_short = |text: &str| (1..=NAME_BYTES_MAX).contains(&text.len());
-        let is_id = |id: &str| is_short(id) && id.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>".contains(&byte));
+        let is_id = |id: &str| {
+            is_short(id) && id.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>".contains(&byte))
+        };
         if content_id.as_deref().is_some_and(|id| !is_id(id)) {
-            return Err(invalid("content_id must have 1 to 255 ASCII characters, without spaces and angle brackets"));
+            return Err(invalid(
+                "content_id must have 1 to 255 ASCII characters, without spaces and angle brackets",
+            ));
         }
-        let content_type = single_line(content_type.as_deref().unwrap_or("application/octet-stream"));
-        let content_type = ContentType::parse(&content_type).ok().filter(|_| is_short(&content_type));
-        let content_type = content_type.ok_or_else(|| invalid(r#"content_type must look like "application/pdf""#))?;
+        let content_type =
+            single_line(content_type.as_deref().unwrap_or("application/octet-stream"));
+        let content_type =
+            ContentType::parse(&content_type).ok().filter(|_| is_short(&content_type));
+        let content_type = content_type
+            .ok_or_else(|| invalid(r#"content_type must look like "application/pdf""#))?;
         // PostgreSQL and MySQL break base64 into lines.
         content.retain(|char| !char.is_ascii_whitespace());
         let bytes = STANDARD.decode(content).map_err(|_| invalid("content must be base64"))?;
@@ -113,15 +123,21 @@ impl File {
             Some(id) => lettre::message::Attachment::new_inline_with_name(id, self.name.clone()),
             None => lettre::message::Attachment::new(self.name.clone()),
         };
-        attachment.body(encoded(self.bytes.clone(), ContentTransferEncoding::Base64), self.content_type.clone())
+        attachment.body(
+            encoded(self.bytes.clone(), ContentTransferEncoding::Base64),
+            self.content_type.clone(),
+        )
     }
 }
 
 fn text_part(content_type: ContentType, text: &str) -> SinglePart {
-    SinglePart::builder().header(content_type).body(encoded(with_crlf(text), ContentTransferEncoding::QuotedPrintable))
+    SinglePart::builder()
+        .header(content_type)
+        .body(encoded(with_crlf(text), ContentTransferEncoding::QuotedPrintable))
 }
 
 /// Encodes a body. If lettre chose the encoding, it would pass ASCII control characters through.
 fn encoded(content: impl Into<MaybeString>, encoding: ContentTransferEncoding) -> Body {
-    Body::new_with_encoding(content, encoding).expect("base64 and quoted-printable can encode anything")
+    Body::new_with_encoding(content, encoding)
+        .expect("base64 and quoted-printable can encode anything")
 }

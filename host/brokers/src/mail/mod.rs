@@ -1,7 +1,8 @@
 //! Turns a message for an SMTP server into an email. It does no I/O.
 //!
-//! The destination is the sender's address, so a grant decides whom a plugin may send as. The body is JSON with the
-//! recipients and the content. Plugins never write MIME, so no value can become a header or a recipient.
+//! The destination is the sender's address, so a grant decides whom a plugin may send as. The body
+//! is JSON with the recipients and the content. Plugins never write MIME, so no value can become a
+//! header or a recipient.
 
 mod address;
 mod content;
@@ -24,7 +25,8 @@ use crate::message::{Outgoing, SendError};
 const RECIPIENTS_MAX: usize = 100;
 /// The longest line of an email (RFC 5322, 2.1.1).
 const LINE_BYTES_MAX: usize = 998;
-const FIELDS: [&str; 9] = ["to", "cc", "bcc", "reply_to", "from_name", "subject", "text", "html", "attachments"];
+const FIELDS: [&str; 9] =
+    ["to", "cc", "bcc", "reply_to", "from_name", "subject", "text", "html", "attachments"];
 const ESCAPED_IN_ID: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 pub(crate) struct Mail {
@@ -39,24 +41,31 @@ pub(crate) struct Mail {
 impl Mail {
     pub(crate) fn of(message: &Outgoing) -> Result<Mail, SendError> {
         // The sender comes from the plugin's settings or code, so an operator can fix it.
-        let sender = address(&message.destination)
-            .map_err(|why| SendError::Denied(format!("the destination must be the sender's address, but {why}")))?;
+        let sender = address(&message.destination).map_err(|why| {
+            SendError::Denied(format!("the destination must be the sender's address, but {why}"))
+        })?;
         Mail::from_sender(sender, message).map_err(SendError::Refused)
     }
 
     fn from_sender(sender: Address, message: &Outgoing) -> Result<Mail, String> {
         let mut fields = Fields::parse(message.body())?;
-        let mut list = |name: &str| mailboxes(fields.take(name)?).map_err(|why| format!("field {name:?}: {why}"));
+        let mut list = |name: &str| {
+            mailboxes(fields.take(name)?).map_err(|why| format!("field {name:?}: {why}"))
+        };
         let to = list("to")?;
         let cc = list("cc")?;
         let bcc = list("bcc")?;
         let reply_to = list("reply_to")?;
         let recipients = distinct_recipients(to.iter().chain(&cc).chain(&bcc))?;
-        let from_name = fields.take::<String>("from_name")?.and_then(|name| address::display_name(&name));
-        let message_id = format!("<{}@{}>", utf8_percent_encode(&message.id, ESCAPED_IN_ID), sender.domain());
+        let from_name =
+            fields.take::<String>("from_name")?.and_then(|name| address::display_name(&name));
+        let message_id =
+            format!("<{}@{}>", utf8_percent_encode(&message.id, ESCAPED_IN_ID), sender.domain());
 
         let mut headers = Headers::new();
-        headers.set(header::Subject::from(single_line(&fields.take::<String>("subject")?.unwrap_or_default())));
+        headers.set(header::Subject::from(single_line(
+            &fields.take::<String>("subject")?.unwrap_or_default(),
+        )));
         headers.set(header::MessageId::from(message_id.clone()));
         headers.set(header::Date::now());
         headers.set(header::MIME_VERSION_1_0);
@@ -72,12 +81,17 @@ impl Mail {
             header_lines.push_str(&custom_header(name, value)?);
         }
         if let Some(line) = header_lines.lines().find(|line| line.len() > LINE_BYTES_MAX) {
-            return Err(format!("header {:?} has a word that is too long for an email", safe_text(line, 40)));
+            return Err(format!(
+                "header {:?} has a word that is too long for an email",
+                safe_text(line, 40)
+            ));
         }
 
         // An email may consist of its subject alone, if `text` or `html` is given as an empty
         // string. Check that first, because `take` treats an empty string as absent.
-        let has_empty_field = ["text", "html"].iter().any(|name| fields.0.get(*name).is_some_and(|value| value == ""));
+        let has_empty_field = ["text", "html"]
+            .iter()
+            .any(|name| fields.0.get(*name).is_some_and(|value| value == ""));
         let html: Option<String> = fields.take("html")?;
         let mut text: Option<String> = fields.take("text")?;
         if has_empty_field && text.is_none() && html.is_none() {
@@ -95,7 +109,8 @@ impl Mail {
 
     /// Whether an address requires the SMTPUTF8 extension.
     pub(crate) fn needs_utf8(&self) -> bool {
-        !self.header_lines.is_ascii() || self.recipients.iter().any(|recipient| !recipient.user().is_ascii())
+        !self.header_lines.is_ascii()
+            || self.recipients.iter().any(|recipient| !recipient.user().is_ascii())
     }
 }
 
@@ -104,10 +119,15 @@ struct Fields(Map<String, Value>);
 
 impl Fields {
     fn parse(body: &[u8]) -> Result<Fields, String> {
-        let fields: Map<String, Value> = serde_json::from_slice(body)
-            .map_err(|_| r#"an email must be a JSON object such as {"to": …, "subject": …, "text": …}"#)?;
+        let fields: Map<String, Value> = serde_json::from_slice(body).map_err(
+            |_| r#"an email must be a JSON object such as {"to": …, "subject": …, "text": …}"#,
+        )?;
         match fields.keys().find(|name| !FIELDS.contains(&name.as_str())) {
-            Some(name) => Err(format!("an email has no field {:?}; use {}", safe_text(name, 64), FIELDS.join(", "))),
+            Some(name) => Err(format!(
+                "an email has no field {:?}; use {}",
+                safe_text(name, 64),
+                FIELDS.join(", ")
+            )),
             None => Ok(Fields(fields)),
         }
     }
@@ -120,7 +140,9 @@ impl Fields {
     }
 }
 
-fn distinct_recipients<'a>(mailboxes: impl Iterator<Item = &'a Mailbox>) -> Result<Vec<Address>, String> {
+fn distinct_recipients<'a>(
+    mailboxes: impl Iterator<Item = &'a Mailbox>,
+) -> Result<Vec<Address>, String> {
     let mut recipients = vec![];
     for mailbox in mailboxes {
         if !recipients.contains(&mailbox.email) {
@@ -130,7 +152,9 @@ fn distinct_recipients<'a>(mailboxes: impl Iterator<Item = &'a Mailbox>) -> Resu
     match recipients.len() {
         0 => Err(r#"the email has no recipient; set "to""#.into()),
         1..=RECIPIENTS_MAX => Ok(recipients),
-        count => Err(format!("the email has {count} recipients; split it into emails with at most {RECIPIENTS_MAX}")),
+        count => Err(format!(
+            "the email has {count} recipients; split it into emails with at most {RECIPIENTS_MAX}"
+        )),
     }
 }
 
@@ -168,12 +192,15 @@ fn custom_header(name: &str, value: &str) -> Result<String, String> {
     if matches!(lower.as_str(), "traceparent" | "tracestate" | "content-type") {
         return Ok(String::new());
     }
-    let is_reserved =
-        RESERVED.contains(&lower.as_str()) || lower.starts_with("content-") || lower.starts_with("resent-");
+    let is_reserved = RESERVED.contains(&lower.as_str())
+        || lower.starts_with("content-")
+        || lower.starts_with("resent-");
     let sent_name = if is_reserved { format!("header-{name}") } else { name.to_owned() };
     let is_printable = name.bytes().all(|byte| byte.is_ascii_graphic());
     match HeaderName::new_from_ascii(sent_name) {
-        Ok(sent_name) if is_printable => Ok(format_header(HeaderValue::new(sent_name, single_line(value)))),
+        Ok(sent_name) if is_printable => {
+            Ok(format_header(HeaderValue::new(sent_name, single_line(value))))
+        }
         _ => Err(format!(
             "header name {:?} must have at most 76 ASCII characters, and no space or colon",
             safe_text(name, 100)

@@ -6,7 +6,8 @@ pub(super) fn single_line(text: &str) -> String {
     parts.join(" ").trim().to_owned()
 }
 
-/// Ends every line with CRLF. Some servers take a dot between bare CRs or LFs for the end of the email.
+/// Ends every line with CRLF. Some servers take a dot between bare CRs or LFs for the end of the
+/// email.
 pub(super) fn with_crlf(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n").replace('\n', "\r\n")
 }

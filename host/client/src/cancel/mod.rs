@@ -10,7 +10,8 @@ use self::statements::Target;
 use crate::routines::with_advice;
 use crate::{Outbox, OutboxDatabase, PublishError};
 
-/// The messages that a cancel found. Each is counted once, and none gets a new attempt after the commit.
+/// The messages that a cancel found. Each is counted once, and none gets a new attempt after the
+/// commit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Cancelled {
     /// Deleted before their first attempt.
@@ -21,7 +22,8 @@ pub struct Cancelled {
     pub in_flight: u64,
 }
 
-/// Cancels the unfinished messages of a topic and key, and their fan-out copies. A rollback undoes it.
+/// Cancels the unfinished messages of a topic and key, and their fan-out copies. A rollback undoes
+/// it.
 pub async fn cancel<DB: OutboxDatabase>(
     transaction: &mut Transaction<'_, DB>,
     outbox: &Outbox,
@@ -31,7 +33,9 @@ pub async fn cancel<DB: OutboxDatabase>(
     if topic.is_empty() {
         return Err(PublishError::Invalid("the topic is empty".into()));
     }
-    if let Some((field, text)) = [("topic", topic), ("key", key)].into_iter().find(|(_, text)| text.contains('\0')) {
+    if let Some((field, text)) =
+        [("topic", topic), ("key", key)].into_iter().find(|(_, text)| text.contains('\0'))
+    {
         return Err(PublishError::Invalid(format!("the {field} {text:?} contains a NUL")));
     }
     cancel_target(transaction, outbox, Target::Key { topic, key }).await
@@ -54,7 +58,8 @@ async fn cancel_target<DB: OutboxDatabase>(
     let counts = DB::cancel(transaction, outbox, target).await;
     // If the database lacks the routine, `with_advice` says how to upgrade the schema. It matches
     // the start of the routine's name, so "cancel" covers both `cancel` and `cancel_id`.
-    let (cancelled, attempted, in_flight) = counts.map_err(|error| with_advice(error, outbox, "cancel"))?;
+    let (cancelled, attempted, in_flight) =
+        counts.map_err(|error| with_advice(error, outbox, "cancel"))?;
     Ok(Cancelled {
         cancelled: cancelled.unsigned_abs(),
         attempted: attempted.unsigned_abs(),

@@ -42,7 +42,9 @@ impl Cancels for Postgres {
             ))
         };
         let query = match target {
-            Target::Key { topic, key } => sqlx::query_as(select("cancel", "$1, $2")).bind(topic).bind(key),
+            Target::Key { topic, key } => {
+                sqlx::query_as(select("cancel", "$1, $2")).bind(topic).bind(key)
+            }
             Target::Id(id) => sqlx::query_as(select("cancel_id", "$1")).bind(id),
         };
         let counts = query.persistent(outbox.prepared).fetch_optional(&mut **transaction).await?;
@@ -58,8 +60,9 @@ impl Cancels for MySql {
         target: Target<'_>,
     ) -> Result<Counts, PublishError> {
         mysql::require_transaction(transaction).await?;
-        let call =
-            |routine: &str, arguments: &str| AssertSqlSafe(format!("call {}({arguments})", outbox.mysql_name(routine)));
+        let call = |routine: &str, arguments: &str| {
+            AssertSqlSafe(format!("call {}({arguments})", outbox.mysql_name(routine)))
+        };
         let query = match target {
             Target::Key { topic, key } => sqlx::query(call("cancel", "?, ?")).bind(topic).bind(key),
             Target::Id(id) => sqlx::query(call("cancel_id", "?")).bind(id.to_string()),
@@ -83,11 +86,20 @@ impl Cancels for Sqlite {
             Target::Id(id) => (None, None, Some(id.to_string())),
         };
         // The insert fires a trigger, which cancels the messages and lists them in `cancelled`.
-        let insert = format!("insert into {} (topic, key, id) values (?, ?, ?)", outbox.sqlite_name("cancel"));
-        sqlx::query(AssertSqlSafe(insert)).bind(topic).bind(key).bind(id).execute(&mut **transaction).await?;
-        let counts =
-            ["cancelled", "attempted", "in_flight"].map(|name| format!("count(*) filter (where outcome = '{name}')"));
-        let select = format!("select {} from {}", counts.join(", "), outbox.sqlite_name("cancelled"));
+        let insert = format!(
+            "insert into {} (topic, key, id) values (?, ?, ?)",
+            outbox.sqlite_name("cancel")
+        );
+        sqlx::query(AssertSqlSafe(insert))
+            .bind(topic)
+            .bind(key)
+            .bind(id)
+            .execute(&mut **transaction)
+            .await?;
+        let counts = ["cancelled", "attempted", "in_flight"]
+            .map(|name| format!("count(*) filter (where outcome = '{name}')"));
+        let select =
+            format!("select {} from {}", counts.join(", "), outbox.sqlite_name("cancelled"));
         Ok(sqlx::query_as(AssertSqlSafe(select)).fetch_one(&mut **transaction).await?)
     }
 }

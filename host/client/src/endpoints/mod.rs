@@ -32,13 +32,13 @@ use self::statements::{Argument, Call};
 use crate::routines::with_advice;
 use crate::{Outbox, OutboxDatabase, PublishError};
 
-/// Why an endpoint was not changed or read. After an error from the database, a PostgreSQL transaction can only be rolled
-/// back.
+/// Why an endpoint was not changed or read. After an error from the database, a PostgreSQL
+/// transaction can only be rolled back.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EndpointError {
-    /// The URL, topics, headers or secret break a rule, or the endpoint's state or the tenant's limit forbids the change.
-    /// The text quotes no value, so you can show it to your customer.
+    /// The URL, topics, headers or secret break a rule, or the endpoint's state or the tenant's
+    /// limit forbids the change. The text quotes no value, so you can show it to your customer.
     #[error("{0}")]
     Invalid(String),
     #[error("endpoint not found: the tenant has none with this ID")]
@@ -120,9 +120,14 @@ impl Settings {
     }
 
     /// The extra headers of each request. They replace all earlier ones.
-    pub fn headers(self, headers: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>) -> Self {
+    pub fn headers(
+        self,
+        headers: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+    ) -> Self {
         Settings {
-            headers: Some(headers.into_iter().map(|(name, value)| (name.into(), value.into())).collect()),
+            headers: Some(
+                headers.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
+            ),
             ..self
         }
     }
@@ -155,7 +160,8 @@ impl Endpoints<'_> {
     ) -> Result<AddedEndpoint, EndpointError> {
         rules::check_tenant(self.tenant).map_err(EndpointError::Invalid)?;
         // A missing URL becomes an empty one, so that the check rejects it.
-        let mut arguments = Settings { url: Some(settings.url.unwrap_or_default()), ..settings }.into_arguments()?;
+        let mut arguments = Settings { url: Some(settings.url.unwrap_or_default()), ..settings }
+            .into_arguments()?;
         let secret = choose_secret(secret)?;
         arguments.push(("secret", Some(secret.clone())));
         Ok(AddedEndpoint { id: self.call(transaction, "add", None, arguments).await?, secret })
@@ -182,7 +188,10 @@ impl Endpoints<'_> {
     ) -> Result<String, EndpointError> {
         let secret = choose_secret(secret)?;
         rules::check_grace(grace).map_err(EndpointError::Invalid)?;
-        let arguments = vec![("grace_ms", Some(grace.as_millis().to_string())), ("secret", Some(secret.clone()))];
+        let arguments = vec![
+            ("grace_ms", Some(grace.as_millis().to_string())),
+            ("secret", Some(secret.clone())),
+        ];
         self.call(transaction, "rotate", Some(id), arguments).await.map(|_| secret)
     }
 
@@ -193,7 +202,14 @@ impl Endpoints<'_> {
         id: &str,
         reason: &str,
     ) -> Result<(), EndpointError> {
-        self.call(transaction, "disable", Some(id), vec![("reason", Some(reason.replace('\0', "")))]).await.map(drop)
+        self.call(
+            transaction,
+            "disable",
+            Some(id),
+            vec![("reason", Some(reason.replace('\0', "")))],
+        )
+        .await
+        .map(drop)
     }
 
     /// Resumes deliveries to an endpoint.
@@ -234,8 +250,11 @@ impl Endpoints<'_> {
         }
         let rows = DB::select_endpoints(transaction, self.outbox, self.tenant).await;
         let rows = rows.map_err(|error| with_advice(error.into(), self.outbox, "endpoints"))?;
-        let mut endpoints =
-            rows.iter().map(|row| parse_endpoint(row)).collect::<Result<Vec<_>, _>>().map_err(decode_error)?;
+        let mut endpoints = rows
+            .iter()
+            .map(|row| parse_endpoint(row))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(decode_error)?;
         // An ID starts with the time of its creation.
         endpoints.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(endpoints)
@@ -267,7 +286,8 @@ impl Endpoints<'_> {
             arguments.push(("id", Some(id.to_owned())));
         }
         arguments.extend(more);
-        let called = DB::call_endpoint_routine(transaction, self.outbox, Call { action, arguments }).await;
+        let called =
+            DB::call_endpoint_routine(transaction, self.outbox, Call { action, arguments }).await;
         called.map_err(|error| classify_error(with_advice(error, self.outbox, "endpoint")))
     }
 }
@@ -275,7 +295,8 @@ impl Endpoints<'_> {
 /// Validates an imported secret, or generates one from the random bytes of two UUIDs. The client
 /// generates it because MariaDB before 10.10 cannot.
 fn choose_secret(imported: Option<&str>) -> Result<String, EndpointError> {
-    let secret = imported.map_or_else(|| rules::secret_from([Uuid::new_v4(), Uuid::new_v4()]), str::to_owned);
+    let secret = imported
+        .map_or_else(|| rules::secret_from([Uuid::new_v4(), Uuid::new_v4()]), str::to_owned);
     rules::check_secret(&secret).map_err(EndpointError::Invalid)?;
     Ok(secret)
 }
@@ -284,7 +305,9 @@ fn choose_secret(imported: Option<&str>) -> Result<String, EndpointError> {
 fn classify_error(error: PublishError) -> EndpointError {
     let PublishError::Database(sqlx::Error::Database(cause)) = &error else { return error.into() };
     match cause.message() {
-        text @ (rules::TOO_MANY | rules::TEST_WHILE_DISABLED) => EndpointError::Invalid(text.into()),
+        text @ (rules::TOO_MANY | rules::TEST_WHILE_DISABLED) => {
+            EndpointError::Invalid(text.into())
+        }
         rules::NOT_ENABLED => PublishError::Invalid(rules::NOT_ENABLED.into()).into(),
         text if text.starts_with("endpoint not found") => EndpointError::NotFound,
         _ => error.into(),
@@ -309,7 +332,10 @@ fn decode_error(error: impl std::error::Error + Send + Sync + 'static) -> Endpoi
 /// Leaves out the headers, which can hold credentials.
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Settings").field("url", &self.url).field("topics", &self.topics).finish_non_exhaustive()
+        f.debug_struct("Settings")
+            .field("url", &self.url)
+            .field("topics", &self.topics)
+            .finish_non_exhaustive()
     }
 }
 
@@ -324,7 +350,11 @@ impl fmt::Debug for AddedEndpoint {
 impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut fields = f.debug_struct("Endpoint");
-        fields.field("id", &self.id).field("url", &self.url).field("topics", &self.topics).field("state", &self.state);
+        fields
+            .field("id", &self.id)
+            .field("url", &self.url)
+            .field("topics", &self.topics)
+            .field("state", &self.state);
         fields.finish_non_exhaustive()
     }
 }

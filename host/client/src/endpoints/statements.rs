@@ -67,7 +67,8 @@ impl CallsEndpoints for Postgres {
         for (_, value) in call.arguments {
             query = query.bind(value);
         }
-        let result: Option<String> = query.persistent(outbox.prepared).fetch_optional(&mut **transaction).await?;
+        let result: Option<String> =
+            query.persistent(outbox.prepared).fetch_optional(&mut **transaction).await?;
         result.ok_or_else(PublishError::outside_transaction)
     }
 
@@ -78,8 +79,14 @@ impl CallsEndpoints for Postgres {
     ) -> sqlx::Result<Vec<String>> {
         let fields = json_fields(|time| format!("floor(extract(epoch from {time}) * 1000)"));
         let table = outbox.postgres_name("endpoints");
-        let select = AssertSqlSafe(format!("select json_build_object({fields})::text from {table} where tenant = $1"));
-        sqlx::query_scalar(select).bind(tenant).persistent(outbox.prepared).fetch_all(&mut **transaction).await
+        let select = AssertSqlSafe(format!(
+            "select json_build_object({fields})::text from {table} where tenant = $1"
+        ));
+        sqlx::query_scalar(select)
+            .bind(tenant)
+            .persistent(outbox.prepared)
+            .fetch_all(&mut **transaction)
+            .await
     }
 }
 
@@ -111,10 +118,13 @@ impl CallsEndpoints for MySql {
         outbox: &Outbox,
         tenant: &str,
     ) -> sqlx::Result<Vec<String>> {
-        let fields = json_fields(|time| format!("timestampdiff(microsecond, '1970-01-01', {time}) div 1000"));
+        let fields = json_fields(|time| {
+            format!("timestampdiff(microsecond, '1970-01-01', {time}) div 1000")
+        });
         let table = outbox.mysql_name("endpoints");
-        let select =
-            format!("select cast(json_object({fields}) as char) from {table} where tenant = cast(? as binary)");
+        let select = format!(
+            "select cast(json_object({fields}) as char) from {table} where tenant = cast(? as binary)"
+        );
         sqlx::query_scalar(AssertSqlSafe(select)).bind(tenant).fetch_all(&mut **transaction).await
     }
 }
@@ -135,8 +145,9 @@ impl CallsEndpoints for Sqlite {
             _ => "?".into(),
         });
         let result_column = if action == "test" { "message_id" } else { "id" };
-        let insert =
-            format!("insert into {table} (action, {columns}) values ('{action}', {values}) returning {result_column}");
+        let insert = format!(
+            "insert into {table} (action, {columns}) values ('{action}', {values}) returning {result_column}"
+        );
         let mut query = sqlx::query_scalar(AssertSqlSafe(insert));
         for (_, value) in call.arguments {
             query = query.bind(value);
@@ -153,7 +164,8 @@ impl CallsEndpoints for Sqlite {
         // SQLite already stores times as milliseconds.
         let fields = json_fields(str::to_owned);
         let table = outbox.sqlite_name("endpoints");
-        let select = AssertSqlSafe(format!("select json_object({fields}) from {table} where tenant = ?"));
+        let select =
+            AssertSqlSafe(format!("select json_object({fields}) from {table} where tenant = ?"));
         sqlx::query_scalar(select).bind(tenant.to_owned()).fetch_all(&mut **transaction).await
     }
 }
@@ -162,7 +174,8 @@ impl Call {
     /// Builds a comma-separated list with an SQL expression for each argument. `expression` gets
     /// the argument's name and its position, counted from 1.
     fn argument_list(&self, expression: impl Fn(&str, usize) -> String) -> String {
-        let expressions = self.arguments.iter().zip(1..).map(|((name, _), number)| expression(name, number));
+        let expressions =
+            self.arguments.iter().zip(1..).map(|((name, _), number)| expression(name, number));
         expressions.collect::<Vec<_>>().join(", ")
     }
 }

@@ -22,7 +22,8 @@ impl ReplaceKey {
         ReplaceKey { key: key.into(), max_wait: None }
     }
 
-    /// Limits how long replacements can postpone delivery, counted from the first message that was superseded.
+    /// Limits how long replacements can postpone delivery, counted from the first message that was
+    /// superseded.
     pub fn max_wait(mut self, max_wait: Duration) -> Self {
         self.max_wait = Some(max_wait);
         self
@@ -35,7 +36,9 @@ impl ReplaceKey {
             _ if message.dedup_key.is_some() => {
                 "a replace key cannot be combined with a dedup key; use one of them".into()
             }
-            _ if message.tenant.is_some() => "outboxd does not support replace on Citus; leave the tenant out".into(),
+            _ if message.tenant.is_some() => {
+                "outboxd does not support replace on Citus; leave the tenant out".into()
+            }
             _ => return Ok(()),
         };
         Err(PublishError::Invalid(problem))
@@ -48,8 +51,8 @@ impl<T: Into<String>> From<T> for ReplaceKey {
     }
 }
 
-/// Publishes a message and cancels the earlier ones with its topic and replace key. With a delay, this is a debounce. The
-/// message's key defaults to the replace key.
+/// Publishes a message and cancels the earlier ones with its topic and replace key. With a delay,
+/// this is a debounce. The message's key defaults to the replace key.
 ///
 /// Other publishers of the replace key wait until the transaction ends.
 pub async fn replace<DB: OutboxDatabase>(
@@ -62,7 +65,8 @@ pub async fn replace<DB: OutboxDatabase>(
     message.check(outbox.payload_max)?;
     replace_key.check(&message)?;
     DB::check(transaction, std::slice::from_ref(&message)).await?;
-    let id = DB::replace(transaction, outbox, &replace_key.key, replace_key.max_wait, &message).await;
+    let id =
+        DB::replace(transaction, outbox, &replace_key.key, replace_key.max_wait, &message).await;
     let id = id.map_err(|error| with_advice(error, outbox, "replace"))?;
     Ok(Published { id: parse_id(&id)?, insertion: Insertion::Inserted })
 }

@@ -58,17 +58,32 @@ impl Replaces for Postgres {
         mark_transaction(transaction).await?;
         if let Some(bytes) = needed_payload_max(message) {
             // Raise the limit until the transaction ends, unless the caller's own is higher.
-            let limit = format!("greatest(nullif(current_setting('outboxd.payload_max', true), '')::bigint, {bytes})");
-            let allow = AssertSqlSafe(format!("select set_config('outboxd.payload_max', {limit}::text, true)"));
+            let limit = format!(
+                "greatest(nullif(current_setting('outboxd.payload_max', true), '')::bigint, {bytes})"
+            );
+            let allow = AssertSqlSafe(format!(
+                "select set_config('outboxd.payload_max', {limit}::text, true)"
+            ));
             sqlx::raw_sql(allow).execute(&mut **transaction).await?;
         }
         // These parameters are the delay, the maximum wait and the expiry.
-        let times = [6, 7, 8].map(|number| format!("${number} * interval '1 millisecond'")).join(", ");
+        let times =
+            [6, 7, 8].map(|number| format!("${number} * interval '1 millisecond'")).join(", ");
         let function = outbox.postgres_name("replace");
-        let select = format!("select {function}($1, $2, $3::json, $4, $5::jsonb, {times})::text {IN_TRANSACTION}");
-        let query = bind_arguments!(sqlx::query_scalar(AssertSqlSafe(select)), replace_key, max_wait, message)
-            .persistent(outbox.prepared);
-        query.fetch_optional(&mut **transaction).await?.ok_or_else(PublishError::outside_transaction)
+        let select = format!(
+            "select {function}($1, $2, $3::json, $4, $5::jsonb, {times})::text {IN_TRANSACTION}"
+        );
+        let query = bind_arguments!(
+            sqlx::query_scalar(AssertSqlSafe(select)),
+            replace_key,
+            max_wait,
+            message
+        )
+        .persistent(outbox.prepared);
+        query
+            .fetch_optional(&mut **transaction)
+            .await?
+            .ok_or_else(PublishError::outside_transaction)
     }
 }
 
@@ -85,19 +100,26 @@ impl Replaces for MySql {
         // call, even if that fails.
         let raised_limit = needed_payload_max(message);
         if let Some(bytes) = raised_limit {
-            let allow = format!("set @outboxd_callers_max = @outboxd_payload_max, @outboxd_payload_max = {bytes}");
+            let allow = format!(
+                "set @outboxd_callers_max = @outboxd_payload_max, @outboxd_payload_max = {bytes}"
+            );
             sqlx::raw_sql(AssertSqlSafe(allow)).execute(&mut **transaction).await?;
         }
         let call = format!("call {}(?, ?, ?, ?, ?, ?, ?, ?)", outbox.mysql_name("replace"));
-        let called = bind_arguments!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message)
-            .execute(&mut **transaction)
-            .await;
+        let called =
+            bind_arguments!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message)
+                .execute(&mut **transaction)
+                .await;
         if raised_limit.is_some() {
-            sqlx::raw_sql("set @outboxd_payload_max = @outboxd_callers_max").execute(&mut **transaction).await?;
+            sqlx::raw_sql("set @outboxd_payload_max = @outboxd_callers_max")
+                .execute(&mut **transaction)
+                .await?;
         }
         called?;
         // The routine leaves the new message's ID in this session variable.
-        let id: Vec<u8> = sqlx::query_scalar("select cast(@outbox_id as binary)").fetch_one(&mut **transaction).await?;
+        let id: Vec<u8> = sqlx::query_scalar("select cast(@outbox_id as binary)")
+            .fetch_one(&mut **transaction)
+            .await?;
         Ok(String::from_utf8_lossy(&id).into_owned())
     }
 }
@@ -111,10 +133,14 @@ impl Replaces for Sqlite {
         message: &NewMessage,
     ) -> Result<String, PublishError> {
         sqlite::require_transaction(transaction).await?;
-        let columns = "topic, replace_key, payload, key, headers, delay_ms, max_wait_ms, expires_ms";
-        // The insert fires a trigger, which publishes the message and notes its ID in `replacements`.
-        let insert =
-            format!("insert into {} ({columns}) values (?, ?, ?, ?, ?, ?, ?, ?)", outbox.sqlite_name("replace"));
+        let columns =
+            "topic, replace_key, payload, key, headers, delay_ms, max_wait_ms, expires_ms";
+        // The insert fires a trigger, which publishes the message and notes its ID in
+        // `replacements`.
+        let insert = format!(
+            "insert into {} ({columns}) values (?, ?, ?, ?, ?, ?, ?, ?)",
+            outbox.sqlite_name("replace")
+        );
         bind_arguments!(sqlx::query(AssertSqlSafe(insert)), replace_key, max_wait, message)
             .execute(&mut **transaction)
             .await?;
@@ -122,7 +148,9 @@ impl Replaces for Sqlite {
             "select message_id from {} where topic = ? and replace_key = ?",
             outbox.sqlite_name("replacements")
         );
-        let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(message.topic.clone()).bind(replace_key.to_owned());
+        let query = sqlx::query_scalar(AssertSqlSafe(select))
+            .bind(message.topic.clone())
+            .bind(replace_key.to_owned());
         Ok(query.fetch_one(&mut **transaction).await?)
     }
 }

@@ -10,7 +10,8 @@ use crate::publish::sealed::Sealed;
 /// The columns of a row, as strings.
 pub(super) type Row = Vec<Option<String>>;
 
-/// The connections that the test helpers take: [`PgConnection`], [`MySqlConnection`] and [`SqliteConnection`].
+/// The connections that the test helpers take: [`PgConnection`], [`MySqlConnection`] and
+/// [`SqliteConnection`].
 pub trait TestConnection: Connection + Sealed + Sized {
     #[doc(hidden)]
     const KIND: DatabaseKind;
@@ -28,9 +29,12 @@ macro_rules! test_connection {
             const KIND: DatabaseKind = DatabaseKind::$kind;
 
             async fn text_rows(&mut self, sql: String) -> sqlx::Result<Vec<Row>> {
-                // The servers send every value of an unprepared statement as text, and SQLite converts it.
+                // The servers send every value of an unprepared statement as text, and SQLite
+                // converts it.
                 let rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(self).await?;
-                rows.iter().map(|row| (0..row.len()).map(|column| row.try_get_unchecked(column)).collect()).collect()
+                rows.iter()
+                    .map(|row| (0..row.len()).map(|column| row.try_get_unchecked(column)).collect())
+                    .collect()
             }
         }
     };
@@ -40,6 +44,9 @@ test_connection!(PgConnection, Postgres);
 test_connection!(MySqlConnection, MySql);
 test_connection!(SqliteConnection, Sqlite);
 
-pub(super) async fn query<C: TestConnection>(connection: &mut C, sql: &str) -> sqlx::Result<Vec<Row>> {
+pub(super) async fn query<C: TestConnection>(
+    connection: &mut C,
+    sql: &str,
+) -> sqlx::Result<Vec<Row>> {
     connection.text_rows(sql.to_owned()).await
 }

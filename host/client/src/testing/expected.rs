@@ -29,7 +29,8 @@ pub struct Message {
     pub key: Option<String>,
     pub headers: BTreeMap<String, String>,
     pub dedup_key: Option<String>,
-    /// The time from publishing until the message is due. It changes once a relay has claimed the message.
+    /// The time from publishing until the message is due. It changes once a relay has claimed the
+    /// message.
     pub delay: Duration,
 }
 
@@ -37,7 +38,9 @@ impl Message {
     /// The fields that [`Expected`] can name.
     fn fields(&self) -> Value {
         let mut fields = match &self.bytes {
-            Some(bytes) => json!({ "content_type": self.content_type, "payload_base64": binary::to_base64(bytes) }),
+            Some(bytes) => {
+                json!({ "content_type": self.content_type, "payload_base64": binary::to_base64(bytes) })
+            }
             None => json!({ "payload": self.payload }),
         };
         fields["topic"] = json!(self.topic);
@@ -70,7 +73,8 @@ impl Expected {
         Expected { fields: json!({ "topic": topic }), count: 1 }
     }
 
-    /// Requires a payload. An object matches one that has at least its keys, and an array matches element by element.
+    /// Requires a payload. An object matches one that has at least its keys, and an array matches
+    /// element by element.
     pub fn payload(mut self, payload: Value) -> Self {
         self.fields["payload"] = payload;
         self
@@ -95,7 +99,8 @@ impl Expected {
         self
     }
 
-    /// Sets the number of matches that [`assert_published`](super::assert_published) expects. Default 1.
+    /// Sets the number of matches that [`assert_published`](super::assert_published) expects.
+    /// Default 1.
     pub fn count(mut self, count: usize) -> Self {
         self.count = count;
         self
@@ -107,7 +112,8 @@ impl Expected {
 
     /// Returns the matching messages, or a description of the failure if their number is wrong.
     pub(super) fn check(&self, mut messages: Vec<Message>) -> Result<Vec<Message>, String> {
-        let found: Vec<Message> = messages.iter().filter(|message| self.matches(message)).cloned().collect();
+        let found: Vec<Message> =
+            messages.iter().filter(|message| self.matches(message)).cloned().collect();
         if found.len() == self.count {
             return Ok(found);
         }
@@ -119,13 +125,21 @@ impl Expected {
         let fields = describe(&self.fields);
         let with = if fields.is_empty() { "" } else { " with " };
         let outbox = if messages.is_empty() { "is empty" } else { "contains:" };
-        let mut lines = vec![format!("expected {wanted}{with}{fields}, found {}; the outbox {outbox}", found.len())];
+        let mut lines = vec![format!(
+            "expected {wanted}{with}{fields}, found {}; the outbox {outbox}",
+            found.len()
+        )];
         // The list may be cut, so show the matches first, and then other messages of the topic.
         messages.sort_by_cached_key(|message| {
             let has_topic = self.fields["topic"] == message.topic;
             Reverse((self.matches(message), has_topic))
         });
-        lines.extend(messages.iter().take(LISTED_MAX).map(|message| format!("  {}", describe(&message.fields()))));
+        lines.extend(
+            messages
+                .iter()
+                .take(LISTED_MAX)
+                .map(|message| format!("  {}", describe(&message.fields()))),
+        );
         if messages.len() > LISTED_MAX {
             lines.push(format!("  and {} more", messages.len() - LISTED_MAX));
         }
@@ -137,13 +151,18 @@ impl Expected {
 fn contains(actual: &Value, expected: &Value) -> bool {
     match (actual, expected) {
         (Value::Object(actual), Value::Object(expected)) => {
-            expected.iter().all(|(key, expected)| actual.get(key).is_some_and(|actual| contains(actual, expected)))
+            expected.iter().all(|(key, expected)| {
+                actual.get(key).is_some_and(|actual| contains(actual, expected))
+            })
         }
         (Value::Array(actual), Value::Array(expected)) => {
-            actual.len() == expected.len() && actual.iter().zip(expected).all(|(one, other)| contains(one, other))
+            actual.len() == expected.len()
+                && actual.iter().zip(expected).all(|(one, other)| contains(one, other))
         }
         // 12 and 12.0 are the same number in JSON.
-        (Value::Number(one), Value::Number(other)) if one.is_f64() || other.is_f64() => one.as_f64() == other.as_f64(),
+        (Value::Number(one), Value::Number(other)) if one.is_f64() || other.is_f64() => {
+            one.as_f64() == other.as_f64()
+        }
         _ => actual == expected,
     }
 }

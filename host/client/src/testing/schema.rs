@@ -1,4 +1,5 @@
-//! The statements that create an outbox. `generate-schema` writes schema.json from the migrations, and explains its placeholders.
+//! The statements that create an outbox. `generate-schema` writes schema.json from the migrations,
+//! and explains its placeholders.
 
 use outboxd_core::{DatabaseKind, TableName, backquoted, quoted};
 use serde_json::Value;
@@ -10,9 +11,10 @@ pub(super) fn statements(kind: DatabaseKind, table: &TableName) -> Vec<String> {
         DatabaseKind::MySql => "mysql",
         DatabaseKind::Sqlite => "sqlite",
     };
-    let templates: Vec<Vec<String>> = serde_json::from_str(include_str!("../../python/outboxd_client/schema.json"))
-        .and_then(|mut schema: Value| serde_json::from_value(schema[database].take()))
-        .expect("schema.json has the statements of each database");
+    let templates: Vec<Vec<String>> =
+        serde_json::from_str(include_str!("../../python/outboxd_client/schema.json"))
+            .and_then(|mut schema: Value| serde_json::from_value(schema[database].take()))
+            .expect("schema.json has the statements of each database");
     templates.iter().map(|lines| fill(&lines.join("\n"), kind, table)).collect()
 }
 

@@ -30,7 +30,11 @@ pub struct Cluster {
 
 impl Cluster {
     /// Reads `citus`, and reports the entry's other settings that can't be combined with it.
-    pub(super) fn read(entry: &Reader, coordinator: OutboxConfig, only: Option<&str>) -> Option<Cluster> {
+    pub(super) fn read(
+        entry: &Reader,
+        coordinator: OutboxConfig,
+        only: Option<&str>,
+    ) -> Option<Cluster> {
         if !entry.is_table("citus") {
             entry.error("citus", r#"must be a table; write { colocate_with = "orders" }"#);
             return None;
@@ -41,11 +45,17 @@ impl Cluster {
         if coordinator.migrate == MigrateMode::Auto {
             entry.error("migrate", r#"must be "off" with citus; run "outboxd migrate" instead"#);
         }
-        if DatabaseKind::of(&coordinator.database).is_ok_and(|kind| kind != DatabaseKind::Postgres) {
+        if DatabaseKind::of(&coordinator.database).is_ok_and(|kind| kind != DatabaseKind::Postgres)
+        {
             entry.error("database", "must be the postgres:// URL of the coordinator");
         }
-        if TableName::parse(&coordinator.table).is_ok_and(|table| table.table().len() > TABLE_BYTES_MAX) {
-            entry.error("table", format!("has at most {TABLE_BYTES_MAX} bytes with citus, without its schema"));
+        if TableName::parse(&coordinator.table)
+            .is_ok_and(|table| table.table().len() > TABLE_BYTES_MAX)
+        {
+            entry.error(
+                "table",
+                format!("has at most {TABLE_BYTES_MAX} bytes with citus, without its schema"),
+            );
         }
         let reader = entry.table("citus")?;
         let interval = reader.duration("interval").unwrap_or(INTERVAL_DEFAULT);
@@ -53,7 +63,10 @@ impl Cluster {
             reader.error("interval", "must be at least 1s");
         }
         if !reader.has("colocate_with") {
-            reader.error("colocate_with", "is required; name a distributed table of your application");
+            reader.error(
+                "colocate_with",
+                "is required; name a distributed table of your application",
+            );
         }
         let colocate_with = TableName::parse(&reader.string("colocate_with")?);
         let colocate_with = colocate_with.map_err(|why| reader.error("colocate_with", why)).ok()?;
@@ -99,7 +112,13 @@ impl Cluster {
             None => (coordinator.database.clone(), coordinator.pooler),
         };
         let name = format!("{}/{}", coordinator.name, placement.shard.id);
-        Ok(OutboxConfig { name, database, pooler, placement: Some(placement), ..coordinator.clone() })
+        Ok(OutboxConfig {
+            name,
+            database,
+            pooler,
+            placement: Some(placement),
+            ..coordinator.clone()
+        })
     }
 }
 
@@ -124,7 +143,9 @@ mod tests {
 
     fn cluster(outbox: Option<&str>) -> Cluster {
         let mut config = read(&format!("{ENTRY}{CITUS}pooler = 'transaction'"), outbox).unwrap();
-        let OutboxSource::Citus(cluster) = config.outboxes.remove(0) else { panic!("it is no cluster") };
+        let OutboxSource::Citus(cluster) = config.outboxes.remove(0) else {
+            panic!("it is no cluster")
+        };
         *cluster
     }
 
@@ -143,7 +164,10 @@ mod tests {
         assert_eq!(outbox.name, "shop/7");
         assert_eq!(outbox.database, "postgres://relay:canary@w1:5432/shop?sslmode=require");
         assert_eq!((outbox.pooler, outbox.migrate), (Pooler::None, MigrateMode::Off));
-        assert_eq!(outbox.filled("postgres://relay:rotated@coordinator/shop"), "postgres://relay:rotated@w1:5432/shop");
+        assert_eq!(
+            outbox.filled("postgres://relay:rotated@coordinator/shop"),
+            "postgres://relay:rotated@w1:5432/shop"
+        );
     }
 
     #[test]
@@ -154,7 +178,8 @@ mod tests {
             .map(|outbox| (outbox.name, outbox.placement))
             .collect();
 
-        let changes = Changes::between(&before, list(&[(1, "w1"), (2, "w2"), (4, "w2"), (5, "w2")]));
+        let changes =
+            Changes::between(&before, list(&[(1, "w1"), (2, "w2"), (4, "w2"), (5, "w2")]));
 
         assert_eq!(changes.removed, ["shop/2", "shop/3"]);
         assert_eq!(
@@ -165,10 +190,14 @@ mod tests {
 
     #[test]
     fn shards_that_are_rejected_for_one_reason_share_a_line() {
-        let listing = cluster(None).listing(shards(&[(1, "w1/x?"), (2, "w2"), (3, "w1/x?")])).unwrap();
+        let listing =
+            cluster(None).listing(shards(&[(1, "w1/x?"), (2, "w2"), (3, "w1/x?")])).unwrap();
 
         assert_eq!(listing.outboxes.len(), 1);
-        assert_eq!(listing.rejected, ["shard 1 is not delivered, like 1 more: \"w1/x?\" is not a host name"]);
+        assert_eq!(
+            listing.rejected,
+            ["shard 1 is not delivered, like 1 more: \"w1/x?\" is not a host name"]
+        );
     }
 
     #[test]
@@ -183,7 +212,10 @@ mod tests {
     fn the_printed_settings_can_be_read_back() {
         let printed = configuration(&read(&format!("{ENTRY}{CITUS}"), None).unwrap());
 
-        assert!(printed.contains("[outboxes.shop.citus]") && !printed.contains("canary"), "{printed}");
+        assert!(
+            printed.contains("[outboxes.shop.citus]") && !printed.contains("canary"),
+            "{printed}"
+        );
         assert_eq!(configuration(&read(&printed, None).unwrap()), printed);
     }
 
@@ -194,13 +226,19 @@ mod tests {
             (format!("{ENTRY}citus = {{}}"), "colocate_with: is required"),
             (format!("{ENTRY}citus = {{ colocate_with = 'a.b.c' }}"), "more than two parts"),
             (format!("{ENTRY}{CITUS}migrate = 'auto'"), "run \"outboxd migrate\" instead"),
-            (format!("{ENTRY}{CITUS}discover = {{ query = 'q' }}"), "cannot be combined with citus"),
+            (
+                format!("{ENTRY}{CITUS}discover = {{ query = 'q' }}"),
+                "cannot be combined with citus",
+            ),
             (format!("{ENTRY}{CITUS}table = '{}'", "a".repeat(31)), "at most 30 bytes"),
             (format!("[outboxes.a]\ndatabase = 'sqlite:a'\n{CITUS}"), "URL of the coordinator"),
         ] {
             let errors = read(&text, None).unwrap_err();
 
-            assert!(errors.len() == 1 && errors[0].contains(expected) && !errors[0].contains("canary"), "{errors:?}");
+            assert!(
+                errors.len() == 1 && errors[0].contains(expected) && !errors[0].contains("canary"),
+                "{errors:?}"
+            );
         }
     }
 }

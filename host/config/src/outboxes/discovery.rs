@@ -66,7 +66,9 @@ impl Discovery {
             let is_duplicate = !names.insert(name);
             if is_duplicate {
                 let name = one_line(name, 80);
-                rejected.insert(format!("{name:?} is returned twice and used once; add \"distinct\" to the query"));
+                rejected.insert(format!(
+                    "{name:?} is returned twice and used once; add \"distinct\" to the query"
+                ));
             }
         }
         let mut outboxes = Vec::new();
@@ -81,7 +83,9 @@ impl Discovery {
         if let Some(name) = &self.only
             && outboxes.is_empty()
         {
-            return Err(rejected.pop_first().unwrap_or_else(|| format!("the query does not return {name:?}")));
+            return Err(rejected
+                .pop_first()
+                .unwrap_or_else(|| format!("the query does not return {name:?}")));
         }
         if rows.is_empty() {
             rejected.insert("the query returned no rows".into());
@@ -99,8 +103,12 @@ impl Discovery {
     /// A name can't change any other part of the URL: no allowed character is special in a URL's
     /// path, and the rule for the first character excludes `..`.
     pub fn outbox(&self, name: &str) -> Result<OutboxConfig, String> {
-        let has_valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
-        if !has_valid_chars || name.starts_with(['.', '-']) || !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+        let has_valid_chars =
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
+        if !has_valid_chars
+            || name.starts_with(['.', '-'])
+            || !(1..=NAME_BYTES_MAX).contains(&name.len())
+        {
             return Err(format!(
                 "{:?} is skipped: a name has 1 to {NAME_BYTES_MAX} ASCII letters, digits, \"_\", \"-\" and \".\", and starts with neither \"-\" nor \".\"",
                 one_line(name, 80)
@@ -108,7 +116,8 @@ impl Discovery {
         }
         let template = &self.template;
         let table = template.table.replace(PLACEHOLDER, name);
-        let has_schema = |table: &str| TableName::parse(table).map(|table| table.schema().is_some());
+        let has_schema =
+            |table: &str| TableName::parse(table).map(|table| table.schema().is_some());
         // Outside double quotes, a dot in the name would separate a schema from the table. To
         // detect that, compare with how the table is parsed if the name has no dots.
         let table_without_dots = template.table.replace(PLACEHOLDER, &name.replace('.', "_"));
@@ -121,7 +130,10 @@ impl Discovery {
         Ok(OutboxConfig {
             name: format!("{}/{name}", template.name),
             database: template.database.replace(PLACEHOLDER, name),
-            listen_database: template.listen_database.as_ref().map(|url| url.replace(PLACEHOLDER, name)),
+            listen_database: template
+                .listen_database
+                .as_ref()
+                .map(|url| url.replace(PLACEHOLDER, name)),
             table,
             discovered_as: Some(name.into()),
             ..template.clone()
@@ -141,11 +153,18 @@ impl Changes {
     /// Compares the outboxes `before`, by name, with those `after`. It is enough to compare names
     /// and shard placements, because the template doesn't change while a relay runs. A shard that
     /// has moved is both removed and added.
-    pub fn between(before: &BTreeMap<String, Option<Placement>>, after: Vec<OutboxConfig>) -> Changes {
-        let (unchanged, added): (Vec<_>, Vec<_>) =
-            after.into_iter().partition(|outbox| before.get(&outbox.name) == Some(&outbox.placement));
+    pub fn between(
+        before: &BTreeMap<String, Option<Placement>>,
+        after: Vec<OutboxConfig>,
+    ) -> Changes {
+        let (unchanged, added): (Vec<_>, Vec<_>) = after
+            .into_iter()
+            .partition(|outbox| before.get(&outbox.name) == Some(&outbox.placement));
         let unchanged: BTreeSet<&String> = unchanged.iter().map(|outbox| &outbox.name).collect();
-        Changes { added, removed: before.keys().filter(|name| !unchanged.contains(name)).cloned().collect() }
+        Changes {
+            added,
+            removed: before.keys().filter(|name| !unchanged.contains(name)).cloned().collect(),
+        }
     }
 }
 
@@ -160,9 +179,15 @@ mod tests {
         let text = format!(
             "[outboxes.tenants]\ndatabase = '{database}'\ntable = '{table}'\ndiscover = {{ database = 'sqlite:c.db', query = 'q' }}"
         );
-        let config =
-            resolve(Some((Path::new("f"), &text)), Overrides::default(), &Environment::default(), Purpose::Outbox);
-        let OutboxSource::Discovered(discovery) = config.unwrap().outboxes.remove(0) else { panic!("it is fixed") };
+        let config = resolve(
+            Some((Path::new("f"), &text)),
+            Overrides::default(),
+            &Environment::default(),
+            Purpose::Outbox,
+        );
+        let OutboxSource::Discovered(discovery) = config.unwrap().outboxes.remove(0) else {
+            panic!("it is fixed")
+        };
         *discovery
     }
 
@@ -176,14 +201,18 @@ mod tests {
 
     #[test]
     fn a_name_fills_the_url_and_the_table() {
-        let outbox =
-            discovery("postgres://u:p@db/shop_{name}?sslmode=require", "{name}.outbox").outbox("Acme-1").unwrap();
+        let outbox = discovery("postgres://u:p@db/shop_{name}?sslmode=require", "{name}.outbox")
+            .outbox("Acme-1")
+            .unwrap();
 
         assert_eq!(outbox.name, "tenants/Acme-1");
         assert_eq!(outbox.database, "postgres://u:p@db/shop_Acme-1?sslmode=require");
         assert_eq!(outbox.table, "Acme-1.outbox");
         assert_eq!(outbox.server(), "postgres db");
-        assert_eq!(outbox.filled("postgres://u:rotated@db/shop_{name}"), "postgres://u:rotated@db/shop_Acme-1");
+        assert_eq!(
+            outbox.filled("postgres://u:rotated@db/shop_{name}"),
+            "postgres://u:rotated@db/shop_Acme-1"
+        );
     }
 
     #[test]
@@ -208,7 +237,10 @@ mod tests {
             let listing = discovery.listing(&rows(&["acme", name])).unwrap();
 
             assert_eq!(names(&listing.outboxes), ["tenants/acme"], "{name:?}");
-            assert!(listing.rejected.len() == 1 && listing.rejected[0].contains("is skipped"), "{listing:?}");
+            assert!(
+                listing.rejected.len() == 1 && listing.rejected[0].contains("is skipped"),
+                "{listing:?}"
+            );
         }
     }
 
@@ -234,16 +266,27 @@ mod tests {
     #[test]
     fn an_empty_result_is_reported_and_too_many_rows_are_an_error() {
         let discovery = discovery("sqlite:{name}.db", "outbox");
-        let numbered = |count: usize| Vec::from_iter((0..count).map(|number| Some(number.to_string())));
+        let numbered =
+            |count: usize| Vec::from_iter((0..count).map(|number| Some(number.to_string())));
 
         assert_eq!(discovery.listing(&[]).unwrap().rejected, ["the query returned no rows"]);
-        assert!(discovery.listing(&numbered(DISCOVERY_ROWS_MAX + 1)).unwrap_err().contains("more than 10000 rows"));
-        assert_eq!(discovery.listing(&numbered(DISCOVERY_ROWS_MAX)).unwrap().outboxes.len(), DISCOVERY_ROWS_MAX);
+        assert!(
+            discovery
+                .listing(&numbered(DISCOVERY_ROWS_MAX + 1))
+                .unwrap_err()
+                .contains("more than 10000 rows")
+        );
+        assert_eq!(
+            discovery.listing(&numbered(DISCOVERY_ROWS_MAX)).unwrap().outboxes.len(),
+            DISCOVERY_ROWS_MAX
+        );
     }
 
     #[test]
     fn many_rejected_rows_are_summarized() {
-        let rows = Vec::from_iter((0..100).map(|number| Some(format!("no {number}"))).chain([Some("acme".to_owned())]));
+        let rows = Vec::from_iter(
+            (0..100).map(|number| Some(format!("no {number}"))).chain([Some("acme".to_owned())]),
+        );
 
         let listing = discovery("sqlite:{name}.db", "outbox").listing(&rows).unwrap();
 
@@ -252,9 +295,13 @@ mod tests {
 
     #[test]
     fn changes_list_the_added_and_the_removed_outboxes() {
-        let after = discovery("sqlite:{name}.db", "outbox").listing(&rows(&["b", "c"])).unwrap().outboxes;
+        let after =
+            discovery("sqlite:{name}.db", "outbox").listing(&rows(&["b", "c"])).unwrap().outboxes;
 
-        let changes = Changes::between(&["tenants/a", "tenants/b"].map(|name| (name.to_owned(), None)).into(), after);
+        let changes = Changes::between(
+            &["tenants/a", "tenants/b"].map(|name| (name.to_owned(), None)).into(),
+            after,
+        );
 
         assert_eq!(names(&changes.added), ["tenants/c"]);
         assert_eq!(changes.removed, ["tenants/a"]);

@@ -107,7 +107,8 @@ impl OutboxConfig {
         let authority = &self.database[scheme.len() + "://".len()..path.start];
         let hosts = authority.rsplit_once('@').map_or(authority, |(_credentials, hosts)| hosts);
         let parameters = self.database[path.end..].split(['?', '&']);
-        let is_address = |pair: &&str| ["host=", "port=", "socket="].iter().any(|name| pair.starts_with(name));
+        let is_address =
+            |pair: &&str| ["host=", "port=", "socket="].iter().any(|name| pair.starts_with(name));
         Vec::from_iter([scheme, hosts].into_iter().chain(parameters.filter(is_address))).join(" ")
     }
 

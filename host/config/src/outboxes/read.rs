@@ -6,7 +6,10 @@ use outboxd_base::toml_reader::{Reader, nearest};
 use outboxd_core::DatabaseKind;
 use outboxd_store::{Pooler, TableName};
 
-use super::{Cluster, Discovery, INTERVAL_MIN, MigrateMode, OUTBOX_DEFAULT, OutboxConfig, OutboxSource, PLACEHOLDER};
+use super::{
+    Cluster, Discovery, INTERVAL_MIN, MigrateMode, OUTBOX_DEFAULT, OutboxConfig, OutboxSource,
+    PLACEHOLDER,
+};
 use crate::database_name::path_of;
 use crate::environment::Environment;
 use crate::secret::{secret_file, secret_or_string};
@@ -19,8 +22,8 @@ const INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
 pub(crate) struct Context<'a> {
     pub(crate) environment: &'a Environment,
     pub(crate) credentials: &'a DefinedCredentials<'a>,
-    /// The top-level settings. Their `table` and `pooler` are the defaults of all entries, and their
-    /// `migrate` is that of fixed ones.
+    /// The top-level settings. Their `table` and `pooler` are the defaults of all entries, and
+    /// their `migrate` is that of fixed ones.
     pub(crate) top_level: &'a OutboxConfig,
     /// Whether `--database` replaces all entries.
     pub(crate) has_database_override: bool,
@@ -28,8 +31,8 @@ pub(crate) struct Context<'a> {
     pub(crate) selected: Option<&'a str>,
 }
 
-/// Reads the entries that are in use. The others are skipped, so their URLs need not be on this machine. `root` is the
-/// top of the file.
+/// Reads the entries that are in use. The others are skipped, so their URLs need not be on this
+/// machine. `root` is the top of the file.
 pub(crate) fn outboxes(root: &Reader, context: &Context<'_>) -> Vec<OutboxSource> {
     let reader = root.section("outboxes");
     let mut names = reader.keys();
@@ -42,7 +45,10 @@ pub(crate) fn outboxes(root: &Reader, context: &Context<'_>) -> Vec<OutboxSource
     }
     for key in ["database", "listen_database", "database_credential"] {
         if !names.is_empty() && root.has(key) {
-            root.error(key, "cannot be combined with [outboxes]; move it to an entry such as [outboxes.main]");
+            root.error(
+                key,
+                "cannot be combined with [outboxes]; move it to an entry such as [outboxes.main]",
+            );
         }
     }
     // `--outbox ENTRY` selects one entry, and `--outbox ENTRY/NAME` only one of its outboxes.
@@ -62,12 +68,17 @@ pub(crate) fn outboxes(root: &Reader, context: &Context<'_>) -> Vec<OutboxSource
         let exists = if names.is_empty() {
             selected == OUTBOX_DEFAULT
         } else if only.is_some() {
-            is_entry_known && reader.is_table(entry) && reader.table(entry).is_some_and(has_many_outboxes)
+            is_entry_known
+                && reader.is_table(entry)
+                && reader.table(entry).is_some_and(has_many_outboxes)
         } else {
             is_entry_known
         };
         if !exists {
-            root.error("outboxes", format!("--outbox {selected:?} is not configured; {}", hint(entry, &names)));
+            root.error(
+                "outboxes",
+                format!("--outbox {selected:?} is not configured; {}", hint(entry, &names)),
+            );
         }
         names.retain(|name| name == entry);
     }
@@ -87,14 +98,24 @@ fn hint(entry: &str, names: &[String]) -> String {
 }
 
 /// Reads one entry. `only` narrows it to one of the outboxes that it discovers.
-pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: &Context<'_>) -> Option<OutboxSource> {
-    let has_valid_chars = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+pub(crate) fn source(
+    section: &Reader,
+    name: &str,
+    only: Option<&str>,
+    context: &Context<'_>,
+) -> Option<OutboxSource> {
+    let has_valid_chars =
+        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     if !has_valid_chars || !(1..=64).contains(&name.len()) {
-        section.error(name, "the name of an outbox has 1 to 64 letters, digits, hyphens and underscores");
+        section.error(
+            name,
+            "the name of an outbox has 1 to 64 letters, digits, hyphens and underscores",
+        );
     }
     if !section.is_table(name) {
         // `Reader::table` would quote the value in its error, and it may contain a password.
-        section.error(name, r#"must be a table; write NAME = { database = "postgres://HOST/NAME" }"#);
+        section
+            .error(name, r#"must be a table; write NAME = { database = "postgres://HOST/NAME" }"#);
         return None;
     }
     let reader = section.table(name)?;
@@ -103,7 +124,11 @@ pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: 
     let is_discovered = reader.has("discover") && !is_citus;
     let outbox = OutboxConfig {
         table: reader.string("table").unwrap_or_else(|| top_level.table.clone()),
-        table_from: if reader.has("table") { Source::key(&reader, "table") } else { top_level.table_from.clone() },
+        table_from: if reader.has("table") {
+            Source::key(&reader, "table")
+        } else {
+            top_level.table_from.clone()
+        },
         migrate: match reader.word("migrate", &["auto", "off"]) {
             Some("auto") => MigrateMode::Auto,
             Some(_) => MigrateMode::Off,
@@ -120,7 +145,10 @@ pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: 
         ..read_connection(&reader, name, context)
     };
     if !reader.has("database") {
-        reader.error("database", r#"is required; write a URL, { env = "NAME" } or { file = "PATH" }"#);
+        reader.error(
+            "database",
+            r#"is required; write a URL, { env = "NAME" } or { file = "PATH" }"#,
+        );
     }
     check_placeholders(&reader, &outbox, is_discovered);
     // `has` doesn't mark a key as known, and at most one of these two is read below.
@@ -161,7 +189,10 @@ fn read_connection(reader: &Reader, name: &str, context: &Context<'_>) -> Outbox
 /// name, and other entries must not have it.
 fn check_placeholders(reader: &Reader, outbox: &OutboxConfig, is_discovered: bool) {
     let has_placeholder = |text: &str| text.contains(PLACEHOLDER);
-    let urls = [("database", Some(&outbox.database)), ("listen_database", outbox.listen_database.as_ref())];
+    let urls = [
+        ("database", Some(&outbox.database)),
+        ("listen_database", outbox.listen_database.as_ref()),
+    ];
     for (key, url) in urls {
         let Some(url) = url.filter(|url| has_placeholder(url)) else { continue };
         let count_in_path = path_of(url).map_or(0, |path| url[path].matches(PLACEHOLDER).count());
@@ -171,7 +202,11 @@ fn check_placeholders(reader: &Reader, outbox: &OutboxConfig, is_discovered: boo
             reader.error(key, "may contain {name} only in the URL's path; add an entry for each server or user, and put a schema in table");
         }
     }
-    if outbox.listen_database.as_ref().is_some_and(|url| has_placeholder(url) != has_placeholder(&outbox.database)) {
+    if outbox
+        .listen_database
+        .as_ref()
+        .is_some_and(|url| has_placeholder(url) != has_placeholder(&outbox.database))
+    {
         reader.error("listen_database", "must contain {name} if and only if database does");
     }
     // A missing URL has been reported already, so don't also report that it lacks `{name}`.
@@ -180,8 +215,15 @@ fn check_placeholders(reader: &Reader, outbox: &OutboxConfig, is_discovered: boo
         reader.error("table", "contains {name}, which requires discover");
     } else if let Err(why) = TableName::parse(&outbox.table.replace(PLACEHOLDER, "name")) {
         reader.error("table", why);
-    } else if is_discovered && has_url && !has_placeholder(&outbox.database) && !has_placeholder(&outbox.table) {
-        reader.error("discover", r#"requires {name} in database or table, as in table = "{name}.outbox""#);
+    } else if is_discovered
+        && has_url
+        && !has_placeholder(&outbox.database)
+        && !has_placeholder(&outbox.table)
+    {
+        reader.error(
+            "discover",
+            r#"requires {name} in database or table, as in table = "{name}.outbox""#,
+        );
     }
 }
 
@@ -244,7 +286,9 @@ mod tests {
 
     fn read(text: &str, overrides: Overrides) -> Result<Config, Vec<String>> {
         let variables = [("EU", "mysql://relay:canary@eu/shop"), ("DATABASE_URL", "sqlite:app.db")];
-        let environment = Environment::from_iter(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let environment = Environment::from_iter(
+            variables.map(|(name, value)| (name.to_owned(), value.to_owned())),
+        );
         resolve(Some((Path::new("f"), text)), overrides, &environment, Purpose::Plugins)
             .map_err(|errors| errors.iter().map(ToString::to_string).collect())
     }
@@ -257,7 +301,8 @@ mod tests {
     fn entries_inherit_the_top_level_except_that_discovery_never_migrates_by_default() {
         let config = read(FILE, Overrides::default()).unwrap();
 
-        let [OutboxSource::Fixed(eu), OutboxSource::Discovered(tenants)] = &config.outboxes[..] else {
+        let [OutboxSource::Fixed(eu), OutboxSource::Discovered(tenants)] = &config.outboxes[..]
+        else {
             panic!("{config:?}")
         };
         assert_eq!((&*eu.table, eu.migrate), ("events", MigrateMode::Auto));
@@ -269,21 +314,31 @@ mod tests {
     fn the_printed_settings_can_be_read_back_and_have_no_password() {
         let printed = configuration(&read(FILE, Overrides::default()).unwrap());
 
-        assert!(printed.contains("[outboxes.tenants.discover]") && !printed.contains("canary"), "{printed}");
+        assert!(
+            printed.contains("[outboxes.tenants.discover]") && !printed.contains("canary"),
+            "{printed}"
+        );
         assert_eq!(configuration(&read(&printed, Overrides::default()).unwrap()), printed);
     }
 
     #[test]
     fn flags_narrow_or_replace_the_entries() {
         let names = |overrides| {
-            Vec::from_iter(read(FILE, overrides).unwrap().outboxes.iter().map(|entry| entry.name().to_owned()))
+            Vec::from_iter(
+                read(FILE, overrides).unwrap().outboxes.iter().map(|entry| entry.name().to_owned()),
+            )
         };
 
         assert_eq!(names(select("eu")), ["eu"]);
         assert_eq!(names(select("tenants/acme")), ["tenants"]);
         assert_eq!(names(select("*")), ["eu", "tenants"]);
-        assert!(names(Overrides { database: Some("sqlite:a.db".into()), ..Overrides::default() }).is_empty());
-        assert!(read(FILE, select("tenant")).unwrap_err()[0].ends_with("did you mean \"tenants\"?"));
+        assert!(
+            names(Overrides { database: Some("sqlite:a.db".into()), ..Overrides::default() })
+                .is_empty()
+        );
+        assert!(
+            read(FILE, select("tenant")).unwrap_err()[0].ends_with("did you mean \"tenants\"?")
+        );
         assert!(
             read(FILE, select("eu/acme")).is_err()
                 && read("", select("eu")).is_err()
@@ -294,18 +349,27 @@ mod tests {
     #[test]
     fn each_mistake_gets_one_error_without_the_password() {
         let discovered = |url: &str| {
-            format!("[outboxes.a]\ndatabase = '{url}'\ndiscover = {{ database = 'sqlite:c', query = 'q' }}")
+            format!(
+                "[outboxes.a]\ndatabase = '{url}'\ndiscover = {{ database = 'sqlite:c', query = 'q' }}"
+            )
         };
         for (text, expected) in [
-            ("database = 'sqlite:a'\n[outboxes.a]\ndatabase = 'sqlite:b'".to_owned(), "cannot be combined"),
+            (
+                "database = 'sqlite:a'\n[outboxes.a]\ndatabase = 'sqlite:b'".to_owned(),
+                "cannot be combined",
+            ),
             ("[outboxes]\na = 'postgres://u:canary@db/a'".into(), "must be a table"),
             ("[outboxes.'a/b']\ndatabase = 'sqlite:a'".into(), "the name of an outbox"),
             ("[outboxes.a]\ntable = 'a'".into(), "database: is required"),
             ("[outboxes.a]\ndatabase = 'redis://u:canary@db'".into(), "must begin with"),
             ("[outboxes.a]\ndatabase = 'sqlite:{name}.db'".into(), "requires discover"),
-            ("[outboxes.a]\ndatabase = 'sqlite:{name}'\ndiscover = { query = 'q' }".into(), "runs the query"),
             (
-                "[outboxes.a]\ndatabase = 'sqlite:{name}'\ndiscover = { database = 'sqlite:c' }".into(),
+                "[outboxes.a]\ndatabase = 'sqlite:{name}'\ndiscover = { query = 'q' }".into(),
+                "runs the query",
+            ),
+            (
+                "[outboxes.a]\ndatabase = 'sqlite:{name}'\ndiscover = { database = 'sqlite:c' }"
+                    .into(),
                 "query: is required",
             ),
             (discovered("postgres://u:canary@db/{tenant}"), "requires {name}"),

@@ -81,7 +81,14 @@ struct Window {
 
 impl Window {
     fn new(opened_at: Instant) -> Window {
-        Window { opened_at, busy_seconds: 0.0, ended: 0, successes: 0, log_seconds_sum: 0.0, has_crash_suspect: false }
+        Window {
+            opened_at,
+            busy_seconds: 0.0,
+            ended: 0,
+            successes: 0,
+            log_seconds_sum: 0.0,
+            has_crash_suspect: false,
+        }
     }
 }
 
@@ -104,7 +111,8 @@ impl Concurrency {
         }
     }
 
-    /// Returns how many calls may run. A plugin that has been idle starts again at the lowest level.
+    /// Returns how many calls may run. A plugin that has been idle starts again at the lowest
+    /// level.
     pub fn limit(&mut self, now: Instant) -> usize {
         let has_been_idle = self.running == 0 && now >= self.counted_at + STALE_AFTER;
         if has_been_idle {
@@ -172,13 +180,19 @@ impl Concurrency {
             (headroom.slots.min(CONCURRENCY_MAX), Restraint::Maximum),
             (headroom.instances, Restraint::Memory),
         ];
-        let (level, restraint) = bounds.into_iter().min_by_key(|(level, _)| *level).unwrap_or(bounds[0]);
+        let (level, restraint) =
+            bounds.into_iter().min_by_key(|(level, _)| *level).unwrap_or(bounds[0]);
         self.restraint = restraint;
         self.set_level(level.max(CONCURRENCY_START), now);
     }
 
     /// Returns the level that the window's measurements suggest, and updates the baseline.
-    fn wanted_level(&mut self, window: &Window, now: Instant, deadline: Duration) -> (usize, Restraint) {
+    fn wanted_level(
+        &mut self,
+        window: &Window,
+        now: Instant,
+        deadline: Duration,
+    ) -> (usize, Restraint) {
         let level = self.level;
         if window.successes == 0 {
             return (CONCURRENCY_START, Restraint::Failures);
@@ -189,7 +203,10 @@ impl Concurrency {
         let utilization = average_running / level as f64;
         if self.typical_seconds > QUEUED_LATENCY_FACTOR * self.baseline_seconds {
             // Lower the level by the factor by which calls have slowed down.
-            ((level as f64 * self.baseline_seconds / self.typical_seconds) as usize, Restraint::Latency)
+            (
+                (level as f64 * self.baseline_seconds / self.typical_seconds) as usize,
+                Restraint::Latency,
+            )
         } else if utilization < UTILIZATION_LOW {
             (level / 2, Restraint::Demand)
         } else if utilization < UTILIZATION_HIGH {
@@ -208,7 +225,8 @@ impl Concurrency {
         // At the lowest level, a faster window replaces the baseline. Once the level has stayed
         // there for a while, a slower one does too.
         if self.level == CONCURRENCY_START
-            && (self.typical_seconds < self.baseline_seconds || now >= self.level_changed_at + STALE_AFTER)
+            && (self.typical_seconds < self.baseline_seconds
+                || now >= self.level_changed_at + STALE_AFTER)
         {
             self.baseline_seconds = self.typical_seconds;
         }
@@ -222,7 +240,9 @@ impl Concurrency {
     fn update_limit(&mut self, now: Instant, call: Started, end: CallEnd) {
         let reflects_load = !call.is_retry || self.retries_in_a_row >= RETRIES_IN_A_ROW_MIN;
         match end {
-            CallEnd::Success => self.limit = (self.limit + 1.0 / SUCCESSES_PER_SLOT).min(self.level as f64),
+            CallEnd::Success => {
+                self.limit = (self.limit + 1.0 / SUCCESSES_PER_SLOT).min(self.level as f64)
+            }
             CallEnd::TimedOut if reflects_load && self.limit > CONCURRENCY_START as f64 => {
                 self.limit = (self.limit - 1.0).max(CONCURRENCY_START as f64);
                 self.lowered_by = Restraint::Failures;
@@ -238,7 +258,8 @@ impl Concurrency {
         }
         // Restore the limit if even lone calls are refused, or if a call hung in the only slot.
         // Hanging calls would otherwise block every other message, again and again.
-        let has_hung = end == CallEnd::TimedOut || (end == CallEnd::Other && now >= call.at + SLOW_FAILURE);
+        let has_hung =
+            end == CallEnd::TimedOut || (end == CallEnd::Other && now >= call.at + SLOW_FAILURE);
         if self.lone_refusals >= LONE_REFUSALS_MAX || (call.is_alone && has_hung) {
             self.limit = self.level as f64;
             self.ignores_refusals_until = now + REFUSALS_IGNORED_FOR;
@@ -260,7 +281,8 @@ impl Concurrency {
     }
 
     fn add_busy_time(&mut self, now: Instant) {
-        self.window.busy_seconds += self.running as f64 * now.saturating_duration_since(self.counted_at).as_secs_f64();
+        self.window.busy_seconds +=
+            self.running as f64 * now.saturating_duration_since(self.counted_at).as_secs_f64();
         self.counted_at = now;
     }
 }

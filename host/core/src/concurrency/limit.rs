@@ -4,9 +4,9 @@
 //!
 //! - **Latency.** A *round* ends after about one successful call per slot. The level then doubles
 //!   if the slots were in use and calls were as fast as before. It halves if calls got slower.
-//! - **A timeout** suggests an *overload*: requests are queued at the target. The limit drops to two
-//!   until that queue has *drained*. It then returns to the level, which the timeout has lowered to
-//!   what the target finished in time.
+//! - **A timeout** suggests an *overload*: requests are queued at the target. The limit drops to
+//!   two until that queue has *drained*. It then returns to the level, which the timeout has
+//!   lowered to what the target finished in time.
 //! - **A refusal**, such as a 429, puts a temporary *cap* on the limit, which rises again over a
 //!   few seconds. If the target also refuses calls at its usual load, a cap doesn't help, and is
 //!   removed.
@@ -32,8 +32,8 @@ const QUEUED_LATENCY_FACTOR: f64 = 1.4;
 /// The level is kept so low that calls would end within this share of their timeout, even if the
 /// target queued all of them. The remaining third is a safety margin.
 const TIMEOUT_SHARE: f64 = 0.68;
-/// After an overload, the target has room for more calls if they take at most this many times as long
-/// as in the first round after its queue drained.
+/// After an overload, the target has room for more calls if they take at most this many times as
+/// long as in the first round after its queue drained.
 const UNQUEUED_LATENCY_FACTOR: f64 = 1.1;
 /// An overload is forgotten after this multiple of its timeout. A level that it has lowered then
 /// grows again, however long calls take.
@@ -126,7 +126,8 @@ struct Cap {
 }
 
 impl Round {
-    /// Returns the geometric mean of the durations, which ignores the few calls that take very long.
+    /// Returns the geometric mean of the durations, which ignores the few calls that take very
+    /// long.
     fn typical_seconds(&self) -> f64 {
         (self.log_seconds_sum / self.successes as f64).exp()
     }
@@ -163,8 +164,11 @@ impl Limit {
             return (CALLS_MIN, Restraint::Failures);
         }
         let is_stale = self.level > CONCURRENCY_START && self.idle_for(now) >= STALE_AFTER;
-        let (level, restraint) =
-            if is_stale { (CONCURRENCY_START, Restraint::Demand) } else { (self.level, self.restraint) };
+        let (level, restraint) = if is_stale {
+            (CONCURRENCY_START, Restraint::Demand)
+        } else {
+            (self.level, self.restraint)
+        };
         if let Some(cap) = self.cap {
             let rise = (now - cap.set_at).div_duration_f64(CAP_RISES_EVERY) as usize;
             if cap.calls + rise < level {
@@ -226,7 +230,8 @@ impl Limit {
         } else {
             round.failures += 1;
         }
-        let is_complete = round.successes >= self.level || round.failures >= ROUND_FAILURES_PER_SLOT * self.level;
+        let is_complete =
+            round.successes >= self.level || round.failures >= ROUND_FAILURES_PER_SLOT * self.level;
         if is_complete && now >= self.round_start + ROUND_MIN {
             self.end_round(headroom, now);
         }
@@ -257,24 +262,28 @@ impl Limit {
             return;
         }
         let usual_load = (self.usual_load.round() as usize).max(CALLS_MIN);
-        self.usual_load_refusals =
-            if load <= usual_load { self.usual_load_refusals + 1 } else { self.usual_load_refusals.saturating_sub(1) };
+        self.usual_load_refusals = if load <= usual_load {
+            self.usual_load_refusals + 1
+        } else {
+            self.usual_load_refusals.saturating_sub(1)
+        };
         if self.usual_load_refusals >= USUAL_LOAD_REFUSALS_MAX {
             self.usual_load_refusals = 0;
             self.cap = None;
             self.no_cap_until = now + STALE_AFTER;
         } else {
-            // Allow only the calls that are still in flight, so that the refused one isn't replaced.
-            // The target has shown that it can handle its usual load, so allow at least that.
+            // Allow only the calls that are still in flight, so that the refused one isn't
+            // replaced. The target has shown that it can handle its usual load, so allow at least
+            // that.
             self.cap = Some(Cap { calls: self.running.max(usual_load), set_at: now });
         }
     }
 
     fn record_timeout(&mut self, call: Call, now: Instant) {
         // A call that started before the last overload had drained is a part of that overload.
-        let is_same_overload = self
-            .overload
-            .is_some_and(|overload| overload.drained_at.is_none_or(|drained_at| call.started < drained_at));
+        let is_same_overload = self.overload.is_some_and(|overload| {
+            overload.drained_at.is_none_or(|drained_at| call.started < drained_at)
+        });
         // A call that hung by itself says nothing about the load. It was not stuck in a queue if a
         // later call has succeeded quickly, or if hardly any others are running.
         let hung_alone = self.latest_fast_call_start > call.started || self.running < CALLS_MIN;
@@ -288,7 +297,12 @@ impl Limit {
             finished => self.level.min((TIMEOUT_SHARE * finished as f64) as usize),
         };
         let timeout = now - call.started;
-        self.overload = Some(Overload { began_at: now, timeout, drained_at: None, drained_typical_seconds: None });
+        self.overload = Some(Overload {
+            began_at: now,
+            timeout,
+            drained_at: None,
+            drained_typical_seconds: None,
+        });
         self.set_level(level.max(CALLS_MIN), Restraint::Failures, now);
     }
 
@@ -303,7 +317,8 @@ impl Limit {
             self.wanted_level(),
             (self.level_that_avoids_timeouts(headroom.deadline, now), Restraint::Latency),
         ];
-        let (level, restraint) = candidates.into_iter().min_by_key(|(level, _)| *level).unwrap_or(candidates[0]);
+        let (level, restraint) =
+            candidates.into_iter().min_by_key(|(level, _)| *level).unwrap_or(candidates[0]);
         if let Some(overload) = &mut self.overload
             && self.round.successes > 0
         {
@@ -346,7 +361,8 @@ impl Limit {
             let last_seen_at = overload.drained_at.unwrap_or(overload.began_at);
             now < last_seen_at + OVERLOAD_STALE_FACTOR * overload.timeout
         });
-        let allowed_seconds = recent_overload.map_or(deadline, |overload| overload.timeout).as_secs_f64();
+        let allowed_seconds =
+            recent_overload.map_or(deadline, |overload| overload.timeout).as_secs_f64();
 
         // Use the slowest call, because the first calls of a round find a shorter queue than the
         // last. Limit it to 1.5 times the typical one, because a single slow call says little.
@@ -354,15 +370,16 @@ impl Limit {
         let call_seconds = self.round.slowest_seconds.min(1.5 * typical_seconds);
         // In a queue, twice as many calls take twice as long. So scale the slots that were used by
         // how much longer a call may take.
-        let calls_in_time = (self.slots_used() as f64 * TIMEOUT_SHARE * allowed_seconds / call_seconds) as usize;
+        let calls_in_time =
+            (self.slots_used() as f64 * TIMEOUT_SHARE * allowed_seconds / call_seconds) as usize;
 
         // If calls take most of their timeout even without a queue, that estimate would keep a
         // lowered level low forever. So while nothing suggests a queue, the level may grow by about
         // a quarter per round regardless, until it is back at the initial one.
         let may_grow = match recent_overload {
-            Some(overload) => overload
-                .drained_typical_seconds
-                .is_some_and(|drained_seconds| typical_seconds <= UNQUEUED_LATENCY_FACTOR * drained_seconds),
+            Some(overload) => overload.drained_typical_seconds.is_some_and(|drained_seconds| {
+                typical_seconds <= UNQUEUED_LATENCY_FACTOR * drained_seconds
+            }),
             None => true,
         };
         let growth = if may_grow { 1 + self.level / 4 } else { 0 };

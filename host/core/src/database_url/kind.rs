@@ -10,8 +10,8 @@ pub enum DatabaseKind {
 }
 
 impl DatabaseKind {
-    /// Recognizes the database by the scheme of `url`. The error quotes only the scheme, since the rest may contain a
-    /// password.
+    /// Recognizes the database by the scheme of `url`. The error quotes only the scheme, since the
+    /// rest may contain a password.
     pub fn of(url: &str) -> Result<DatabaseKind, String> {
         if url.starts_with("sqlite:") {
             return Ok(DatabaseKind::Sqlite);
@@ -20,7 +20,9 @@ impl DatabaseKind {
         let lower = scheme.to_ascii_lowercase();
         // SQLAlchemy appends its driver, as in `mysql+pymysql`.
         let advice = match lower.split('+').next().unwrap_or_default() {
-            "postgres" | "postgresql" | "postgis" | "pgsql" | "psql" => return Ok(DatabaseKind::Postgres),
+            "postgres" | "postgresql" | "postgis" | "pgsql" | "psql" => {
+                return Ok(DatabaseKind::Postgres);
+            }
             "mysql" | "mariadb" | "mysql2" | "mysqlgis" | "mysql-connector" | "trilogy" => {
                 return Ok(DatabaseKind::MySql);
             }
@@ -28,15 +30,20 @@ impl DatabaseKind {
             "sqlite" | "sqlite3" | "file" => {
                 "; write sqlite: followed by the file's path, as in sqlite:/srv/shop/app.db"
             }
-            "prisma" => "; outboxd cannot connect through Prisma Accelerate, so use the database's direct URL",
+            "prisma" => {
+                "; outboxd cannot connect through Prisma Accelerate, so use the database's direct URL"
+            }
             // Go's `user:password@tcp(host)/name`, or pairs such as `host=db user=shop`.
             _ if url.contains("@tcp(") || (scheme.is_empty() && url.contains('=')) => {
                 "; rewrite the connection string as a URL, as in postgres://USER:PASSWORD@HOST:PORT/NAME"
             }
             _ => "",
         };
-        let found = if scheme.is_empty() { String::new() } else { format!(", not with {scheme:?}") };
-        Err(format!("the database URL must begin with \"sqlite:\", \"postgres://\" or \"mysql://\"{found}{advice}"))
+        let found =
+            if scheme.is_empty() { String::new() } else { format!(", not with {scheme:?}") };
+        Err(format!(
+            "the database URL must begin with \"sqlite:\", \"postgres://\" or \"mysql://\"{found}{advice}"
+        ))
     }
 }
 
@@ -44,7 +51,10 @@ impl DatabaseKind {
 /// doesn't look like a scheme, since it may be part of a password.
 fn scheme(url: &str) -> Option<&str> {
     let (scheme, _) = url.strip_prefix("jdbc:").unwrap_or(url).split_once(':')?;
-    scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-._".contains(&byte)).then_some(scheme)
+    scheme
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"+-._".contains(&byte))
+        .then_some(scheme)
 }
 
 #[cfg(test)]
@@ -53,11 +63,27 @@ mod tests {
 
     #[test]
     fn the_schemes_of_other_drivers_are_recognized() {
-        for scheme in ["postgresql", "postgresql+psycopg", "postgis", "jdbc:postgresql", "Postgres"] {
-            assert_eq!(DatabaseKind::of(&format!("{scheme}://db/shop")), Ok(DatabaseKind::Postgres), "{scheme}");
+        for scheme in ["postgresql", "postgresql+psycopg", "postgis", "jdbc:postgresql", "Postgres"]
+        {
+            assert_eq!(
+                DatabaseKind::of(&format!("{scheme}://db/shop")),
+                Ok(DatabaseKind::Postgres),
+                "{scheme}"
+            );
         }
-        for scheme in ["mariadb", "mysql+pymysql", "mariadb+mariadbconnector", "mysql2", "trilogy", "jdbc:mysql"] {
-            assert_eq!(DatabaseKind::of(&format!("{scheme}://db/shop")), Ok(DatabaseKind::MySql), "{scheme}");
+        for scheme in [
+            "mariadb",
+            "mysql+pymysql",
+            "mariadb+mariadbconnector",
+            "mysql2",
+            "trilogy",
+            "jdbc:mysql",
+        ] {
+            assert_eq!(
+                DatabaseKind::of(&format!("{scheme}://db/shop")),
+                Ok(DatabaseKind::MySql),
+                "{scheme}"
+            );
         }
         assert_eq!(DatabaseKind::of("sqlite:outbox.db"), Ok(DatabaseKind::Sqlite));
     }

@@ -1,4 +1,5 @@
-//! Reads database URLs, including the ones that applications write for other drivers, and rewrites them for ours.
+//! Reads database URLs, including the ones that applications write for other drivers, and rewrites
+//! them for ours.
 //!
 //! A rewritten URL may contain a password. An error never does.
 

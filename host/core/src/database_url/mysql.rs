@@ -1,7 +1,8 @@
 //! Rewrites the MySQL URLs of JDBC, SQLAlchemy, Prisma, Rails and mysql2.
 //!
-//! Our driver silently ignores a parameter that it does not know, so another driver's `tls=true` would protect nothing.
-//! Every parameter is therefore translated, known to be harmless, or rejected.
+//! Our driver silently ignores a parameter that it does not know, so another driver's `tls=true`
+//! would protect nothing. Every parameter is therefore translated, known to be harmless, or
+//! rejected.
 
 use super::kind::DatabaseKind;
 use super::parts::{Parts, is_tuning, join, normalized};
@@ -47,14 +48,17 @@ impl Tls {
     fn of(name: &str, value: &str) -> Option<Tls> {
         // Reduce JSON such as `{"rejectUnauthorized":true}`, which may be percent-encoded, to one
         // spelling without quotes.
-        let value = value.replace("%22", "").replace("%7b", "{").replace("%7d", "}").replace("%3a", ":");
+        let value =
+            value.replace("%22", "").replace("%7b", "{").replace("%7d", "}").replace("%3a", ":");
         Some(match (name, value.replace('"', "").as_str()) {
             ("sslmode", "disabled" | "disable") => Tls::Disabled,
             ("sslmode", "preferred" | "prefer") | ("tls", "preferred") => Tls::Preferred,
             ("sslmode", "required" | "require" | "trust") => Tls::Required,
             ("sslmode", "verifyca") => Tls::VerifyCa,
             ("sslmode", "verifyidentity" | "verifyfull") => Tls::VerifyIdentity,
-            ("ssl" | "tls" | "usessl", "false" | "0") | ("ssldisabled", "true" | "1") => Tls::Disabled,
+            ("ssl" | "tls" | "usessl", "false" | "0") | ("ssldisabled", "true" | "1") => {
+                Tls::Disabled
+            }
             ("usessl" | "requiressl", "true")
             | ("tls", "skipverify")
             | ("sslaccept", "acceptinvalidcerts")
@@ -69,8 +73,14 @@ impl Tls {
 }
 
 /// The normalized names of TLS switches that can be dropped if they are off.
-const TLS_SWITCHES: [&str; 6] =
-    ["requiressl", "verifyservercertificate", "sslverifycert", "sslverifyidentity", "sslcheckhostname", "ssldisabled"];
+const TLS_SWITCHES: [&str; 6] = [
+    "requiressl",
+    "verifyservercertificate",
+    "sslverifycert",
+    "sslverifyidentity",
+    "sslcheckhostname",
+    "ssldisabled",
+];
 
 /// Rewrites a MySQL or MariaDB URL for our driver.
 pub fn mysql_url(url: &str) -> Result<String, String> {
@@ -109,7 +119,9 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
                 driver_parameters.push(format!("socket={value}"))
             }
             // `ssl-ca` only names a CA certificate. The spelling `ssl_ca` belongs to the next arm.
-            ("sslca", _) if raw_name != "ssl_ca" => driver_parameters.push(format!("ssl-ca={value}")),
+            ("sslca", _) if raw_name != "ssl_ca" => {
+                driver_parameters.push(format!("ssl-ca={value}"))
+            }
             // The drivers that use these names verify the server whenever they are given a CA
             // certificate.
             ("sslca" | "sslrootcert" | "serversslcert", _) => {
@@ -118,10 +130,14 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
             }
             ("sslcert", _) => driver_parameters.push(format!("ssl-cert={value}")),
             ("sslkey", _) => driver_parameters.push(format!("ssl-key={value}")),
-            ("tlssniservername", _) => driver_parameters.push(format!("tls-sni-servername={value}")),
+            ("tlssniservername", _) => {
+                driver_parameters.push(format!("tls-sni-servername={value}"))
+            }
             ("user", _) => user = as_userinfo(value),
             ("password", _) => password = as_userinfo(value),
-            (name, _) if TLS_SWITCHES.contains(&name) && ["false", "0"].contains(&normalized_value.as_str()) => {}
+            (name, _)
+                if TLS_SWITCHES.contains(&name)
+                    && ["false", "0"].contains(&normalized_value.as_str()) => {}
             (name, _) if is_tuning(name) || IGNORED.contains(&name) => {}
             _ => {
                 return Err(format!(
@@ -132,7 +148,11 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
         }
     }
     // Use the strictest mode that any parameter asks for, unless `ssl-mode` itself disables TLS.
-    let mode = if explicit_mode == Some(Tls::Disabled) { explicit_mode } else { explicit_mode.max(implied_mode) };
+    let mode = if explicit_mode == Some(Tls::Disabled) {
+        explicit_mode
+    } else {
+        explicit_mode.max(implied_mode)
+    };
     driver_parameters.extend(mode.map(|mode| format!("ssl-mode={}", mode.as_str())));
     let userinfo = if password.is_empty() { user } else { format!("{user}:{password}") };
     let host = if parts.hosts.is_empty() { "localhost" } else { parts.hosts };
@@ -157,12 +177,21 @@ mod tests {
     #[test]
     fn other_drivers_urls_are_translated() {
         for (url, rewritten) in [
-            ("mysql://u:p@db/s?ssl-mode=required&socket=/my.sock", "u:p@db/s?socket=/my.sock&ssl-mode=required"),
-            ("mysql+pymysql://u@/s?charset=latin1&unix_socket=/my.sock", "u@localhost/s?socket=/my.sock"),
+            (
+                "mysql://u:p@db/s?ssl-mode=required&socket=/my.sock",
+                "u:p@db/s?socket=/my.sock&ssl-mode=required",
+            ),
+            (
+                "mysql+pymysql://u@/s?charset=latin1&unix_socket=/my.sock",
+                "u@localhost/s?socket=/my.sock",
+            ),
             ("mysql2://u@db:3307/s?encoding=utf8mb4&pool=5&reconnect=true", "u@db:3307/s"),
             ("jdbc:mariadb://db/s?useSsl=true", "db/s?ssl-mode=verify_identity"),
             ("mysql://u@db/s?connection_limit=5&socket_timeout=3", "u@db/s"),
-            ("jdbc:mysql://db/s?user=u&password=a@b/c+d&serverTimezone=UTC", "u:a%40b%2Fc%20d@db/s"),
+            (
+                "jdbc:mysql://db/s?user=u&password=a@b/c+d&serverTimezone=UTC",
+                "u:a%40b%2Fc%20d@db/s",
+            ),
         ] {
             assert_eq!(mysql_url(url), Ok(format!("mysql://{rewritten}")));
         }

@@ -19,11 +19,14 @@ impl<'a> Parts<'a> {
         let (scheme, after_scheme) = url.split_once(':').unwrap_or_default();
         // A JDBC URL has two schemes, as in `jdbc:mysql://`.
         let is_jdbc = scheme == "jdbc";
-        let after_scheme = if is_jdbc { after_scheme.split_once(':').unwrap_or_default().1 } else { after_scheme };
+        let after_scheme =
+            if is_jdbc { after_scheme.split_once(':').unwrap_or_default().1 } else { after_scheme };
         let (authority, after_authority) = match after_scheme.strip_prefix("//") {
             Some(rest) => rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len())),
             // As in `jdbc:mysql:replication://`.
-            None if after_scheme.contains("://") => return Err("remove the mode between its scheme and \"://\"".into()),
+            None if after_scheme.contains("://") => {
+                return Err("remove the mode between its scheme and \"://\"".into());
+            }
             None => ("", after_scheme),
         };
         // An unescaped `/`, `?` or `#` in a password ends the authority too early. The `@` then
@@ -33,11 +36,14 @@ impl<'a> Parts<'a> {
         let is_port = |port: &str| port.is_empty() || port.parse::<u16>().is_ok();
         if !hosts.split(',').all(|host| is_port(split_port(host).1)) {
             if may_be_password {
-                return Err("its password contains /, ? or #; write these as %2F, %3F and %23".into());
+                return Err(
+                    "its password contains /, ? or #; write these as %2F, %3F and %23".into()
+                );
             }
             return Err("its port is not a number up to 65535".into());
         }
-        let path_and_query = after_authority.split_once('#').map_or(after_authority, |(before, _)| before);
+        let path_and_query =
+            after_authority.split_once('#').map_or(after_authority, |(before, _)| before);
         let (path, query) = path_and_query.split_once('?').unwrap_or((path_and_query, ""));
         let pairs = query.split('&').filter(|pair| !pair.is_empty());
         let parameters = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
@@ -48,7 +54,8 @@ impl<'a> Parts<'a> {
     /// the name could be part of a password.
     pub(super) fn describe(&self, index: usize) -> String {
         let (name, value) = self.parameters[index];
-        let is_name = name.len() <= 40 && name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-.".contains(&byte));
+        let is_name = name.len() <= 40
+            && name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_-.".contains(&byte));
         if is_name && !value.is_empty() && !self.may_be_password {
             format!("{name:?}")
         } else {
@@ -68,11 +75,20 @@ pub(super) fn normalized(word: &str) -> String {
     word.replace(['-', '_'], "").to_ascii_lowercase()
 }
 
-/// Whether a normalized parameter only tunes another driver's pool, timeouts or type conversions. outboxd chooses these
-/// itself.
+/// Whether a normalized parameter only tunes another driver's pool, timeouts or type conversions.
+/// outboxd chooses these itself.
 pub(super) fn is_tuning(name: &str) -> bool {
-    const WORDS: [&str; 9] =
-        ["pool", "timeout", "cache", "prep", "keepalive", "reconnect", "timezone", "encoding", "batched"];
+    const WORDS: [&str; 9] = [
+        "pool",
+        "timeout",
+        "cache",
+        "prep",
+        "keepalive",
+        "reconnect",
+        "timezone",
+        "encoding",
+        "batched",
+    ];
     const NAMES: [&str; 8] = [
         "charset",
         "connectionlimit",
@@ -87,7 +103,13 @@ pub(super) fn is_tuning(name: &str) -> bool {
 }
 
 /// Builds a URL from its parts.
-pub(super) fn join(scheme: &str, userinfo: &str, host: &str, path: &str, parameters: &[String]) -> String {
+pub(super) fn join(
+    scheme: &str,
+    userinfo: &str,
+    host: &str,
+    path: &str,
+    parameters: &[String],
+) -> String {
     let at = if userinfo.is_empty() { "" } else { "@" };
     let slash = if path.starts_with('/') { "" } else { "/" };
     let question_mark = if parameters.is_empty() { "" } else { "?" };

@@ -74,20 +74,28 @@ impl PostgresUrl {
                 ("ssl", "true") if parts.is_jdbc => implied_modes.push("verify-full"),
                 ("ssl", "true" | "1" | "noverify") => implied_modes.push("require"),
                 ("ssl", "require" | "verifyca" | "verifyfull") => implied_modes.push(value),
-                ("ssl", "false" | "0" | "disable" | "prefer") | ("sslaccept", "acceptinvalidcerts") => {}
+                ("ssl", "false" | "0" | "disable" | "prefer")
+                | ("sslaccept", "acceptinvalidcerts") => {}
                 ("sslaccept", "strict") => must_verify = true,
                 // The driver always trusts the public certificate authorities, so only verification
                 // has to be turned on.
                 ("sslrootcert", "system") => must_verify = true,
                 ("channelbinding" | "gssencmode", "disable" | "prefer") => {}
-                // SQLAlchemy repeats `host=name:port`. Without ports, the last value wins, as in libpq.
-                ("host", _) if has_port(&decode_separators(value)) => hosts.extend(split_list(value)),
+                // SQLAlchemy repeats `host=name:port`. Without ports, the last value wins, as in
+                // libpq.
+                ("host", _) if has_port(&decode_separators(value)) => {
+                    hosts.extend(split_list(value))
+                }
                 ("host", _) => hosts = split_list(value),
                 ("port", _) => ports = split_list(value),
                 ("hostaddr", _) if split_list(value).len() > 1 => {
-                    return Err("hostaddr lists several addresses; list them as hosts instead".into());
+                    return Err(
+                        "hostaddr lists several addresses; list them as hosts instead".into()
+                    );
                 }
-                ("schema" | "currentschema" | "searchpath", _) => parsed.schema = split_list(value).into_iter().next(),
+                ("schema" | "currentschema" | "searchpath", _) => {
+                    parsed.schema = split_list(value).into_iter().next()
+                }
                 // The driver also reads `options[NAME]`, whose bracket may be encoded as `%5B`.
                 _ if PASSED_THROUGH.contains(&name)
                     || name.starts_with("options[")
@@ -129,14 +137,18 @@ pub fn postgres_url(url: &str) -> Result<Cow<'_, str>, String> {
 
 /// Replaces the servers of a PostgreSQL URL with another one. Everything else stays as written.
 pub fn postgres_url_at(url: &str, host: &str, port: u16) -> Result<String, String> {
-    if host.is_empty() || !host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte)) {
+    if host.is_empty()
+        || !host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte))
+    {
         return Err(format!("{host:?} is not a host name"));
     }
     let parts = Parts::of(url)?;
     let is_address = |name: &str| ["host", "hostaddr", "port"].contains(&normalized(name).as_str());
     let driver_parameters = parts.parameters.iter().filter(|(name, _)| !is_address(name));
-    let driver_parameters: Vec<String> = driver_parameters.map(|(name, value)| format!("{name}={value}")).collect();
-    let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let driver_parameters: Vec<String> =
+        driver_parameters.map(|(name, value)| format!("{name}={value}")).collect();
+    let server =
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     // Keep a JDBC URL recognizable, because its `ssl=true` is stricter than that of other drivers.
     let scheme = if parts.is_jdbc { "jdbc:postgresql" } else { "postgres" };
     Ok(join(scheme, parts.userinfo, &server, parts.path, &driver_parameters))
@@ -144,7 +156,10 @@ pub fn postgres_url_at(url: &str, host: &str, port: u16) -> Result<String, Strin
 
 /// Ranks a TLS mode. Those that allow an unencrypted connection are 0.
 fn tls_strength(mode: &str) -> usize {
-    ["require", "verifyca", "verifyfull"].iter().position(|known| *known == normalized(mode)).map_or(0, |rank| rank + 1)
+    ["require", "verifyca", "verifyfull"]
+        .iter()
+        .position(|known| *known == normalized(mode))
+        .map_or(0, |rank| rank + 1)
 }
 
 fn decode_separators(value: &str) -> String {
@@ -155,7 +170,8 @@ fn split_list(value: &str) -> Vec<String> {
     decode_separators(value).split(',').map(str::to_owned).collect()
 }
 
-/// Whether a `host` parameter ends with a port. Socket directories and IPv6 addresses contain colons too.
+/// Whether a `host` parameter ends with a port. Socket directories and IPv6 addresses contain
+/// colons too.
 fn has_port(host: &str) -> bool {
     let (name, port) = split_port(host);
     port.parse::<u16>().is_ok() && !name.contains([':', '/', '%'])
@@ -163,8 +179,8 @@ fn has_port(host: &str) -> bool {
 
 /// Builds one URL for each server.
 ///
-/// Servers can be listed before the path, as *authorities* of the form `host:port`. They can also be
-/// listed in the query parameters `host` and `port`, which then win.
+/// Servers can be listed before the path, as *authorities* of the form `host:port`. They can also
+/// be listed in the query parameters `host` and `port`, which then win.
 fn server_urls(
     parts: &Parts,
     query_hosts: &[String],
@@ -177,16 +193,19 @@ fn server_urls(
         return Err(format!("it lists {} ports for {count} hosts", query_ports.len()));
     }
     let server_url = |index: usize| {
-        let mut authority = if query_hosts.is_empty() { authorities[index] } else { authorities[0] };
+        let mut authority =
+            if query_hosts.is_empty() { authorities[index] } else { authorities[0] };
         let mut userinfo = parts.userinfo;
         let mut parameters = Vec::new();
-        // libpq accepts a user or a port without a host. Our driver takes them only as parameters then.
+        // libpq accepts a user or a port without a host. Our driver takes them only as parameters
+        // then.
         if let ("", port) = split_port(authority) {
             let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
             let moved = [("user", user), ("password", password), ("port", port)];
             for (name, value) in moved.into_iter().filter(|(_, value)| !value.is_empty()) {
                 // A plus sign is literal before the host, but means a space in a parameter.
-                parameters.push(format!("{name}={}", value.replace('+', "%2B").replace('&', "%26")));
+                parameters
+                    .push(format!("{name}={}", value.replace('+', "%2B").replace('&', "%26")));
             }
             userinfo = "";
             authority = "";
@@ -224,7 +243,11 @@ mod tests {
     fn another_server_replaces_every_way_to_name_one() {
         for (url, host, expected) in [
             ("postgresql://a:b@one:1,two:2/db?ssl=true", "w", "postgres://a:b@w:9/db?ssl=true"),
-            ("postgres:///db?host=/run/pg&port=1&hostaddr=::2&user=a", "::1", "postgres://[::1]:9/db?user=a"),
+            (
+                "postgres:///db?host=/run/pg&port=1&hostaddr=::2&user=a",
+                "::1",
+                "postgres://[::1]:9/db?user=a",
+            ),
             ("jdbc:postgresql://one/db?ssl=true", "w", "jdbc:postgresql://w:9/db?ssl=true"),
         ] {
             assert_eq!(postgres_url_at(url, host, 9).as_deref(), Ok(expected));
@@ -250,7 +273,10 @@ mod tests {
         for (url, query) in [
             ("postgresql+psycopg://db/shop?connect_timeout=5&client_encoding=latin1", ""),
             ("postgresql+asyncpg://db/shop?ssl=verify-full", "?sslmode=verify-full"),
-            ("postgresql://db/shop?schema=public&connection_limit=5&pool_timeout=2&pgbouncer=true", ""),
+            (
+                "postgresql://db/shop?schema=public&connection_limit=5&pool_timeout=2&pgbouncer=true",
+                "",
+            ),
             ("postgresql://db/shop?sslmode=require&sslaccept=strict", "?sslmode=verify-full"),
             ("postgres://db/shop?sslrootcert=system&ssl=true", "?sslmode=verify-full"),
             ("postgres://db/shop?sslmode=require&sslrootcert=system", "?sslmode=verify-full"),
@@ -258,7 +284,10 @@ mod tests {
             ("postgres://db/shop?ssl=true", "?sslmode=require"),
             ("postgres://db/shop?sslmode=no-verify", "?sslmode=require"),
             ("postgres://db/shop?sslrootcert=system", "?sslmode=verify-full"),
-            ("jdbc:postgresql://db/shop?user=a&password=b&ssl=true", "?user=a&password=b&sslmode=verify-full"),
+            (
+                "jdbc:postgresql://db/shop?user=a&password=b&ssl=true",
+                "?user=a&password=b&sslmode=verify-full",
+            ),
         ] {
             let parsed = PostgresUrl::parse(url).unwrap();
 
@@ -269,8 +298,9 @@ mod tests {
 
     #[test]
     fn an_implied_tls_mode_never_lowers_the_default() {
-        let rewritten =
-            |default| PostgresUrl::parse_with("postgres://db/shop?ssl=true", Some(default)).unwrap().servers;
+        let rewritten = |default| {
+            PostgresUrl::parse_with("postgres://db/shop?ssl=true", Some(default)).unwrap().servers
+        };
 
         assert_eq!(rewritten("verify-full"), ["postgres://db/shop"]);
         assert_eq!(rewritten("prefer"), ["postgres://db/shop?sslmode=require"]);
@@ -278,7 +308,9 @@ mod tests {
 
     #[test]
     fn parameters_without_an_effect_are_listed() {
-        let parsed = PostgresUrl::parse("postgres://db/shop?schema=app&channel_binding=require&canary").unwrap();
+        let parsed =
+            PostgresUrl::parse("postgres://db/shop?schema=app&channel_binding=require&canary")
+                .unwrap();
 
         assert_eq!(parsed.schema.as_deref(), Some("app"));
         assert_eq!(parsed.unsupported, ["\"channel_binding\"", "number 3"]);
@@ -290,9 +322,15 @@ mod tests {
             ("postgres://u@a:1,[::1]/s?target_session_attrs=primary", ["u@a:1/s", "u@[::1]/s"]),
             ("postgres:///s?host=a,b&port=1", ["/s?port=1&host=a", "/s?port=1&host=b"]),
             ("postgres:///s?host=a%2Cb&port=1,2", ["/s?port=1&host=a", "/s?port=2&host=b"]),
-            ("postgresql+psycopg://u@/s?host=a:1&host=b:2", ["/s?user=u&host=a&port=1", "/s?user=u&host=b&port=2"]),
+            (
+                "postgresql+psycopg://u@/s?host=a:1&host=b:2",
+                ["/s?user=u&host=a&port=1", "/s?user=u&host=b&port=2"],
+            ),
         ] {
-            assert_eq!(PostgresUrl::parse(url).unwrap().servers, servers.map(|rest| format!("postgres://{rest}")));
+            assert_eq!(
+                PostgresUrl::parse(url).unwrap().servers,
+                servers.map(|rest| format!("postgres://{rest}"))
+            );
         }
     }
 

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use super::{Dependency, Past, Wait};
 use crate::{
-    Attempt, Backoff, Blame, Called, Claim, Jitter, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Order, Outcome, Reason,
-    RetryPolicy, Target, Transition, decide, decide_key_pause,
+    Attempt, Backoff, Blame, Called, Claim, Jitter, KEY_FAILURES_MAX, KeyPause, KeyPauseCause,
+    Order, Outcome, Reason, RetryPolicy, Target, Transition, decide, decide_key_pause,
 };
 
 /// If a message expires before its retry, it becomes due this long after the expiry. The margin
@@ -90,15 +90,25 @@ impl EndedAttempt<'_> {
 
     /// Decides what follows from the attempt. If its cause has an outage, `outage` is how long the
     /// cause has been failing for all messages.
-    pub fn conclude(&self, outage: Option<Duration>, mut draw_jitter: impl FnMut() -> Jitter) -> Conclusion {
+    pub fn conclude(
+        &self,
+        outage: Option<Duration>,
+        mut draw_jitter: impl FnMut() -> Jitter,
+    ) -> Conclusion {
         // Decide the key's pause, and the next state with its ordinary delay.
-        let pause = if self.claim.message.key.is_some() { self.key_pause(draw_jitter()) } else { KeyPause::default() };
+        let pause = if self.claim.message.key.is_some() {
+            self.key_pause(draw_jitter())
+        } else {
+            KeyPause::default()
+        };
         // If `Retry-After` paused the key, the message needs no delay of its own. An operator can
         // then end the wait early by resuming the key.
         let is_paused_by_target = pause.cause == Some(KeyPauseCause::RetryAfter);
-        let retry_after = self.retry_after.map(|time| if is_paused_by_target { Duration::ZERO } else { time });
+        let retry_after =
+            self.retry_after.map(|time| if is_paused_by_target { Duration::ZERO } else { time });
         let jitter = draw_jitter();
-        let transition = decide(self.outcome.clone(), retry_after, self.attempt, self.policy, jitter);
+        let transition =
+            decide(self.outcome.clone(), retry_after, self.attempt, self.policy, jitter);
         // A message that keeps its key's slot also waits until the key's pause has ended.
         let mut transition = self.claim.order.after_rest(transition, pause.time);
 
@@ -179,11 +189,13 @@ impl EndedAttempt<'_> {
     /// Returns the pause of the message's key. An open circuit breaker also delays first attempts,
     /// so only failures that would otherwise tie up slots count for it.
     fn key_pause(&self, jitter: Jitter) -> KeyPause {
-        let is_fast_error = self.target == Target::Failed && self.has_error_response && self.took < SLOW_RESPONSE;
+        let is_fast_error =
+            self.target == Target::Failed && self.has_error_response && self.took < SLOW_RESPONSE;
         // A slow retry doesn't help to open a limited key's circuit breaker, because retries can
         // only tie up their own share of the key's slots. Slow means more than 300 ms here, which
         // is where a call's duration starts to raise `breaker_pause_cap`.
-        let is_slow_retry = self.past.is_retry && self.took > BREAKER_PAUSE_CAP_MIN / BREAKER_PAUSE_FACTOR;
+        let is_slow_retry =
+            self.past.is_retry && self.took > BREAKER_PAUSE_CAP_MIN / BREAKER_PAUSE_FACTOR;
         let is_limited = matches!(self.claim.order, Order::Limited { .. });
         let is_breaker_closed = self.claim.key_failures < KEY_FAILURES_MAX;
         let mut earlier_failures = self.claim.key_failures;
@@ -198,7 +210,8 @@ impl EndedAttempt<'_> {
             failures: earlier_failures,
             took: self.took,
         };
-        let mut pause = decide_key_pause(self.claim.order, &called, self.policy, self.spacing, jitter);
+        let mut pause =
+            decide_key_pause(self.claim.order, &called, self.policy, self.spacing, jitter);
         if pause.cause == Some(KeyPauseCause::Failures) {
             pause.time = pause.time.min(self.breaker_pause_cap());
         }
@@ -223,7 +236,11 @@ impl EndedAttempt<'_> {
     /// what the current policy could have caused: one backoff delay, or one for each attempt in an
     /// ordered topic, whose messages also spend attempts on probes.
     pub(super) fn ahead_of_schedule(&self) -> Duration {
-        let attempts = if matches!(self.claim.order, Order::ByKey { .. }) { self.policy.max_attempts } else { 1 };
+        let attempts = if matches!(self.claim.order, Order::ByKey { .. }) {
+            self.policy.max_attempts
+        } else {
+            1
+        };
         self.past.ahead_of_schedule().min(self.policy.backoff.max.saturating_mul(attempts))
     }
 
@@ -249,7 +266,8 @@ impl EndedAttempt<'_> {
     /// woken before it has passed.
     pub(super) fn required_delay(&self, pause: &KeyPause) -> Duration {
         // The circuit breaker's pause is our own guess, so only the rate limit is required then.
-        let required_pause = if pause.cause == Some(KeyPauseCause::Failures) { self.spacing } else { pause.time };
+        let required_pause =
+            if pause.cause == Some(KeyPauseCause::Failures) { self.spacing } else { pause.time };
         let requested = self.plugin_delay().max(self.retry_after).unwrap_or_default();
         requested.min(self.policy.backoff.max).max(required_pause)
     }
@@ -259,17 +277,25 @@ impl EndedAttempt<'_> {
     fn release_delay(&self, jitter: Jitter) -> Duration {
         // `policy.pause` is the delay after the first release. It is unrelated to a key's pause.
         let max = if self.is_failure() { self.policy.backoff.max } else { OVERLOAD_DELAY_MAX };
-        let base =
-            if self.is_plugins_fault() { self.policy.pause.max(self.policy.backoff.base) } else { self.policy.pause };
+        let base = if self.is_plugins_fault() {
+            self.policy.pause.max(self.policy.backoff.base)
+        } else {
+            self.policy.pause
+        };
         let backoff = Backoff { base, max: max.min(self.policy.backoff.max), jitter: 0.5 };
-        self.cap_before_expiry(backoff.delay(Attempt(self.past.releases().saturating_add(1)), jitter))
+        self.cap_before_expiry(
+            backoff.delay(Attempt(self.past.releases().saturating_add(1)), jitter),
+        )
     }
 
     /// Returns the delay of a retry during an outage. It grows with the outage, up to the longest
     /// backoff delay that the message's policy would reach. Jitter takes off up to half.
     fn outage_delay(&self, outage: Duration, jitter: Jitter) -> Duration {
         // This is the delay before the final attempt, with the largest possible jitter value.
-        let longest = self.policy.backoff.delay(Attempt(self.policy.max_attempts.saturating_sub(1)), Jitter::new(1.0));
+        let longest = self
+            .policy
+            .backoff
+            .delay(Attempt(self.policy.max_attempts.saturating_sub(1)), Jitter::new(1.0));
         let delay = outage.saturating_mul(OUTAGE_DELAY_FACTOR).min(longest);
         self.cap_before_expiry(delay.mul_f64(0.5 + jitter.share() / 2.0))
     }
@@ -391,7 +417,8 @@ mod tests {
 
         assert_eq!(delay_and_earliest(&retry(Some(2 * SECOND)), &new, MINUTE, |_| {}), (2, 2));
         assert_eq!(
-            delay_and_earliest(&retry(None), &new, MINUTE, |ended| ended.retry_after = Some(30 * SECOND)),
+            delay_and_earliest(&retry(None), &new, MINUTE, |ended| ended.retry_after =
+                Some(30 * SECOND)),
             (600, 30)
         );
     }
@@ -401,8 +428,14 @@ mod tests {
         let woken = past_after(Wait { plain_ms: 4000, ..Wait::default() }, SECOND);
 
         assert_eq!(delay_and_earliest(&retry(None), &woken, None, |_| {}), (8, 3));
-        assert_eq!(conclude_with(&retry(None), &woken, None, |_| {}).wait.unwrap().plain_ms, 11_000);
-        assert_eq!(delay_and_earliest(&retry(None), &woken, None, |ended| ended.attempt = Attempt(24)), (3603, 3603));
+        assert_eq!(
+            conclude_with(&retry(None), &woken, None, |_| {}).wait.unwrap().plain_ms,
+            11_000
+        );
+        assert_eq!(
+            delay_and_earliest(&retry(None), &woken, None, |ended| ended.attempt = Attempt(24)),
+            (3603, 3603)
+        );
     }
 
     #[test]
@@ -413,26 +446,39 @@ mod tests {
         let ended = EndedAttempt { target: Target::Failed, ..ended(&head, &past, &outcome) };
 
         for had_effects in [false, true] {
-            let wait = ended.probe_sooner(ended.conclude(MINUTE, || Jitter::new(1.0)), had_effects).wait.unwrap();
+            let wait = ended
+                .probe_sooner(ended.conclude(MINUTE, || Jitter::new(1.0)), had_effects)
+                .wait
+                .unwrap();
 
             assert_eq!((wait.delay_ms, wait.earliest_ms), (600_000, 15_000));
         }
     }
 
     #[test]
-    fn a_head_that_has_probed_waits_no_longer_than_it_has_been_failing_unless_its_next_attempt_is_the_last() {
+    fn a_head_that_has_probed_waits_no_longer_than_it_has_been_failing_unless_its_next_attempt_is_the_last()
+     {
         let head = Claim { order: Order::ByKey { on_dead: crate::OnDead::Block }, ..claim() };
         let outcome = retry(None);
         let delay = |claim: &Claim, plain_ms, attempt| {
-            let past = past_after(Wait { plain_ms, failing_ms: 299_000, ..Wait::default() }, SECOND);
+            let past =
+                past_after(Wait { plain_ms, failing_ms: 299_000, ..Wait::default() }, SECOND);
             let ended = EndedAttempt { attempt: Attempt(attempt), ..ended(claim, &past, &outcome) };
-            ended.limit_backoff_after_probes(ended.conclude(None, || Jitter::new(1.0))).wait.unwrap().delay_ms / 1000
+            ended
+                .limit_backoff_after_probes(ended.conclude(None, || Jitter::new(1.0)))
+                .wait
+                .unwrap()
+                .delay_ms
+                / 1000
         };
 
         assert_eq!(delay(&head, 1_801_000, 14), 300);
         assert_eq!(delay(&head, 1_801_000, 24), 5400);
         assert_eq!([delay(&head, 0, 14), delay(&claim(), 1_801_000, 14)], [3600, 3600]);
-        let past = past_after(Wait { plain_ms: 1_801_000, failing_ms: 299_000, ..Wait::default() }, SECOND);
+        let past = past_after(
+            Wait { plain_ms: 1_801_000, failing_ms: 299_000, ..Wait::default() },
+            SECOND,
+        );
         let throttled = ended(&head, &past, &outcome).conclude_throttled(9, || Jitter::new(1.0));
         assert_eq!(throttled.unwrap().wait.unwrap().delay_ms, 300_000);
     }
@@ -441,13 +487,18 @@ mod tests {
     fn the_time_since_the_first_failure_accumulates() {
         let past = past_after(Wait { failing_ms: 60_000, ..Wait::default() }, SECOND);
 
-        assert_eq!(conclude_with(&retry(None), &past, None, |_| {}).wait.unwrap().failing_ms, 61_000);
+        assert_eq!(
+            conclude_with(&retry(None), &past, None, |_| {}).wait.unwrap().failing_ms,
+            61_000
+        );
     }
 
     #[test]
-    fn a_message_can_be_a_probe_at_once_after_a_missing_token_but_not_after_a_parked_versions_fault() {
+    fn a_message_can_be_a_probe_at_once_after_a_missing_token_but_not_after_a_parked_versions_fault()
+     {
         let past = past_after(Wait { releases: 5, ..Wait::default() }, SECOND);
-        let plain_ms = |outcome| conclude_with(&outcome, &past, None, |_| {}).wait.unwrap().plain_ms;
+        let plain_ms =
+            |outcome| conclude_with(&outcome, &past, None, |_| {}).wait.unwrap().plain_ms;
 
         assert_eq!(plain_ms(fault(Reason::Trap, Blame::Plugin)), 32_000);
         assert_eq!(plain_ms(fault(Reason::Denied, Blame::Host)), 0);
@@ -456,9 +507,13 @@ mod tests {
     #[test]
     fn repeated_releases_back_off_but_a_shutdown_does_not() {
         let released = |releases| past_after(Wait { releases, ..Wait::default() }, SECOND);
-        let delay = |outcome, releases| delay_and_earliest(&outcome, &released(releases), None, |_| {}).0;
+        let delay =
+            |outcome, releases| delay_and_earliest(&outcome, &released(releases), None, |_| {}).0;
 
-        assert_eq!([0, 3, 99].map(|releases| delay(fault(Reason::Trap, Blame::Plugin), releases)), [1, 8, 3600]);
+        assert_eq!(
+            [0, 3, 99].map(|releases| delay(fault(Reason::Trap, Blame::Plugin), releases)),
+            [1, 8, 3600]
+        );
         assert_eq!(delay(fault(Reason::Overload, Blame::Host), 99), 30);
         assert_eq!(delay(fault(Reason::Interrupted, Blame::Host), 99), 0);
     }
@@ -470,11 +525,19 @@ mod tests {
             (rest.time.as_secs(), rest.failures.unwrap())
         };
 
-        assert_eq!(pause(|ended| (ended.target, ended.has_error_response) = (Target::Failed, true)), (0, 0));
+        assert_eq!(
+            pause(|ended| (ended.target, ended.has_error_response) = (Target::Failed, true)),
+            (0, 0)
+        );
         assert_eq!(pause(|ended| ended.target = Target::Failed), (3, 11));
-        assert_eq!(pause(|ended| (ended.target, ended.took) = (Target::Failed, 5 * SECOND)), (50, 11));
-        let slow_error =
-            pause(|ended| (ended.target, ended.has_error_response, ended.took) = (Target::Failed, true, 9 * SECOND));
+        assert_eq!(
+            pause(|ended| (ended.target, ended.took) = (Target::Failed, 5 * SECOND)),
+            (50, 11)
+        );
+        let slow_error = pause(|ended| {
+            (ended.target, ended.has_error_response, ended.took) =
+                (Target::Failed, true, 9 * SECOND)
+        });
         assert_eq!(slow_error, (3, 11));
     }
 
@@ -484,7 +547,11 @@ mod tests {
             let closed = Claim { key_failures: KEY_FAILURES_MAX - 1, ..claim() };
             let past = Past { is_retry, ..Past::default() };
             let outcome = retry(None);
-            let ended = EndedAttempt { target: Target::Failed, took: 5 * SECOND, ..ended(&closed, &past, &outcome) };
+            let ended = EndedAttempt {
+                target: Target::Failed,
+                took: 5 * SECOND,
+                ..ended(&closed, &past, &outcome)
+            };
             ended.conclude(None, || Jitter::new(1.0)).rest.failures.unwrap()
         };
 

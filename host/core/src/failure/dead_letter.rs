@@ -13,7 +13,12 @@ use crate::{CopyTopic, Draft, ERROR_BYTES_MAX, EndpointCopy, Message, Reason, sa
 ///
 /// Returns `None` if the message is itself a dead-letter event or descends from one. Otherwise a
 /// failing handler of these events would cause an endless loop.
-pub fn dead_letter_event(topic: &str, message: &Message, reason: Reason, error: &str) -> Option<Draft> {
+pub fn dead_letter_event(
+    topic: &str,
+    message: &Message,
+    reason: Reason,
+    error: &str,
+) -> Option<Draft> {
     if has_header(message, DEAD_LETTER_HEADER) {
         return None;
     }
@@ -26,7 +31,11 @@ pub fn dead_letter_event(topic: &str, message: &Message, reason: Reason, error: 
         "error": safe_text(error, ERROR_BYTES_MAX),
     });
     if CopyTopic::is_for_endpoints(&message.topic) {
-        let tenant = message.headers.iter().find(|(name, _)| name == TENANT_HEADER).map(|(_, tenant)| tenant);
+        let tenant = message
+            .headers
+            .iter()
+            .find(|(name, _)| name == TENANT_HEADER)
+            .map(|(_, tenant)| tenant);
         data["tenant"] = json!(tenant);
         data["endpoint_id"] = json!(message.key);
         data["message_id"] = json!(EndpointCopy::restore(message).id.to_string());
@@ -62,12 +71,20 @@ mod tests {
         let id = MessageId(Uuid::nil());
         let payload = Payload::Bytes(draft.payload.into_bytes());
         let headers = draft.headers.into_iter().collect();
-        Message { id, topic: draft.topic.into(), key: draft.key, payload, headers, created_at_ms: 0 }
+        Message {
+            id,
+            topic: draft.topic.into(),
+            key: draft.key,
+            payload,
+            headers,
+            created_at_ms: 0,
+        }
     }
 
     #[test]
     fn neither_an_event_nor_its_descendants_cause_another() {
-        let event_about = |message: &Message| dead_letter_event("dead", message, Reason::Trap, "failed");
+        let event_about =
+            |message: &Message| dead_letter_event("dead", message, Reason::Trap, "failed");
         let event = publish(event_about(&publish(Draft::default())).unwrap());
         let child = publish(Draft::default().caused_by(&event, 9).unwrap());
         let grandchild = publish(Draft::default().caused_by(&child, 9).unwrap());

@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 ///
 /// It is stored as a hash of its name, because a name could contain a secret. The hash is the same
 /// on every relay. A collision only makes some retries early or late.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Dependency(u32);
 
 impl Dependency {
@@ -68,7 +70,9 @@ struct Fnv1a(u32);
 
 impl Write for Fnv1a {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.0 = text.bytes().fold(self.0, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+        self.0 = text
+            .bytes()
+            .fold(self.0, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
         Ok(())
     }
 }

@@ -152,7 +152,8 @@ impl EarlyRetries {
                 WakeDecision::KeepWaiting => false,
                 WakeDecision::Probe => awaited.has_probe_candidate && now >= awaited.next_probe,
                 WakeDecision::Recovered(at) => {
-                    awaited.handled_recovery != Some(at) || awaited.rescan_at.is_some_and(|at| now >= at)
+                    awaited.handled_recovery != Some(at)
+                        || awaited.rescan_at.is_some_and(|at| now >= at)
                 }
             };
         }
@@ -189,7 +190,8 @@ impl EarlyRetries {
             }
         }
         scan.after = page.last().map(|message| message.position);
-        scan.messages_read = scan.messages_read.saturating_add(u32::try_from(page.len()).unwrap_or(u32::MAX));
+        scan.messages_read =
+            scan.messages_read.saturating_add(u32::try_from(page.len()).unwrap_or(u32::MAX));
         if is_last {
             self.end_scan(&scan, outages, now);
         } else {
@@ -226,17 +228,22 @@ impl EarlyRetries {
         // evidence in the first scan after a start. Later, this relay's own calls are better
         // evidence.
         let is_first_discovery = self.last_discovery_count.is_none();
-        let suggests_outage = wait.awaits_recovery() || (is_first_discovery && last.attempt >= DOWN_AFTER_FAILURES);
+        let suggests_outage =
+            wait.awaits_recovery() || (is_first_discovery && last.attempt >= DOWN_AFTER_FAILURES);
         if scan.is_discovery && suggests_outage {
             outages.note_stored_outage(&self.plugin, wait.cause, last.age, now);
         }
 
-        let failed_on_other_version =
-            self.digest.as_ref().zip(last.digest.as_ref()).is_some_and(|(current, called)| current != called);
+        let failed_on_other_version = self
+            .digest
+            .as_ref()
+            .zip(last.digest.as_ref())
+            .is_some_and(|(current, called)| current != called);
         let decision = outages.wake_decision(&self.plugin, wait.cause, now);
         let plugin = self.plugin.clone();
         // The times in `wait` count from the last attempt, so subtract its age.
-        let remaining = Wait { delay_ms: wait.delay_ms.saturating_sub(last.age.as_millis() as u64), ..*wait };
+        let remaining =
+            Wait { delay_ms: wait.delay_ms.saturating_sub(last.age.as_millis() as u64), ..*wait };
         let too_early_by = Duration::from_millis(wait.earliest_ms).saturating_sub(last.age);
         let may_wake_now = too_early_by.is_zero();
         let is_due_on_plain_schedule = last.age >= Duration::from_millis(wait.plain_ms);
@@ -253,7 +260,9 @@ impl EarlyRetries {
             // A message may be at most one attempt ahead of its plain schedule. If a probe used
             // that early attempt and failed, the recovery could not wake the message. So a probe
             // must already be due on its plain schedule.
-            WakeDecision::Probe if may_wake_now && wait.awaits_recovery() && is_due_on_plain_schedule => {
+            WakeDecision::Probe
+                if may_wake_now && wait.awaits_recovery() && is_due_on_plain_schedule =>
+            {
                 outages.note_probe(&plugin, wait.cause, now);
                 true
             }
@@ -264,8 +273,9 @@ impl EarlyRetries {
     fn end_scan(&mut self, scan: &Scan, outages: &mut Outages, now: Instant) {
         if scan.is_discovery {
             self.last_discovery_count = Some(scan.messages_read);
-            self.next_discovery =
-                now + DISCOVERY_INTERVAL_MIN.max(DISCOVERY_INTERVAL_PER_MESSAGE.saturating_mul(scan.messages_read));
+            self.next_discovery = now
+                + DISCOVERY_INTERVAL_MIN
+                    .max(DISCOVERY_INTERVAL_PER_MESSAGE.saturating_mul(scan.messages_read));
         }
         // Forget the causes for which the scan found no message.
         self.causes.retain(|_, awaited| awaited.seen_at >= scan.started);
@@ -354,7 +364,12 @@ mod tests {
             let now = self.started + SECOND * second;
             let message = |(number, wait): (u128, &Wait)| DelayedMessage {
                 position: Position { due_us: 0, id: MessageId(Uuid::from_u128(number)) },
-                last: Some(LastAttempt { age, digest: Some("v1".into()), wait: Some(*wait), ..LastAttempt::default() }),
+                last: Some(LastAttempt {
+                    age,
+                    digest: Some("v1".into()),
+                    wait: Some(*wait),
+                    ..LastAttempt::default()
+                }),
             };
             let page: Vec<DelayedMessage> = (0..).zip(waits).map(message).collect();
             self.early_retries.wants_page(&mut self.outages, now);
@@ -372,7 +387,10 @@ mod tests {
         let mut relay = Relay::start("v1");
         let waits = [SLOWED, SLOWED, Wait { cause: Dependency::broker("mail"), ..SLOWED }];
 
-        assert_eq!([0, 3, 4].map(|second| relay.woken(second, &waits)), [vec![], vec![0, 2], vec![]]);
+        assert_eq!(
+            [0, 3, 4].map(|second| relay.woken(second, &waits)),
+            [vec![], vec![0, 2], vec![]]
+        );
         relay.succeed(5);
         assert_eq!(relay.woken(5, &waits), [0, 1]);
     }
@@ -391,7 +409,10 @@ mod tests {
     fn a_new_version_wakes_the_old_versions_failures_but_shortens_no_requested_delay() {
         let plain = Wait { is_slowed: false, ..SLOWED };
 
-        assert_eq!(Relay::start("v2").woken(0, &[SLOWED, plain, Wait { earliest_ms: 600_000, ..plain }]), [0, 1]);
+        assert_eq!(
+            Relay::start("v2").woken(0, &[SLOWED, plain, Wait { earliest_ms: 600_000, ..plain }]),
+            [0, 1]
+        );
     }
 
     #[test]

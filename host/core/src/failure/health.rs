@@ -49,7 +49,13 @@ pub struct Fault {
 impl Fault {
     /// Describes a crash on a new message, before the call made any request.
     pub const fn on(message: MessageId) -> Fault {
-        Fault { message, is_new_message: true, had_effects: false, target_failed: false, exhausted: None }
+        Fault {
+            message,
+            is_new_message: true,
+            had_effects: false,
+            target_failed: false,
+            exhausted: None,
+        }
     }
 }
 
@@ -84,7 +90,8 @@ impl Health {
         *self = Health { succeeded: true, is_known_to_work: true, ..Health::default() };
     }
 
-    /// Notes that the version has delivered a message in another process. Unlike a success, that clears no faults.
+    /// Notes that the version has delivered a message in another process. Unlike a success, that
+    /// clears no faults.
     #[doc(hidden)]
     pub fn note_success_elsewhere(&mut self) {
         self.is_known_to_work = !self.was_denied;
@@ -105,13 +112,15 @@ impl Health {
         self.succeeded
     }
 
-    /// Records a fault and returns who is to blame. Don't call it for deadlines, which the target may have caused.
+    /// Records a fault and returns who is to blame. Don't call it for deadlines, which the target
+    /// may have caused.
     pub fn record(&mut self, fault: Fault, now: Instant) -> Blame {
         // The plugin probably threw the target's error, which says nothing about the version.
         if fault.had_effects && fault.target_failed {
             return Blame::Message;
         }
-        let is_new_message = fault.is_new_message && !self.faulted_messages.contains(&fault.message);
+        let is_new_message =
+            fault.is_new_message && !self.faulted_messages.contains(&fault.message);
         if is_new_message && self.faulted_messages.len() < PARKED_AFTER_MESSAGES as usize {
             self.faulted_messages.push(fault.message);
         }
@@ -139,8 +148,10 @@ impl Health {
     /// On a version that has never succeeded, such a retry suggests a wrong setting. It counts once
     /// it has happened on three first attempts, or if it would dead-letter the message.
     pub fn suspects_retry(&mut self, is_first_attempt: bool, is_final_attempt: bool) -> bool {
-        self.retries_without_request = self.retries_without_request.saturating_add(is_first_attempt.into());
-        !self.is_known_to_work && (is_final_attempt || self.retries_without_request >= PARKED_AFTER_MESSAGES)
+        self.retries_without_request =
+            self.retries_without_request.saturating_add(is_first_attempt.into());
+        !self.is_known_to_work
+            && (is_final_attempt || self.retries_without_request >= PARKED_AFTER_MESSAGES)
     }
 
     /// Returns whether a message may make its final attempt now. If so, the next one may have to
@@ -169,7 +180,9 @@ impl Health {
     }
 
     pub fn is_parked(&self) -> bool {
-        self.fault_streak.is_some_and(|streak| !self.is_known_to_work || streak.messages >= PARKED_AFTER_MESSAGES)
+        self.fault_streak.is_some_and(|streak| {
+            !self.is_known_to_work || streak.messages >= PARKED_AFTER_MESSAGES
+        })
     }
 
     /// Returns whether the version keeps exhausting its CPU or memory, and so gets one call at a
@@ -226,8 +239,8 @@ mod tests {
 
         health.note_success_elsewhere();
 
-        let blamed =
-            [repeated_fault(1), first_fault(2), first_fault(3)].map(|fault| health.record(fault, test_start()));
+        let blamed = [repeated_fault(1), first_fault(2), first_fault(3)]
+            .map(|fault| health.record(fault, test_start()));
         assert_eq!(blamed, [Blame::Message, Blame::Message, Blame::Plugin]);
     }
 
@@ -259,7 +272,8 @@ mod tests {
 
         assert_eq!(health.record(after_a_send(1), now), Blame::Message);
 
-        let admitted = [now, now + SECOND, now + SECOND, now + 2 * SECOND].map(|at| health.admits_final_attempt(at));
+        let admitted = [now, now + SECOND, now + SECOND, now + 2 * SECOND]
+            .map(|at| health.admits_final_attempt(at));
         assert_eq!(admitted, [false, true, false, true]);
         health.succeeded();
         assert!(health.admits_final_attempt(now) && health.admits_final_attempt(now));
@@ -269,7 +283,9 @@ mod tests {
     fn rethrowing_a_targets_rejection_does_not_park_the_version() {
         let mut health = Health::default();
 
-        (0..30).for_each(|n| _ = health.record(Fault { target_failed: true, ..after_a_send(n) }, test_start()));
+        (0..30).for_each(|n| {
+            _ = health.record(Fault { target_failed: true, ..after_a_send(n) }, test_start())
+        });
 
         assert!(!health.is_parked() && health.admits_final_attempt(test_start()));
     }
@@ -290,7 +306,8 @@ mod tests {
     fn a_retry_without_a_request_is_a_fault_only_if_it_repeats_or_is_the_final_attempt() {
         let mut health = Health::default();
 
-        let suspected = [true, false, false, true, true].map(|is_first| health.suspects_retry(is_first, false));
+        let suspected =
+            [true, false, false, true, true].map(|is_first| health.suspects_retry(is_first, false));
 
         assert_eq!(suspected, [false, false, false, false, true]);
         assert!(Health::default().suspects_retry(true, true));

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use super::conclude::{Conclusion, EndedAttempt, milliseconds};
 use super::{Dependency, Wait};
-use crate::{Attempt, Blame, Jitter, KeyPause, Order, Outcome, Reason, RetryPolicy, Target, Transition};
+use crate::{
+    Attempt, Blame, Jitter, KeyPause, Order, Outcome, Reason, RetryPolicy, Target, Transition,
+};
 
 /// How many times a message's throttled call is repeated without using an attempt.
 const THROTTLED_REPEATS_MAX: u8 = 10;
@@ -44,7 +46,8 @@ impl EndedAttempt<'_> {
             releases: self.past.releases(),
             is_slowed: false,
         };
-        let transition = Transition::Released { after, reason: Reason::Overload, error: HELD_BACK.into() };
+        let transition =
+            Transition::Released { after, reason: Reason::Overload, error: HELD_BACK.into() };
         Conclusion { transition, rest: KeyPause::default(), wait: Some(wait) }
     }
 
@@ -53,9 +56,15 @@ impl EndedAttempt<'_> {
     ///
     /// Returns `None` if the message has had too many repeats, or if the outcome is not one that is
     /// retried with backoff.
-    pub fn conclude_throttled(&self, repeats: u8, draw_jitter: impl FnMut() -> Jitter) -> Option<Conclusion> {
-        let will_be_retried =
-            matches!(self.outcome, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. });
+    pub fn conclude_throttled(
+        &self,
+        repeats: u8,
+        draw_jitter: impl FnMut() -> Jitter,
+    ) -> Option<Conclusion> {
+        let will_be_retried = matches!(
+            self.outcome,
+            Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. }
+        );
         if !will_be_retried || repeats >= THROTTLED_REPEATS_MAX {
             return None;
         }
@@ -65,7 +74,8 @@ impl EndedAttempt<'_> {
         let attempt = Attempt(self.attempt.0.saturating_add(repeats.into()));
         let repeat = EndedAttempt { policy: &policy, attempt, ..*self };
         let no_outage = None;
-        let mut conclusion = repeat.limit_backoff_after_probes(repeat.conclude(no_outage, draw_jitter));
+        let mut conclusion =
+            repeat.limit_backoff_after_probes(repeat.conclude(no_outage, draw_jitter));
         // Keep the delay, but release the message, so that it uses no attempt.
         if let Transition::Pending { after, reason, error } = conclusion.transition {
             conclusion.transition = Transition::Released { after, reason, error };
@@ -92,7 +102,8 @@ impl EndedAttempt<'_> {
             return conclusion;
         }
 
-        // Choose the probe's delay. The longer the message has been failing, the rarer its probes get.
+        // Choose the probe's delay. The longer the message has been failing, the rarer its probes
+        // get.
         let key_pause = &conclusion.rest;
         let required = self.required_delay(key_pause);
         let failing_for = self.past.failing_for();
@@ -128,8 +139,11 @@ impl EndedAttempt<'_> {
             wait.earliest_ms = milliseconds(required.min(probe_after));
         }
         if uses_no_attempt {
-            conclusion.transition =
-                Transition::Released { after: *after, reason: *reason, error: std::mem::take(error) };
+            conclusion.transition = Transition::Released {
+                after: *after,
+                reason: *reason,
+                error: std::mem::take(error),
+            };
         }
         conclusion
     }
@@ -141,7 +155,8 @@ impl EndedAttempt<'_> {
     /// would block the key for the longest backoff delay.
     pub fn limit_backoff_after_probes(&self, mut conclusion: Conclusion) -> Conclusion {
         let delay_max = self.shortest_probe_delay(&conclusion.rest).max(self.past.failing_for());
-        if let (Transition::Pending { after, .. }, Some(wait)) = (&mut conclusion.transition, &mut conclusion.wait)
+        if let (Transition::Pending { after, .. }, Some(wait)) =
+            (&mut conclusion.transition, &mut conclusion.wait)
             && self.is_head_of_ordered_key()
             && !wait.is_slowed
             && self.ahead_of_schedule() > delay_max
@@ -160,6 +175,9 @@ impl EndedAttempt<'_> {
     }
 
     fn shortest_probe_delay(&self, pause: &KeyPause) -> Duration {
-        PROBE_INTERVAL_MIN.max(self.policy.backoff.base).max(self.required_delay(pause)).max(pause.time)
+        PROBE_INTERVAL_MIN
+            .max(self.policy.backoff.base)
+            .max(self.required_delay(pause))
+            .max(pause.time)
     }
 }

@@ -20,7 +20,8 @@ use super::{Contacts, Dependency, LastAttempt, Streak};
 
 /// Failures in a row are ignored until they have lasted this long.
 const STREAK_DURATION_MIN: Duration = Duration::from_secs(5);
-/// A dependency is down after this many failures in a row. Its next success then wakes the messages that wait for it.
+/// A dependency is down after this many failures in a row. Its next success then wakes the messages
+/// that wait for it.
 pub(super) const DOWN_AFTER_FAILURES: u32 = 5;
 /// Retries are slowed after the first attempts of this many messages in a row have failed.
 const SLOWED_AFTER_MESSAGES: u32 = 20;
@@ -44,7 +45,8 @@ pub struct Outages {
 #[derive(Clone, Copy, Debug)]
 struct DependencyState {
     streak: Option<Streak>,
-    /// The rows of waiting messages show that it was down, and this relay has seen no success since.
+    /// The rows of waiting messages show that it was down, and this relay has seen no success
+    /// since.
     was_down: bool,
     has_outage: bool,
     /// When a call last failed, or a probe was last woken.
@@ -78,18 +80,40 @@ pub(super) enum WakeDecision {
 
 impl Outages {
     /// Records a failed attempt.
-    pub fn failed(&mut self, plugin: &Arc<str>, cause: Dependency, is_first_attempt: bool, now: Instant) -> Outage {
+    pub fn failed(
+        &mut self,
+        plugin: &Arc<str>,
+        cause: Dependency,
+        is_first_attempt: bool,
+        now: Instant,
+    ) -> Outage {
         let Some(state) = self.state_mut(plugin, cause, now) else { return Outage::default() };
         let streak = Streak::after(state.streak, is_first_attempt, now);
-        let has_outage = streak.messages >= SLOWED_AFTER_MESSAGES && streak.lasted(now) >= STREAK_DURATION_MIN;
+        let has_outage =
+            streak.messages >= SLOWED_AFTER_MESSAGES && streak.lasted(now) >= STREAK_DURATION_MIN;
         let is_new = has_outage && !state.has_outage;
-        *state = DependencyState { streak: Some(streak), has_outage, last_call: now, last_checked: now, ..*state };
-        Outage { lasted: has_outage.then_some(streak.lasted(now)), is_new, is_noisy: streak.is_long() }
+        *state = DependencyState {
+            streak: Some(streak),
+            has_outage,
+            last_call: now,
+            last_checked: now,
+            ..*state
+        };
+        Outage {
+            lasted: has_outage.then_some(streak.lasted(now)),
+            is_new,
+            is_noisy: streak.is_long(),
+        }
     }
 
     /// Records a success of every dependency that a call has used (`contacts`). If that ends an
     /// outage, returns how long the outage lasted.
-    pub fn succeeded(&mut self, plugin: &str, contacts: &Contacts, now: Instant) -> Option<Duration> {
+    pub fn succeeded(
+        &mut self,
+        plugin: &str,
+        contacts: &Contacts,
+        now: Instant,
+    ) -> Option<Duration> {
         self.clean_up(now);
         let states = self.plugins.get_mut(plugin)?;
         let mut longest_outage = None;
@@ -103,8 +127,13 @@ impl Outages {
             {
                 longest_outage = longest_outage.max(Some(streak.lasted(now)));
             }
-            *state =
-                DependencyState { streak: None, was_down: false, has_outage: false, succeeded_at: Some(now), ..*state };
+            *state = DependencyState {
+                streak: None,
+                was_down: false,
+                has_outage: false,
+                succeeded_at: Some(now),
+                ..*state
+            };
         }
         longest_outage
     }
@@ -112,14 +141,25 @@ impl Outages {
     /// Returns whether every call that used the dependency has failed for a while.
     #[doc(hidden)]
     pub fn is_down(&self, plugin: &str, cause: Dependency, now: Instant) -> bool {
-        self.plugins.get(plugin).and_then(|states| states.get(&cause)).is_some_and(|state| state.is_down(now))
+        self.plugins
+            .get(plugin)
+            .and_then(|states| states.get(&cause))
+            .is_some_and(|state| state.is_down(now))
     }
 
     /// Returns whether a message keeps failing although the dependency works for other messages.
     /// `last` is the message's attempt before the one that has just failed.
     #[doc(hidden)]
-    pub fn fails_alone(&self, plugin: &str, cause: Dependency, last: &LastAttempt, now: Instant) -> bool {
-        let Some(state) = self.plugins.get(plugin).and_then(|states| states.get(&cause)) else { return false };
+    pub fn fails_alone(
+        &self,
+        plugin: &str,
+        cause: Dependency,
+        last: &LastAttempt,
+        now: Instant,
+    ) -> bool {
+        let Some(state) = self.plugins.get(plugin).and_then(|states| states.get(&cause)) else {
+            return false;
+        };
         let is_after_last_attempt =
             |at: Option<Instant>| at.is_some_and(|at| now.saturating_duration_since(at) < last.age);
         let keeps_failing = last.attempt >= DOWN_AFTER_FAILURES;
@@ -137,9 +177,16 @@ impl Outages {
 
     /// Notes a stored message which shows that the dependency was down `age` ago. Another relay may
     /// have written it. It is ignored if this relay has seen a recovery since then.
-    pub(super) fn note_stored_outage(&mut self, plugin: &Arc<str>, cause: Dependency, age: Duration, now: Instant) {
+    pub(super) fn note_stored_outage(
+        &mut self,
+        plugin: &Arc<str>,
+        cause: Dependency,
+        age: Duration,
+        now: Instant,
+    ) {
         let Some(state) = self.state_mut(plugin, cause, now) else { return };
-        let has_recovered_since = state.recovered_at.is_some_and(|at| now.saturating_duration_since(at) <= age);
+        let has_recovered_since =
+            state.recovered_at.is_some_and(|at| now.saturating_duration_since(at) <= age);
         if !has_recovered_since {
             state.was_down = true;
         }
@@ -153,8 +200,14 @@ impl Outages {
         }
     }
 
-    pub(super) fn wake_decision(&mut self, plugin: &str, cause: Dependency, now: Instant) -> WakeDecision {
-        let Some(state) = self.plugins.get_mut(plugin).and_then(|states| states.get_mut(&cause)) else {
+    pub(super) fn wake_decision(
+        &mut self,
+        plugin: &str,
+        cause: Dependency,
+        now: Instant,
+    ) -> WakeDecision {
+        let Some(state) = self.plugins.get_mut(plugin).and_then(|states| states.get_mut(&cause))
+        else {
             return WakeDecision::KeepWaiting;
         };
         state.last_checked = now;
@@ -165,14 +218,21 @@ impl Outages {
         let is_failing_again = state.was_down || state.streak.is_some_and(Streak::is_long);
         match state.recovered_at {
             Some(at) if !is_failing_again => WakeDecision::Recovered(at),
-            _ if state.is_down(now) && now >= state.last_call + probe_interval => WakeDecision::Probe,
+            _ if state.is_down(now) && now >= state.last_call + probe_interval => {
+                WakeDecision::Probe
+            }
             _ => WakeDecision::KeepWaiting,
         }
     }
 
     /// Returns the state of a dependency, and starts to track it if it is new. Returns `None` if
     /// the plugin has too many dependencies for that.
-    fn state_mut(&mut self, plugin: &Arc<str>, cause: Dependency, now: Instant) -> Option<&mut DependencyState> {
+    fn state_mut(
+        &mut self,
+        plugin: &Arc<str>,
+        cause: Dependency,
+        now: Instant,
+    ) -> Option<&mut DependencyState> {
         self.clean_up(now);
         let states = self.plugins.entry(plugin.clone()).or_default();
         if states.len() >= DEPENDENCIES_MAX {
@@ -230,12 +290,17 @@ mod tests {
         let now = test_start();
         let after = |is_first, lasted| {
             let mut outages = Outages::default();
-            (0..SLOWED_AFTER_MESSAGES).for_each(|_| _ = outages.failed(&plugin, cause, is_first, now));
+            (0..SLOWED_AFTER_MESSAGES)
+                .for_each(|_| _ = outages.failed(&plugin, cause, is_first, now));
             outages.failed(&plugin, cause, is_first, now + lasted).lasted
         };
 
         assert_eq!(
-            [after(true, STREAK_DURATION_MIN), after(true, STREAK_DURATION_MIN / 2), after(false, STREAK_DURATION_MIN)],
+            [
+                after(true, STREAK_DURATION_MIN),
+                after(true, STREAK_DURATION_MIN / 2),
+                after(false, STREAK_DURATION_MIN)
+            ],
             [Some(STREAK_DURATION_MIN), None, None]
         );
     }
@@ -274,18 +339,27 @@ mod tests {
         let mut outages = Outages::default();
 
         outages.failed(&plugin, cause, false, now);
-        assert!(!fails_alone(&outages, DOWN_AFTER_FAILURES, 2 * STREAK_DURATION_MIN), "nothing has succeeded");
+        assert!(
+            !fails_alone(&outages, DOWN_AFTER_FAILURES, 2 * STREAK_DURATION_MIN),
+            "nothing has succeeded"
+        );
 
         outages.succeeded(&plugin, &Contacts::default(), now);
         assert!(fails_alone(&outages, DOWN_AFTER_FAILURES, 2 * STREAK_DURATION_MIN));
-        assert!(!fails_alone(&outages, DOWN_AFTER_FAILURES - 1, 2 * STREAK_DURATION_MIN), "it may just be unlucky");
+        assert!(
+            !fails_alone(&outages, DOWN_AFTER_FAILURES - 1, 2 * STREAK_DURATION_MIN),
+            "it may just be unlucky"
+        );
         assert!(
             !fails_alone(&outages, DOWN_AFTER_FAILURES, STREAK_DURATION_MIN / 2),
             "the success came before its last attempt"
         );
 
         (0..DOWN_AFTER_FAILURES).for_each(|_| _ = outages.failed(&plugin, cause, true, now));
-        assert!(!fails_alone(&outages, DOWN_AFTER_FAILURES, 2 * STREAK_DURATION_MIN), "an outage has begun");
+        assert!(
+            !fails_alone(&outages, DOWN_AFTER_FAILURES, 2 * STREAK_DURATION_MIN),
+            "an outage has begun"
+        );
     }
 
     #[test]
@@ -307,9 +381,15 @@ mod tests {
         };
 
         assert!(!fails_alone(DOWN_AFTER_FAILURES, Wait::default()));
-        assert!(!fails_alone(1, Wait { is_slowed: true, ..Wait::default() }), "another relay saw the outage");
         assert!(
-            fails_alone(DOWN_AFTER_FAILURES, Wait { cause: Dependency::MESSAGE, ..Wait::default() }),
+            !fails_alone(1, Wait { is_slowed: true, ..Wait::default() }),
+            "another relay saw the outage"
+        );
+        assert!(
+            fails_alone(
+                DOWN_AFTER_FAILURES,
+                Wait { cause: Dependency::MESSAGE, ..Wait::default() }
+            ),
             "it was bad before"
         );
     }
@@ -323,7 +403,10 @@ mod tests {
         outages.failed(&plugin, Dependency::PLUGIN, true, now);
         outages.failed(&plugin, Dependency::origin(&"never used again"), true, now);
         outages.succeeded(&plugin, &Contacts::default(), now);
-        assert_eq!(outages.wake_decision(&plugin, Dependency::PLUGIN, now), WakeDecision::KeepWaiting);
+        assert_eq!(
+            outages.wake_decision(&plugin, Dependency::PLUGIN, now),
+            WakeDecision::KeepWaiting
+        );
 
         outages.succeeded(&plugin, &Contacts::default(), now + FORGOTTEN_AFTER);
         assert!(outages.plugins.is_empty());

@@ -79,7 +79,10 @@ mod tests {
             (contended, spare)
         };
 
-        assert_eq!([share(0, 0, 16, 0), share(10, 8, 6, 0), share(12, 12, 4, 0)], [(8, 12), (0, 4), (0, 0)]);
+        assert_eq!(
+            [share(0, 0, 16, 0), share(10, 8, 6, 0), share(12, 12, 4, 0)],
+            [(8, 12), (0, 4), (0, 0)]
+        );
         assert_eq!([share(0, 0, 1, 0), share(0, 0, 1, 1)], [(0, 1), (1, 1)]);
     }
 }

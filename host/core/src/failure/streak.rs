@@ -18,8 +18,13 @@ pub struct Streak {
 impl Streak {
     /// Returns the streak `before` with one more failure, or starts a new streak if it is `None`.
     pub fn after(before: Option<Streak>, is_new_message: bool, now: Instant) -> Streak {
-        let Streak { since, failures, messages } = before.unwrap_or(Streak { since: now, failures: 0, messages: 0 });
-        Streak { since, failures: failures.saturating_add(1), messages: messages.saturating_add(is_new_message.into()) }
+        let Streak { since, failures, messages } =
+            before.unwrap_or(Streak { since: now, failures: 0, messages: 0 });
+        Streak {
+            since,
+            failures: failures.saturating_add(1),
+            messages: messages.saturating_add(is_new_message.into()),
+        }
     }
 
     /// Returns whether there were more failures than a few bad messages would explain.

@@ -72,19 +72,25 @@ impl Past {
     /// Returns whether the message is new to the plugin version `digest`. It is, unless its last
     /// attempt was a fault of that version.
     pub fn is_new_to(&self, digest: &str) -> bool {
-        !self.last.as_ref().is_some_and(|last| last.was_fault && last.digest.as_deref() == Some(digest))
+        !self
+            .last
+            .as_ref()
+            .is_some_and(|last| last.was_fault && last.digest.as_deref() == Some(digest))
     }
 
     /// Returns how much earlier this attempt runs than it would on the plain schedule.
     pub(super) fn ahead_of_schedule(&self) -> Duration {
-        let time_left = |last: &LastAttempt| Some(Duration::from_millis(last.wait?.plain_ms).saturating_sub(last.age));
+        let time_left = |last: &LastAttempt| {
+            Some(Duration::from_millis(last.wait?.plain_ms).saturating_sub(last.age))
+        };
         self.last.as_deref().and_then(time_left).unwrap_or_default()
     }
 
     /// Returns the time since the message's first failure.
     pub(super) fn failing_for(&self) -> Duration {
-        let failing_time =
-            |last: &LastAttempt| Some(Duration::from_millis(last.wait?.failing_ms).saturating_add(last.age));
+        let failing_time = |last: &LastAttempt| {
+            Some(Duration::from_millis(last.wait?.failing_ms).saturating_add(last.age))
+        };
         self.last.as_deref().and_then(failing_time).unwrap_or_default()
     }
 

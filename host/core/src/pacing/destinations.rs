@@ -25,7 +25,8 @@ const FREQUENT_REQUESTS_MIN: u32 = 16;
 /// and bounds their memory.
 const REQUESTS_COUNTED: u32 = 1024;
 
-/// Where a request goes, at three levels of detail. [`Paces::choose`] picks the level that paces it.
+/// Where a request goes, at three levels of detail. [`Paces::choose`] picks the level that paces
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Destination {
     /// The HTTP origin, broker or customer endpoint. The limit on concurrent calls applies at this
@@ -38,7 +39,12 @@ pub struct Destination {
 }
 
 impl Destination {
-    pub fn new(server: Dependency, credential: Option<Dependency>, path: &str, key: Option<&str>) -> Destination {
+    pub fn new(
+        server: Dependency,
+        credential: Option<Dependency>,
+        path: &str,
+        key: Option<&str>,
+    ) -> Destination {
         let account = credential.map_or(server, |credential| server.with(credential));
         Destination { server, account, exact: account.part(path).part(key.unwrap_or_default()) }
     }
@@ -92,7 +98,12 @@ struct DestinationState {
 
 impl DestinationState {
     fn new(now: Instant) -> DestinationState {
-        DestinationState { first_attempts: Pace::new(now), retries: Pace::new(now), used_at: now, accepted_at: None }
+        DestinationState {
+            first_attempts: Pace::new(now),
+            retries: Pace::new(now),
+            used_at: now,
+            accepted_at: None,
+        }
     }
 
     fn pace_of(&mut self, line: Line) -> &mut Pace {
@@ -159,7 +170,8 @@ impl Paces {
         if has_room_for_all {
             return to.exact;
         }
-        // At most `PACES_PER_ACCOUNT` exact destinations can have such a large share of the requests.
+        // At most `PACES_PER_ACCOUNT` exact destinations can have such a large share of the
+        // requests.
         let has_large_share = count * PACES_PER_ACCOUNT >= account.total;
         let is_frequent = count >= FREQUENT_REQUESTS_MIN && has_large_share;
         if !is_frequent {
@@ -167,8 +179,11 @@ impl Paces {
         }
         // Its earlier requests followed the account's pace, so their acceptance was recorded there.
         // Inherit that, or its first refusal would look as if it accepted nothing.
-        if let Some(accepted_at) = self.destinations.get(&to.account).and_then(|shared| shared.accepted_at) {
-            let own = self.destinations.entry(to.exact).or_insert_with(|| DestinationState::new(now));
+        if let Some(accepted_at) =
+            self.destinations.get(&to.account).and_then(|shared| shared.accepted_at)
+        {
+            let own =
+                self.destinations.entry(to.exact).or_insert_with(|| DestinationState::new(now));
             own.accepted_at.get_or_insert(accepted_at);
         }
         to.exact
@@ -177,7 +192,8 @@ impl Paces {
     /// Reserves the send time of a request that starts after `wait`, and counts the request as in
     /// flight. `slots` is the plugin's concurrency.
     pub fn start(&mut self, line: Line, slots: usize, wait: Duration, now: Instant) -> Ticket {
-        let state = self.destinations.entry(line.destination).or_insert_with(|| DestinationState::new(now));
+        let state =
+            self.destinations.entry(line.destination).or_insert_with(|| DestinationState::new(now));
         state.used_at = now;
         // A retry uses the same quota as first attempts, so it also takes up a send time of theirs.
         if line.is_retry
@@ -212,9 +228,9 @@ impl Paces {
     /// If so, a refusal shows that it is throttling, and not that it refuses everything.
     pub fn accepts_others(&self, ticket: Ticket, to: Destination, now: Instant) -> bool {
         let accepts = |id: &Dependency| {
-            self.destinations
-                .get(id)
-                .is_some_and(|state| state.has_accepted_recently(now) || state.has_requests_in_flight())
+            self.destinations.get(id).is_some_and(|state| {
+                state.has_accepted_recently(now) || state.has_requests_in_flight()
+            })
         };
         if accepts(&ticket.line.destination) {
             return true;
@@ -222,7 +238,8 @@ impl Paces {
         // An exact destination with few requests says little by itself, so the rest of its account
         // counts too.
         let Some(account) = self.accounts.get(&to.account) else { return false };
-        let has_few_requests = account.requests.get(&to.exact).is_none_or(|count| *count < FREQUENT_REQUESTS_MIN);
+        let has_few_requests =
+            account.requests.get(&to.exact).is_none_or(|count| *count < FREQUENT_REQUESTS_MIN);
         has_few_requests && (accepts(&to.account) || account.requests.keys().any(accepts))
     }
 
@@ -232,7 +249,9 @@ impl Paces {
             return;
         }
         self.next_cleanup = Some(now + REMEMBERED_FOR);
-        self.destinations.retain(|_, state| state.has_requests_in_flight() || now < state.used_at + REMEMBERED_FOR);
+        self.destinations.retain(|_, state| {
+            state.has_requests_in_flight() || now < state.used_at + REMEMBERED_FOR
+        });
         self.accounts.retain(|_, account| std::mem::take(&mut account.was_used_since_cleanup));
     }
 }
@@ -270,7 +289,10 @@ mod tests {
                 paces.choose(key(if number % 5 == 0 { 0 } else { number % keys }), test_start());
             }
 
-            assert_eq!([0, 7].map(|number| paces.choose(key(number), test_start())), [key(0).exact, key(7).account]);
+            assert_eq!(
+                [0, 7].map(|number| paces.choose(key(number), test_start())),
+                [key(0).exact, key(7).account]
+            );
             assert!(paces.accounts[&key(0).account].requests.len() <= REQUESTS_COUNTED as usize);
         }
     }
@@ -285,6 +307,9 @@ mod tests {
         tickets.into_iter().for_each(|ticket| paces.end(ticket, Reply::Throttled, now));
 
         assert_eq!((paces.next_send(line, now).unwrap().at - now).as_millis(), 4);
-        assert_eq!([10, 11].map(|seconds| paces.active(now + Duration::from_secs(seconds))), [1, 0]);
+        assert_eq!(
+            [10, 11].map(|seconds| paces.active(now + Duration::from_secs(seconds))),
+            [1, 0]
+        );
     }
 }

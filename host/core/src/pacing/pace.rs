@@ -30,7 +30,8 @@ const BURST_POINTS_MAX: f64 = 15.0;
 /// for less. Otherwise they would take off all points before their refusals add new ones, and the
 /// gap would swing between far too short and too long.
 const AWAITING_RESPONSE_MAX: f64 = 3.0;
-/// A refusal within this time counts as immediate, so that the gap grows at full speed while it is very short.
+/// A refusal within this time counts as immediate, so that the gap grows at full speed while it is
+/// very short.
 const IMMEDIATE_REFUSAL: Duration = Duration::from_millis(30);
 /// The time from the first refusal until the first test. It quadruples after each failed test.
 const FIRST_TEST_INTERVAL: Duration = Duration::from_secs(10);
@@ -138,7 +139,8 @@ impl Pace {
             Some(excess) => {
                 // Allow the share of accepted requests to halve. If 40% were refused before the
                 // test, 60% were accepted, so 30% are now expected to be accepted and 70% refused.
-                // The bounds keep an extreme average from making the test too strict or too lenient.
+                // The bounds keep an extreme average from making the test too strict or too
+                // lenient.
                 let refused_before = self.refused_share.clamp(1.0 / 3.0, 0.8);
                 let expected_refusals = (1.0 + refused_before) / 2.0;
                 // A negative excess is kept only for the requests in flight, whose refusals may yet
@@ -151,16 +153,21 @@ impl Pace {
         Request { score_at_start: self.score, weight, sent_at: at }
     }
 
-    /// Records a request's reply. A refusal slows the line, and an acceptance starts a test if one is due.
+    /// Records a request's reply. A refusal slows the line, and an acceptance starts a test if one
+    /// is due.
     pub(super) fn end(&mut self, request: Request, reply: Reply, now: Instant) {
         self.in_flight = self.in_flight.saturating_sub(1);
         if self.test_excess.is_none() {
-            self.refused_share += (f64::from(reply.is_refusal()) - self.refused_share) / AVERAGED_RESPONSES;
+            self.refused_share +=
+                (f64::from(reply.is_refusal()) - self.refused_share) / AVERAGED_RESPONSES;
         }
         if reply.is_refusal() {
             self.refusal_duration = now.saturating_duration_since(request.sent_at);
             self.slow_down(request, reply, now);
-        } else if reply == Reply::Accepted && self.score > 0.0 && self.next_test_at.is_some_and(|at| now >= at) {
+        } else if reply == Reply::Accepted
+            && self.score > 0.0
+            && self.next_test_at.is_some_and(|at| now >= at)
+        {
             // Start the test, unless one is running.
             self.next_test_at = None;
             self.test_excess.get_or_insert(0.0);

@@ -34,7 +34,8 @@ pub async fn deliver_all_once(
     let shared = Shared::new(config, &delivery);
     // Keep plugins from connecting to the database servers.
     shared.protect_all_servers().await;
-    let entries = join_all(config.outboxes.iter().map(|source| run_entry(&shared, source, shutdown))).await;
+    let entries =
+        join_all(config.outboxes.iter().map(|source| run_entry(&shared, source, shutdown))).await;
     shutdown.run_until_cancelled(delivery.loading.wait_until_finished()).await;
     tasks.stop().await;
     delivery.finish_traces().await;
@@ -61,7 +62,9 @@ pub async fn deliver_all_once(
     match failed.as_slice() {
         [] => delivery.loading.check_required().map(|()| stopped).map_err(anyhow::Error::msg),
         [name] => bail!("{name} failed; see the log above"),
-        [first, others @ ..] => bail!("{first} and {} more failed; see the log above", others.len()),
+        [first, others @ ..] => {
+            bail!("{first} and {} more failed; see the log above", others.len())
+        }
     }
 }
 
@@ -76,13 +79,20 @@ struct OutboxRun {
 }
 
 /// Discovers the outboxes of one entry of `[outboxes]`, and runs them concurrently.
-async fn run_entry(shared: &Arc<Shared>, source: &OutboxSource, shutdown: &CancellationToken) -> Vec<OutboxRun> {
-    let failed_entry = || OutboxRun { name: format!("outboxes.{}", source.name()), outbox: None, result: None };
+async fn run_entry(
+    shared: &Arc<Shared>,
+    source: &OutboxSource,
+    shutdown: &CancellationToken,
+) -> Vec<OutboxRun> {
+    let failed_entry =
+        || OutboxRun { name: format!("outboxes.{}", source.name()), outbox: None, result: None };
     // The watcher finds the entry's outboxes. Its first refresh reports all of them as added.
     let Ok(mut watcher) = shared.watcher(source).inspect_err(|error| error!("{error:#}")) else {
         return vec![failed_entry()];
     };
-    let Some(changes) = shutdown.run_until_cancelled(watcher.refresh()).await else { return Vec::new() };
+    let Some(changes) = shutdown.run_until_cancelled(watcher.refresh()).await else {
+        return Vec::new();
+    };
     // The messages of a skipped Citus shard stay undelivered, so that counts as a failure.
     let skips_shards = matches!(source, OutboxSource::Citus(_)) && !watcher.problems().is_empty();
     // A *stamp* is the name of an outbox's environment. An outbox without one inherits it from the
@@ -92,25 +102,40 @@ async fn run_entry(shared: &Arc<Shared>, source: &OutboxSource, shutdown: &Cance
         let span = span(&outbox.name);
         tokio::spawn(run_outbox(shared.clone(), outbox, shutdown.clone()).instrument(span))
     });
-    let mut finished =
-        Vec::from_iter(join_all(runs).await.into_iter().map(|run| run.unwrap_or_else(|_panic| failed_entry())));
+    let mut finished = Vec::from_iter(
+        join_all(runs).await.into_iter().map(|run| run.unwrap_or_else(|_panic| failed_entry())),
+    );
     if watcher.has_failed() || skips_shards {
         finished.push(failed_entry());
     }
     finished
 }
 
-async fn run_outbox(shared: Arc<Shared>, settings: OutboxConfig, shutdown: CancellationToken) -> OutboxRun {
+async fn run_outbox(
+    shared: Arc<Shared>,
+    settings: OutboxConfig,
+    shutdown: CancellationToken,
+) -> OutboxRun {
     // This is set outside the block, so that the outbox stays open after an error too.
     let mut outbox = None;
     let result: anyhow::Result<Stopped> = async {
-        let open = shared.open(&settings).await.with_context(|| format!("cannot open {}", settings.described()))?;
+        let open = shared
+            .open(&settings)
+            .await
+            .with_context(|| format!("cannot open {}", settings.described()))?;
         let open = &*outbox.insert(open);
         let is_shard = settings.placement.is_some();
         let should_publish = |schedule: &Schedule| schedule.names(&settings.name) && !is_shard;
         let relay = shared.relay(open, &settings.name.as_str().into());
-        let (stopped, ticks_published) =
-            deliver_due(open, &relay, &*shared.handlers, &shared.loading, should_publish, &shutdown).await?;
+        let (stopped, ticks_published) = deliver_due(
+            open,
+            &relay,
+            &*shared.handlers,
+            &shared.loading,
+            should_publish,
+            &shutdown,
+        )
+        .await?;
         ticks_published?;
         Ok(stopped)
     }

@@ -70,7 +70,9 @@ impl OutboxRunner {
         let run = async {
             let Some(open) = self.open(&outbox, &stop).await else {
                 if !self.shutdown.is_cancelled() {
-                    info!("the outbox was removed before it could be opened, so its messages were not counted");
+                    info!(
+                        "the outbox was removed before it could be opened, so its messages were not counted"
+                    );
                 }
                 return Stopped::Drained;
             };
@@ -108,17 +110,22 @@ impl OutboxRunner {
             // Opening runs in its own task, so that `stop` cannot drop a migration halfway.
             let shared = self.shared.clone();
             let settings = outbox.clone();
-            let opening = tokio::spawn(async move { shared.open(&settings).await }.in_current_span());
+            let opening =
+                tokio::spawn(async move { shared.open(&settings).await }.in_current_span());
             let error = match stop.run_until_cancelled(opening).await? {
                 Ok(Ok(open)) => return Some(open),
                 Ok(Err(error)) => error,
-                Err(panic) => StoreError::Broken(format!("outboxd itself failed, please report it: {panic}")),
+                Err(panic) => {
+                    StoreError::Broken(format!("outboxd itself failed, please report it: {panic}"))
+                }
             };
             let why = redact::text(&format!("{error} ({})", outbox.described())).into_owned();
             // An error is logged when its kind changes. All errors of an outage have the empty
             // kind, even if their text varies. For any other error, the kind is its text.
             let (kind, delay_max) = match error {
-                StoreError::Unavailable(_) | StoreError::Locked(_) => (String::new(), REOPEN_UNAVAILABLE_MAX),
+                StoreError::Unavailable(_) | StoreError::Locked(_) => {
+                    (String::new(), REOPEN_UNAVAILABLE_MAX)
+                }
                 StoreError::Refused(_) | StoreError::Broken(_) => (why.clone(), REOPEN_BROKEN_MAX),
             };
             if logged_kind.as_ref() != Some(&kind) {
@@ -167,7 +174,8 @@ impl OutboxRunner {
         }
 
         let other_outboxes = self.names.lock().len() - 1;
-        let maintenance_delay = sleep(MAINTENANCE_SPREAD.mul_f64(other_outboxes as f64 * fastrand::f64()));
+        let maintenance_delay =
+            sleep(MAINTENANCE_SPREAD.mul_f64(other_outboxes as f64 * fastrand::f64()));
         let start_maintenance = async {
             let has_delay_passed = stop.run_until_cancelled(maintenance_delay).await.is_some();
             if has_delay_passed {
@@ -186,10 +194,14 @@ impl OutboxRunner {
         // The calls of a moved shard may run to their deadline. Their grace period only starts at
         // shutdown.
         let grace_starts = if is_shard { self.shutdown.clone() } else { stop.clone() };
-        let (stopped, maintenance_started, ()) =
-            tokio::join!(relay.run_and_drain(stop.clone(), grace_starts), start_maintenance, locate_moved_shard);
+        let (stopped, maintenance_started, ()) = tokio::join!(
+            relay.run_and_drain(stop.clone(), grace_starts),
+            start_maintenance,
+            locate_moved_shard
+        );
 
-        // Maintenance writes the counts of attempts for the charts. If it never started, do that now.
+        // Maintenance writes the counts of attempts for the charts. If it never started, do that
+        // now.
         if !maintenance_started {
             let recent = open.recent.clone();
             let store = store.clone();
@@ -202,7 +214,9 @@ impl OutboxRunner {
         if !self.shutdown.is_cancelled() && !is_shard {
             match self.shutdown.run_until_cancelled(store.bounded_stats()).await {
                 Some(Ok(topics)) => log_removal(&topics),
-                Some(Err(error)) => warn!("the outbox was removed, and its messages could not be counted: {error}"),
+                Some(Err(error)) => {
+                    warn!("the outbox was removed, and its messages could not be counted: {error}")
+                }
                 None => {}
             }
         }
@@ -217,13 +231,19 @@ impl OutboxRunner {
             is_watched: true,
             ..Snapshot::default()
         }));
-        let figures =
-            Figures { snapshot: open.snapshot.clone(), recent: open.recent.clone(), store: open.store.admin.clone() };
+        let figures = Figures {
+            snapshot: open.snapshot.clone(),
+            recent: open.recent.clone(),
+            store: open.store.admin.clone(),
+        };
         self.shared.metrics.set(name.clone(), Some(figures));
         if let Some(admin) = &self.admin {
             self.update_admin(
                 outbox,
-                Ok(Admin { outbox: Some(name.clone()), ..admin.for_outbox(open, &outbox.database, &outbox.table) }),
+                Ok(Admin {
+                    outbox: Some(name.clone()),
+                    ..admin.for_outbox(open, &outbox.database, &outbox.table)
+                }),
             );
         }
     }
@@ -240,6 +260,7 @@ impl OutboxRunner {
 fn log_removal(topics: &[TopicStats]) {
     let waiting: u64 = topics.iter().map(TopicStats::live).sum();
     let dead: u64 = topics.iter().map(TopicStats::dead_letters).sum();
-    let line = format!("the outbox was removed; messages left in it: {waiting} undelivered, {dead} dead");
+    let line =
+        format!("the outbox was removed; messages left in it: {waiting} undelivered, {dead} dead");
     if waiting > 0 { warn!("{line}") } else { info!("{line}") }
 }

@@ -93,26 +93,37 @@ impl Shared {
             return;
         }
         let Ok(options) = outbox_options(&self.config, &outbox) else { return };
-        if let Ok(store) = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await {
+        if let Ok(store) =
+            Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await
+        {
             self.databases.add(store.addresses.iter().copied());
         }
     }
 
-    /// Tries once to open the outbox. Its table is created or updated first, if its settings allow that.
+    /// Tries once to open the outbox. Its table is created or updated first, if its settings allow
+    /// that.
     pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
         let connected = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await;
         // The guard refuses an outbox with another environment's stamp. Siblings without a stamp
         // wait for this one's to be read, and `mark_attempted` ends that wait, even after a failure
         // to connect.
         let store = connected.inspect_err(|_| self.stamps.mark_attempted(&outbox.name))?;
-        let guard = EnvironmentGuard::new(store.admin.clone(), &self.config).with_siblings(&self.stamps, outbox);
+        let guard = EnvironmentGuard::new(store.admin.clone(), &self.config)
+            .with_siblings(&self.stamps, outbox);
         guard.check_before_migrating().await?;
         self.stamps.mark_attempted(&outbox.name);
         self.prepare_schema(outbox).await?;
         guard.check_at_start().await?;
         self.databases.add(store.addresses.iter().copied());
-        Ok(OpenOutbox::new(Some(&outbox.name), store, guard, &self.plugins, self.dispatcher.clone(), &self.config)
-            .await)
+        Ok(OpenOutbox::new(
+            Some(&outbox.name),
+            store,
+            guard,
+            &self.plugins,
+            self.dispatcher.clone(),
+            &self.config,
+        )
+        .await)
     }
 
     /// Migrates the outbox, or only checks its version if `migrate` is off. If the migration fails
@@ -127,11 +138,17 @@ impl Shared {
         match self.servers.prepare(options, Prepare::Migrate).await {
             // Version 0 is an empty database.
             Ok(migrated) if migrated.from == 0 => {
-                info!("table {} did not exist and was created in {}", outbox.table, outbox.described());
+                info!(
+                    "table {} did not exist and was created in {}",
+                    outbox.table,
+                    outbox.described()
+                );
             }
             Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => match check().await {
                 // The check passes, so the schema can deliver, although it is not the latest.
-                Ok(found) if found.from < found.to => warn_about_old_schema(options, &found, &error),
+                Ok(found) if found.from < found.to => {
+                    warn_about_old_schema(options, &found, &error)
+                }
                 _ => return Err(error),
             },
             Err(error) => return Err(error),
@@ -141,7 +158,8 @@ impl Shared {
     }
 
     fn options(&self, outbox: &OutboxConfig) -> Result<StoreOptions, StoreError> {
-        let options = outbox_options(&self.config, outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
+        let options = outbox_options(&self.config, outbox)
+            .map_err(|error| StoreError::Broken(format!("{error:#}")))?;
         Ok(self.with_address_tracking(options))
     }
 
@@ -156,14 +174,19 @@ impl Shared {
     }
 }
 
-/// Returns the span that adds the outbox's name to log lines. Its level keeps it enabled under every filter.
+/// Returns the span that adds the outbox's name to log lines. Its level keeps it enabled under
+/// every filter.
 pub fn span(outbox: &str) -> Span {
     error_span!(parent: None, "relay", outbox = %outbox)
 }
 
 /// Logs each schedule that the configuration keeps from being published, unless its line is in
 /// `logged`. Returns all such lines, to pass as `logged` next time.
-pub fn log_unpublished(schedules: &[Schedule], sources: &[OutboxSource], logged: &[String]) -> Vec<String> {
+pub fn log_unpublished(
+    schedules: &[Schedule],
+    sources: &[OutboxSource],
+    logged: &[String],
+) -> Vec<String> {
     let mut lines = Vec::new();
     for schedule in schedules {
         let Some(line) = why_unpublished(schedule, sources) else { continue };
@@ -182,10 +205,14 @@ pub fn log_unpublished(schedules: &[Schedule], sources: &[OutboxSource], logged:
 /// Says why the configuration keeps a schedule from being published, if it does.
 pub fn why_unpublished(schedule: &Schedule, sources: &[OutboxSource]) -> Option<String> {
     // An outbox is named `ENTRY`, or `ENTRY/NAME` if it was discovered.
-    let entry_of = |outbox: &str| sources.iter().find(|source| outbox.split('/').next() == Some(source.name()));
+    let entry_of = |outbox: &str| {
+        sources.iter().find(|source| outbox.split('/').next() == Some(source.name()))
+    };
     let why = match schedule.outbox.as_deref() {
         Some(outbox) => match entry_of(outbox) {
-            Some(OutboxSource::Citus(_)) => "outboxd does not support schedules on Citus; name another outbox".into(),
+            Some(OutboxSource::Citus(_)) => {
+                "outboxd does not support schedules on Citus; name another outbox".into()
+            }
             Some(_) => return None,
             None => format!("this relay does not serve its outbox {outbox:?}"),
         },

@@ -44,7 +44,8 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Starts the tasks that all outboxes share. The outboxes start with [`Supervisor::run`], and stop at `shutdown`.
+    /// Starts the tasks that all outboxes share. The outboxes start with [`Supervisor::run`], and
+    /// stop at `shutdown`.
     pub fn new(
         config: &Config,
         delivery: &Delivery,
@@ -97,7 +98,8 @@ impl Supervisor {
             let current_schedules = schedules.borrow_and_update().clone();
             logged_lines = log_unpublished(&current_schedules, &current_sources, &logged_lines);
             stopped_schedules.set(&current_schedules, |schedule| {
-                why_unpublished(schedule, &current_sources).is_some() || !self.has_outbox_for(schedule)
+                why_unpublished(schedule, &current_sources).is_some()
+                    || !self.has_outbox_for(schedule)
             });
 
             tokio::select! {
@@ -119,7 +121,11 @@ impl Supervisor {
 
     /// Starts the entries of `sources` that are not running, and stops those that are no longer
     /// listed. `entries` has the guards of the running ones.
-    fn sync_entries(self: &Arc<Self>, sources: &[OutboxSource], entries: &mut HashMap<String, DropGuard>) {
+    fn sync_entries(
+        self: &Arc<Self>,
+        sources: &[OutboxSource],
+        entries: &mut HashMap<String, DropGuard>,
+    ) {
         entries.retain(|name, _| sources.iter().any(|source| source.name() == name));
         for source in sources {
             entries.entry(source.name().to_owned()).or_insert_with(|| {

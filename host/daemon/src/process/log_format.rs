@@ -12,7 +12,11 @@ use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 pub(super) struct SafeFields;
 
 impl<'writer> FormatFields<'writer> for SafeFields {
-    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'writer>,
+        fields: R,
+    ) -> fmt::Result {
         let mut text = String::new();
         DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
         writer.write_str(&escape::line(&redact::text(&without_repeated_id(text))))
@@ -75,7 +79,13 @@ mod tests {
 
         let safe = safe_json(line);
 
-        assert!(!safe.contains("canary") && !safe.contains('\u{9b}') && safe.ends_with("}\n"), "{safe}");
-        assert_eq!(serde_json::from_str::<Value>(&safe).unwrap()["span"]["url"], "amqp://a:[secret]@b");
+        assert!(
+            !safe.contains("canary") && !safe.contains('\u{9b}') && safe.ends_with("}\n"),
+            "{safe}"
+        );
+        assert_eq!(
+            serde_json::from_str::<Value>(&safe).unwrap()["span"]["url"],
+            "amqp://a:[secret]@b"
+        );
     }
 }

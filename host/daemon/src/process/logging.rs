@@ -1,5 +1,5 @@
-//! Writes log lines to stderr from a separate thread with a bounded queue. If stderr blocks, the relay continues, and
-//! lines are dropped and counted.
+//! Writes log lines to stderr from a separate thread with a bounded queue. If stderr blocks, the
+//! relay continues, and lines are dropped and counted.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -20,17 +20,18 @@ const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// How long the process waits at exit for queued lines to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The broker clients log every connection attempt, while the relay logs each outage once. `OUTBOXD_LOG` can re-enable
-/// them.
+/// The broker clients log every connection attempt, while the relay logs each outage once.
+/// `OUTBOXD_LOG` can re-enable them.
 const QUIET_CLIENTS: &str = "lapin=off,async_nats=off,rdkafka=off,redis=off";
 
 /// The log format: `json` for one object per line, or text by default.
-static FORMAT: LazyLock<String> = LazyLock::new(|| std::env::var("OUTBOXD_LOG_FORMAT").unwrap_or_default());
+static FORMAT: LazyLock<String> =
+    LazyLock::new(|| std::env::var("OUTBOXD_LOG_FORMAT").unwrap_or_default());
 
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
-/// Starts to log to stderr. `OUTBOXD_LOG` is the filter, for example `debug` or `outboxd=debug,guest=info`. Default
-/// `info`. Must be called only once.
+/// Starts to log to stderr. `OUTBOXD_LOG` is the filter, for example `debug` or
+/// `outboxd=debug,guest=info`. Default `info`. Must be called only once.
 pub fn start() {
     use std::io::IsTerminal as _;
 
@@ -48,13 +49,16 @@ pub fn start() {
     });
     // Plugins can make wasmtime warn as often as they like, and its lines do not name the plugin.
     let filter = filter.add_directive(format!("{ENGINE_NAME}=error").parse().expect("a directive"));
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(Writer(queue.clone())).with_target(false);
+    let lines = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(Writer(queue.clone()))
+        .with_target(false);
     match FORMAT.as_str() {
         "json" => return lines.json().flatten_event(true).with_span_list(false).init(),
         "" | "text" => {}
-        other => {
-            say(&format!("outboxd: OUTBOXD_LOG_FORMAT={other:?} is neither \"text\" nor \"json\"; using \"text\""))
-        }
+        other => say(&format!(
+            "outboxd: OUTBOXD_LOG_FORMAT={other:?} is neither \"text\" nor \"json\"; using \"text\""
+        )),
     }
     lines.fmt_fields(SafeFields).with_ansi(io::stderr().is_terminal()).init();
 }
@@ -64,7 +68,8 @@ fn format_line(level: &str, text: &str) -> String {
     match FORMAT.as_str() {
         "json" => {
             let timestamp = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
-            let line = serde_json::json!({ "timestamp": timestamp, "level": level, "message": text });
+            let line =
+                serde_json::json!({ "timestamp": timestamp, "level": level, "message": text });
             log_format::safe_json(&format!("{line}\n"))
         }
         _ => format!("{}\n", escape::lines(&redact::text(text))),
@@ -129,7 +134,8 @@ impl Queue {
             let (line, dropped) = self.take();
             let _ = out.write_all(&line);
             if dropped > 0 {
-                let notice = format!("outboxd: {dropped} log lines were dropped: stderr was blocked");
+                let notice =
+                    format!("outboxd: {dropped} log lines were dropped: stderr was blocked");
                 let _ = out.write_all(format_line("WARN", &notice).as_bytes());
             }
             self.lines.lock().writing = false;
@@ -146,7 +152,8 @@ impl Queue {
                 lines.writing = true;
                 // Report dropped lines only once the queue is empty, so that the notice follows the
                 // lines that were queued before them.
-                let dropped = if lines.waiting.is_empty() { std::mem::take(&mut lines.dropped) } else { 0 };
+                let dropped =
+                    if lines.waiting.is_empty() { std::mem::take(&mut lines.dropped) } else { 0 };
                 return (line, dropped);
             }
             self.changed.wait(&mut lines);
@@ -195,7 +202,9 @@ impl Drop for Line<'_> {
     fn drop(&mut self) {
         match FORMAT.as_str() {
             _ if self.text.is_empty() => {}
-            "json" => self.queue.push(log_format::safe_json(&String::from_utf8_lossy(&self.text)).as_bytes()),
+            "json" => self
+                .queue
+                .push(log_format::safe_json(&String::from_utf8_lossy(&self.text)).as_bytes()),
             _ => self.queue.push(&self.text),
         }
     }
@@ -240,9 +249,10 @@ mod tests {
         for _ in 0..1000 {
             let _ = permits.send(());
         }
-        let lines: Vec<String> = std::iter::from_fn(|| output.recv_timeout(Duration::from_secs(10)).ok())
-            .take_while(|line| !line.contains("dropped"))
-            .collect();
+        let lines: Vec<String> =
+            std::iter::from_fn(|| output.recv_timeout(Duration::from_secs(10)).ok())
+                .take_while(|line| !line.contains("dropped"))
+                .collect();
         assert!((10..=11).contains(&lines.len()), "{}", lines.len());
         queue.wait_until_empty(Duration::from_secs(10));
         assert_eq!(queue.lines.lock().bytes, 0);

@@ -1,4 +1,5 @@
-//! Handles SIGTERM and SIGINT: the first drains the calls in flight, and the second exits immediately.
+//! Handles SIGTERM and SIGINT: the first drains the calls in flight, and the second exits
+//! immediately.
 
 use std::io;
 
@@ -6,8 +7,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-/// Returns a token that the first signal cancels. A second signal exits with status 1, and the messages in flight are
-/// redelivered when their leases expire.
+/// Returns a token that the first signal cancels. A second signal exits with status 1, and the
+/// messages in flight are redelivered when their leases expire.
 pub fn on_signal() -> io::Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

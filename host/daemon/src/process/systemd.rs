@@ -1,5 +1,5 @@
-//! Tells systemd that the relay is ready, reloading, alive or stopping, for a service of `Type=notify`. Without
-//! `NOTIFY_SOCKET` in the environment nothing is sent.
+//! Tells systemd that the relay is ready, reloading, alive or stopping, for a service of
+//! `Type=notify`. Without `NOTIFY_SOCKET` in the environment nothing is sent.
 
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -23,16 +23,19 @@ pub fn stopping() {
     notify("STOPPING=1");
 }
 
-/// Announces a reload, which the next [`ready`] ends. systemd wants the time of the monotonic clock.
+/// Announces a reload, which the next [`ready`] ends. systemd wants the time of the monotonic
+/// clock.
 pub fn reloading() {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
     let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1000;
     notify(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
 }
 
-/// Pings the watchdog twice per `WatchdogSec` until `end` is cancelled. The pings stop if the runtime hangs.
+/// Pings the watchdog twice per `WatchdogSec` until `end` is cancelled. The pings stop if the
+/// runtime hangs.
 pub async fn alive_until(end: CancellationToken) {
-    let Some(timeout) = watchdog_timeout(std::env::var("WATCHDOG_USEC").ok(), std::env::var("WATCHDOG_PID").ok())
+    let Some(timeout) =
+        watchdog_timeout(std::env::var("WATCHDOG_USEC").ok(), std::env::var("WATCHDOG_PID").ok())
     else {
         return;
     };
@@ -51,7 +54,9 @@ fn watchdog_timeout(micros: Option<String>, pid: Option<String>) -> Option<Durat
 }
 
 fn notify(state: &str) {
-    let Some(path) = std::env::var("NOTIFY_SOCKET").ok().filter(|path| !path.is_empty()) else { return };
+    let Some(path) = std::env::var("NOTIFY_SOCKET").ok().filter(|path| !path.is_empty()) else {
+        return;
+    };
     if let Err(error) = send(&path, state) {
         warn!("cannot send {state:?} to systemd: {error}");
     }
@@ -77,7 +82,10 @@ mod tests {
         let one_second = || Some("1000000".to_owned());
 
         assert_eq!(watchdog_timeout(one_second(), None), Some(Duration::from_secs(1)));
-        assert_eq!(watchdog_timeout(one_second(), Some(std::process::id().to_string())), Some(Duration::from_secs(1)));
+        assert_eq!(
+            watchdog_timeout(one_second(), Some(std::process::id().to_string())),
+            Some(Duration::from_secs(1))
+        );
         assert_eq!(watchdog_timeout(one_second(), Some("1".into())), None);
         assert_eq!(watchdog_timeout(None, None), None);
     }

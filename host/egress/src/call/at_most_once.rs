@@ -65,7 +65,9 @@ impl CallEgress {
 
     /// Buffers a write's body and attaches a hash to the request, so that a duplicate can be
     /// recognized.
-    pub(crate) async fn with_content_hash(request: Request<RequestBody>) -> Result<Request<RequestBody>, EgressError> {
+    pub(crate) async fn with_content_hash(
+        request: Request<RequestBody>,
+    ) -> Result<Request<RequestBody>, EgressError> {
         let (mut head, body) = request.into_parts();
         let body = buffer_body(body).await?;
         let mut hasher = DefaultHasher::new();
@@ -80,14 +82,19 @@ impl CallEgress {
         request: &Request<B>,
         to: &Destination,
     ) -> Result<TrackedSend<'_>, EgressError> {
-        let line = || request_line(request.method().as_str(), &format!("{to}{}", request.uri().path()));
+        let line =
+            || request_line(request.method().as_str(), &format!("{to}{}", request.uri().path()));
         let content = request.extensions().get::<ContentHash>().map(|content| content.0);
         let describe_write = if request.method().is_safe() { None } else { Some(line) };
         self.begin_tracking(describe_write, content).map_err(EgressError::Denied)
     }
 
-    pub(crate) fn begin_email(&self, recipients: impl FnOnce() -> String) -> Result<TrackedSend<'_>, SendError> {
-        self.begin_tracking(Some(|| format!("the email to {}", recipients())), None).map_err(SendError::Denied)
+    pub(crate) fn begin_email(
+        &self,
+        recipients: impl FnOnce() -> String,
+    ) -> Result<TrackedSend<'_>, SendError> {
+        self.begin_tracking(Some(|| format!("the email to {}", recipients())), None)
+            .map_err(SendError::Denied)
     }
 
     /// `describe_write` names the write in errors, and is `None` for a read.
@@ -99,9 +106,12 @@ impl CallEgress {
         self.set_last_response(None);
         // Redact before truncating, because a secret that was cut in half would no longer be
         // recognized.
-        let redact_and_truncate = |description: String| one_line(&self.redactor.redact(&description), LINE_BYTES_MAX);
+        let redact_and_truncate =
+            |description: String| one_line(&self.redactor.redact(&description), LINE_BYTES_MAX);
         let write = match (&self.at_most_once_writes, describe_write) {
-            (Some(writes), Some(describe)) => Some(writes.lock().begin(redact_and_truncate(describe()), content)?),
+            (Some(writes), Some(describe)) => {
+                Some(writes.lock().begin(redact_and_truncate(describe()), content)?)
+            }
             _ => None,
         };
         Ok(TrackedSend { egress: self, write, arrival: None })
@@ -117,7 +127,8 @@ impl TrackedSend<'_> {
     pub(crate) fn end_with_response<B>(self, response: &Response<B>) {
         self.egress.set_last_response(self.write);
         self.end(|| {
-            let (_, reply) = HealthSignal::of(response.status(), response.headers(), SystemTime::now());
+            let (_, reply) =
+                HealthSignal::of(response.status(), response.headers(), SystemTime::now());
             Arrival::of_status(response.status().as_u16(), reply == Reply::Throttled)
         });
     }

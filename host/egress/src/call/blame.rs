@@ -51,7 +51,9 @@ pub(crate) fn came_from_message(message: &Message, settings: &[String], asked: A
         Asked::Text(text) => text.to_string(),
         Asked::Endpoint => return true,
     };
-    let is_in_settings = settings.iter().any(|setting| setting.to_ascii_lowercase().contains(&refused.to_lowercase()));
+    let is_in_settings = settings
+        .iter()
+        .any(|setting| setting.to_ascii_lowercase().contains(&refused.to_lowercase()));
     if refused.is_empty() || is_in_settings {
         return false;
     }
@@ -62,11 +64,14 @@ pub(crate) fn came_from_message(message: &Message, settings: &[String], asked: A
             // The message may supply only the host's first label, as in
             // `https://{header.tenant}.example.com`. A label of digits may be part of an IP
             // address.
-            let first_label =
-                refused.split('.').next().filter(|label| !label.bytes().all(|byte| byte.is_ascii_digit()));
+            let first_label = refused
+                .split('.')
+                .next()
+                .filter(|label| !label.bytes().all(|byte| byte.is_ascii_digit()));
             values.any(|value| {
                 let value = value.to_ascii_lowercase();
-                contains_word(&value, &refused) || first_label.is_some_and(|label| contains_word(label, &value))
+                contains_word(&value, &refused)
+                    || first_label.is_some_and(|label| contains_word(label, &value))
             })
         }
         _ => values.any(|value| value.contains(&refused) || refused.contains(&**value)),
@@ -75,8 +80,13 @@ pub(crate) fn came_from_message(message: &Message, settings: &[String], asked: A
 
 /// Returns whether the message contains a secret's placeholder that the settings don't contain.
 /// Only the settings and the plugin's code may ask for a secret.
-pub(crate) fn supplies_placeholder(message: &Message, settings: &[String], placeholder: &str) -> bool {
-    !settings.iter().any(|setting| setting.contains(placeholder)) && message_contains(message, placeholder)
+pub(crate) fn supplies_placeholder(
+    message: &Message,
+    settings: &[String],
+    placeholder: &str,
+) -> bool {
+    !settings.iter().any(|setting| setting.contains(placeholder))
+        && message_contains(message, placeholder)
 }
 
 /// Returns whether the payload, the key or a header contains `text`.
@@ -89,7 +99,8 @@ fn message_contains(message: &Message, text: &str) -> bool {
 /// string and number in the payload. The topic is left out, because it names a kind of message and
 /// is likely to appear in a target's name.
 pub(crate) fn message_values(message: &Message) -> Vec<Cow<'_, str>> {
-    let mut found: Vec<Cow<'_, str>> = message.headers.iter().map(|(_, value)| value.into()).collect();
+    let mut found: Vec<Cow<'_, str>> =
+        message.headers.iter().map(|(_, value)| value.into()).collect();
     found.extend(message.key.as_deref().map(Cow::from));
     let payload = message.payload.as_bytes();
     let text = || Value::String(String::from_utf8_lossy(payload).into_owned());
@@ -149,12 +160,21 @@ mod tests {
 
     #[test]
     fn the_message_is_blamed_for_a_host_that_it_contains_and_the_settings_do_not() {
-        let message = message("https://Hooks.example.com/refused", "{\"site\": \"https://shop.example.net/a\"}");
+        let message = message(
+            "https://Hooks.example.com/refused",
+            "{\"site\": \"https://shop.example.net/a\"}",
+        );
 
         assert!(is_blamed(&message, "{header.endpoint}", Asked::Host("hooks.example.com")));
         assert!(is_blamed(&message, "", Asked::Host("shop.example.net")));
-        assert!(!is_blamed(&message, "https://hooks.example.com/x", Asked::Host("hooks.example.com")));
-        for other in ["api.example.com", "example.com.evil.test", "s.example.com", "orders.internal"] {
+        assert!(!is_blamed(
+            &message,
+            "https://hooks.example.com/x",
+            Asked::Host("hooks.example.com")
+        ));
+        for other in
+            ["api.example.com", "example.com.evil.test", "s.example.com", "orders.internal"]
+        {
             assert!(!is_blamed(&message, "", Asked::Host(other)), "{other}");
         }
     }
@@ -163,7 +183,11 @@ mod tests {
     fn the_message_is_blamed_for_a_host_whose_first_label_it_contains() {
         let message = message("acme", "{\"tenant\": 42, \"kind\": \"example\"}");
 
-        assert!(is_blamed(&message, "https://{header.endpoint}.example.com", Asked::Host("acme.example.com")));
+        assert!(is_blamed(
+            &message,
+            "https://{header.endpoint}.example.com",
+            Asked::Host("acme.example.com")
+        ));
         assert!(is_blamed(&message, "", Asked::Host("tenant-42.example.com")));
         assert!(!is_blamed(&message, "", Asked::Host("api.example.com")));
         assert!(!is_blamed(&message, "", Asked::Host("42.0.0.1")));
@@ -174,7 +198,11 @@ mod tests {
         let message = message("hooks.example.com:x/a", "{\"note\": \"two\\nlines\"}");
 
         assert!(is_blamed(&message, "{header.endpoint}", Asked::Url("hooks.example.com:x/a")));
-        assert!(is_blamed(&message, "https://a.test/{key}", Asked::Url("https://a.test/customer 7/x")));
+        assert!(is_blamed(
+            &message,
+            "https://a.test/{key}",
+            Asked::Url("https://a.test/customer 7/x")
+        ));
         assert!(!is_blamed(&message, "https://a b.test/{key}", Asked::Url("https://a b.test/7")));
         assert!(!is_blamed(&message, "", Asked::Url("")));
         assert!(is_blamed(&message, "", Asked::Text("Note: two\nlines")));

@@ -69,7 +69,8 @@ impl CapturedBody {
 
     /// Adds a chunk of a body that is sent, and compares it with the same range of the payload.
     pub fn push_sent(&mut self, data: &[u8], payload: &[u8]) {
-        let matches_payload = payload.get(self.total_bytes..).is_some_and(|remaining| remaining.starts_with(data));
+        let matches_payload =
+            payload.get(self.total_bytes..).is_some_and(|remaining| remaining.starts_with(data));
         self.differs_from_payload |= !matches_payload;
         self.push(data);
     }
@@ -77,7 +78,11 @@ impl CapturedBody {
     /// Returns 16 bits of the checksum to store in a record, so that a playback can check whether
     /// it sends the same body. Returns `None` unless the whole body is known to contain no secret,
     /// since a reader of a few records could test guesses of a password against their checksums.
-    pub(super) fn public_checksum(&self, payload: &[u8], has_no_secret: impl Fn(&str) -> bool) -> Option<u16> {
+    pub(super) fn public_checksum(
+        &self,
+        payload: &[u8],
+        has_no_secret: impl Fn(&str) -> bool,
+    ) -> Option<u16> {
         let checksum = self.checksum(payload)?;
         // A secret could be hidden in a part that wasn't captured, or by the compression.
         let is_searchable = self.total_bytes <= BODY_BYTES_MAX && self.compression.is_none();
@@ -88,7 +93,8 @@ impl CapturedBody {
     /// Returns the body decompressed, and truncated to `bytes_max`.
     pub fn decompressed(&self, bytes_max: usize) -> Cow<'_, CapturedBody> {
         // Decode one byte too many, so that a body that is too long shows as incomplete.
-        let decoded = self.compression.map(|compression| compression.decode(&self.prefix, bytes_max + 1));
+        let decoded =
+            self.compression.map(|compression| compression.decode(&self.prefix, bytes_max + 1));
         let mut content = match decoded {
             Some((prefix, is_valid)) if is_valid || !prefix.is_empty() => CapturedBody {
                 total_bytes: prefix.len(),
@@ -107,13 +113,17 @@ impl CapturedBody {
 
     /// Returns whether the body has ended, isn't empty, and equals the payload.
     pub fn is_payload(&self, payload: &[u8]) -> bool {
-        self.has_ended && !self.differs_from_payload && self.total_bytes == payload.len() && self.total_bytes > 0
+        self.has_ended
+            && !self.differs_from_payload
+            && self.total_bytes == payload.len()
+            && self.total_bytes > 0
     }
 
     /// Returns the checksum of the captured bytes, unless the body is empty, hasn't ended or equals
     /// the payload.
     pub fn checksum(&self, payload: &[u8]) -> Option<u32> {
-        (self.has_ended && self.total_bytes > 0 && !self.is_payload(payload)).then(|| checksum(&self.prefix))
+        (self.has_ended && self.total_bytes > 0 && !self.is_payload(payload))
+            .then(|| checksum(&self.prefix))
     }
 
     /// Returns whether the body has ended and all of it was captured.
@@ -143,7 +153,10 @@ impl CapturedBody {
 
     pub fn redacted(&self, redactor: &RecordRedactor<'_>) -> RedactedBody {
         let Some(text) = self.text() else {
-            return RedactedBody { is_truncated: self.total_bytes > 0 || !self.has_ended, ..RedactedBody::default() };
+            return RedactedBody {
+                is_truncated: self.total_bytes > 0 || !self.has_ended,
+                ..RedactedBody::default()
+            };
         };
         let (mut text, masks) = redactor.body(&text);
         if !self.is_complete() {
@@ -159,15 +172,18 @@ impl CapturedBody {
         if self.is_payload(payload) {
             return Content { payload: Some(checksum(payload)), body_bytes, ..Content::default() };
         }
-        let RedactedBody { text, is_truncated, .. } = self.decompressed(BODY_BYTES_MAX).redacted(redactor);
+        let RedactedBody { text, is_truncated, .. } =
+            self.decompressed(BODY_BYTES_MAX).redacted(redactor);
         Content { body: text, body_cut: is_truncated, body_bytes, ..Content::default() }
     }
 }
 
-/// Recognizes text in an encoding such as Latin-1, whose ASCII characters are enough to read an error.
+/// Recognizes text in an encoding such as Latin-1, whose ASCII characters are enough to read an
+/// error.
 fn is_legacy_text(bytes: &[u8]) -> bool {
     let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
-    let is_mostly_ascii = || bytes.iter().filter(|byte| !byte.is_ascii()).count() <= bytes.len() / 4;
+    let is_mostly_ascii =
+        || bytes.iter().filter(|byte| !byte.is_ascii()).count() <= bytes.len() / 4;
     !bytes.iter().any(is_control) && is_mostly_ascii()
 }
 
@@ -177,13 +193,19 @@ pub(super) fn redact_and_truncate(text: &str, redactor: &RecordRedactor<'_>) -> 
 }
 
 /// Redacts headers for a record, and joins the values of a repeated header.
-pub(super) fn redact_headers(headers: &[(String, String)], redactor: &RecordRedactor<'_>) -> BTreeMap<String, String> {
+pub(super) fn redact_headers(
+    headers: &[(String, String)],
+    redactor: &RecordRedactor<'_>,
+) -> BTreeMap<String, String> {
     let mut redacted = BTreeMap::<String, String>::new();
     for (name, value) in headers {
         let (name, value) = if HARMLESS_HEADERS.contains(&name.as_str()) {
             (name.clone(), redact_and_truncate(value, redactor))
         } else {
-            (redact_and_truncate(name, redactor), safe_text(&redactor.header(name, value), HEADER_BYTES_MAX))
+            (
+                redact_and_truncate(name, redactor),
+                safe_text(&redactor.header(name, value), HEADER_BYTES_MAX),
+            )
         };
         redacted.entry(name).and_modify(|all| all.extend([", ", &value])).or_insert(value);
     }

@@ -8,10 +8,12 @@ use std::fmt;
 /// Why a request got no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EgressError {
-    /// The grant, the global allowlist or a built-in rule forbids the request. The string names the rule.
+    /// The grant, the global allowlist or a built-in rule forbids the request. The string names the
+    /// rule.
     Denied(String),
-    /// Something that the relay needs for the request, such as a token, is unavailable. Neither the message nor the
-    /// target is at fault, so a call that fails after this uses an attempt only if it had effects.
+    /// Something that the relay needs for the request, such as a token, is unavailable. Neither the
+    /// message nor the target is at fault, so a call that fails after this uses an attempt only if
+    /// it had effects.
     Unavailable(String),
     /// The call has reached its request limit, or too many requests are in flight.
     RequestsSpent,
@@ -31,7 +33,8 @@ pub enum EgressError {
     BetweenBytesTimeout,
     /// The guest's timeout for the whole request expired.
     Timeout,
-    /// The target responded with this success status before it had the request body, and the rest could not be sent.
+    /// The target responded with this success status before it had the request body, and the rest
+    /// could not be sent.
     UploadCut(u16),
     /// The guest ended its body early, or wrote more than it announced.
     BodyLength,
@@ -91,10 +94,14 @@ impl EgressError {
 
     /// Returns whether part of the request was too large, so that another message could succeed.
     pub(crate) fn is_too_large(&self) -> bool {
-        matches!(self, EgressError::UrlTooLong | EgressError::HeadersTooLarge | EgressError::UploadSpent)
+        matches!(
+            self,
+            EgressError::UrlTooLong | EgressError::HeadersTooLarge | EgressError::UploadSpent
+        )
     }
 
-    /// Returns whether the request itself was invalid or refused, as opposed to a target or network failure.
+    /// Returns whether the request itself was invalid or refused, as opposed to a target or network
+    /// failure.
     pub(crate) fn is_caused_by_guest(&self) -> bool {
         self.is_refusal() || matches!(self, EgressError::Malformed(_))
     }

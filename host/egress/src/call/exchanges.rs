@@ -65,7 +65,13 @@ impl Exchanges {
         }
     }
 
-    pub(crate) fn add_send(&self, broker: &str, message: &Outgoing, sent: &Result<(), SendError>, took: Duration) {
+    pub(crate) fn add_send(
+        &self,
+        broker: &str,
+        message: &Outgoing,
+        sent: &Result<(), SendError>,
+        took: Duration,
+    ) {
         let Outgoing { destination, key, id, headers, body } = message.clone();
         self.sends.lock().push(BrokerSend {
             broker: broker.into(),

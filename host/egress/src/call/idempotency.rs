@@ -55,13 +55,20 @@ pub(super) struct KeyHash(u64);
 
 impl KeyHash {
     /// Returns `None` if the request has no idempotency key, or only reads.
-    pub(super) fn of<'a>(method: &str, headers: impl Iterator<Item = (&'a str, &'a [u8])>) -> Option<KeyHash> {
+    pub(super) fn of<'a>(
+        method: &str,
+        headers: impl Iterator<Item = (&'a str, &'a [u8])>,
+    ) -> Option<KeyHash> {
         if matches!(method, "GET" | "HEAD" | "OPTIONS") {
             return None;
         }
         // There may be several such headers, because an SDK may add its default key next to a
         // vendor's own header. Adding their hashes makes their order irrelevant.
-        headers.filter(|(name, _)| is_idempotency_header(name)).map(hash).reduce(u64::wrapping_add).map(KeyHash)
+        headers
+            .filter(|(name, _)| is_idempotency_header(name))
+            .map(hash)
+            .reduce(u64::wrapping_add)
+            .map(KeyHash)
     }
 }
 
@@ -73,7 +80,12 @@ impl Fingerprint {
 
 impl SentKeys {
     /// Records a request if it has a key and may change something.
-    pub fn note<'a>(&mut self, method: &str, url: &impl ToString, headers: impl Iterator<Item = (&'a str, &'a [u8])>) {
+    pub fn note<'a>(
+        &mut self,
+        method: &str,
+        url: &impl ToString,
+        headers: impl Iterator<Item = (&'a str, &'a [u8])>,
+    ) {
         if let Some(key) = KeyHash::of(method, headers) {
             self.add(method, &url.to_string(), key, None);
         }
@@ -82,7 +94,8 @@ impl SentKeys {
     pub(super) fn add(&mut self, method: &str, url: &str, key: KeyHash, body: Option<u32>) {
         if self.sent.len() < REQUESTS_MAX {
             let line = [method, " ", &url[..url.floor_char_boundary(URL_BYTES_MAX)]].concat();
-            self.sent.push((Fingerprint { operation: hash((self.step, method, url)), key, body }, line));
+            self.sent
+                .push((Fingerprint { operation: hash((self.step, method, url)), key, body }, line));
         }
     }
 
@@ -95,7 +108,8 @@ impl SentKeys {
         for (index, (request, _)) in self.sent.iter().enumerate() {
             let Some(body) = request.body else { continue };
             let conflicts = |other: &Fingerprint| {
-                other.has_same_operation_and_key(request) && other.body.is_some_and(|other_body| other_body != body)
+                other.has_same_operation_and_key(request)
+                    && other.body.is_some_and(|other_body| other_body != body)
             };
             if self.sent[..index].iter().any(|(other, _)| conflicts(other)) {
                 return Some(index);
@@ -135,7 +149,9 @@ impl SentKeys {
                  first; give each request a name of its own, as in idempotencyKey(`item-${{sku}}`)"
             ));
         }
-        if let Some(line) = current.iter().position(|request| has_changed_body(request, earlier)).map(line) {
+        if let Some(line) =
+            current.iter().position(|request| has_changed_body(request, earlier)).map(line)
+        {
             return Some(format!(
                 "the body of {line} changes on a retry under the same idempotency key, so the target may reject it for good; \
                  take times and IDs from the message, or save them in a checkpoint first"
@@ -155,9 +171,12 @@ fn find_changed_key(current: &[Fingerprint], earlier: &[Fingerprint]) -> Option<
     for (index, request) in current.iter().enumerate() {
         let is_same_operation = |other: &&Fingerprint| other.operation == request.operation;
         let occurrence = current[..index].iter().filter(is_same_operation).count();
-        let Some(counterpart) = earlier.iter().filter(is_same_operation).nth(occurrence) else { continue };
+        let Some(counterpart) = earlier.iter().filter(is_same_operation).nth(occurrence) else {
+            continue;
+        };
         let is_key_new = !earlier.iter().any(|other| other.has_same_operation_and_key(request));
-        let is_old_key_gone = !current.iter().any(|other| other.has_same_operation_and_key(counterpart));
+        let is_old_key_gone =
+            !current.iter().any(|other| other.has_same_operation_and_key(counterpart));
         if is_key_new && is_old_key_gone {
             return Some(index);
         }
@@ -165,17 +184,24 @@ fn find_changed_key(current: &[Fingerprint], earlier: &[Fingerprint]) -> Option<
     None
 }
 
-/// Returns whether the `earlier` call sent this request under the same key, but only with other bodies.
+/// Returns whether the `earlier` call sent this request under the same key, but only with other
+/// bodies.
 fn has_changed_body(request: &Fingerprint, earlier: &[Fingerprint]) -> bool {
     let Some(body) = request.body else { return false };
-    let earlier_bodies =
-        || earlier.iter().filter(|other| other.has_same_operation_and_key(request)).filter_map(|other| other.body);
+    let earlier_bodies = || {
+        earlier
+            .iter()
+            .filter(|other| other.has_same_operation_and_key(request))
+            .filter_map(|other| other.body)
+    };
     let was_sent_before = earlier_bodies().next().is_some();
     was_sent_before && earlier_bodies().all(|other| other != body)
 }
 
 pub fn is_idempotency_header(name: &str) -> bool {
-    ["idempotency-key", "x-idempotency-key", "paypal-request-id"].iter().any(|key| name.eq_ignore_ascii_case(key))
+    ["idempotency-key", "x-idempotency-key", "paypal-request-id"]
+        .iter()
+        .any(|key| name.eq_ignore_ascii_case(key))
 }
 
 fn hash(value: impl Hash) -> u64 {
@@ -194,7 +220,13 @@ pub struct KeyHistory {
 impl KeyHistory {
     /// Records an attempt. Returns a warning if it misused a key, but at most one every ten
     /// minutes.
-    pub fn note(&mut self, message: MessageId, keys: &SentKeys, will_be_retried: bool, now: Instant) -> Option<String> {
+    pub fn note(
+        &mut self,
+        message: MessageId,
+        keys: &SentKeys,
+        will_be_retried: bool,
+        now: Instant,
+    ) -> Option<String> {
         let earlier = self.messages.remove(&message);
         if will_be_retried {
             if self.messages.len() >= MESSAGES_MAX {
@@ -243,7 +275,11 @@ mod tests {
         ] {
             let warning = sent(second).changed_since(&sent(first)).unwrap();
 
-            assert!(warning.starts_with("the idempotency key of POST https://a.example/charges changes"), "{warning}");
+            assert!(
+                warning
+                    .starts_with("the idempotency key of POST https://a.example/charges changes"),
+                "{warning}"
+            );
         }
     }
 
@@ -255,8 +291,18 @@ mod tests {
             keys
         };
 
-        assert!(sent(&[Some(2)]).changed_since(&sent(&[Some(1)])).unwrap().starts_with("the body of POST"));
-        assert!(sent(&[Some(1), Some(2)]).changed_since(&sent(&[])).unwrap().contains("with different bodies"));
+        assert!(
+            sent(&[Some(2)])
+                .changed_since(&sent(&[Some(1)]))
+                .unwrap()
+                .starts_with("the body of POST")
+        );
+        assert!(
+            sent(&[Some(1), Some(2)])
+                .changed_since(&sent(&[]))
+                .unwrap()
+                .contains("with different bodies")
+        );
         assert_eq!(sent(&[Some(1), Some(1)]).changed_since(&sent(&[Some(1)])), None);
         assert_eq!(sent(&[Some(1)]).changed_since(&sent(&[None])), None);
     }
@@ -278,7 +324,9 @@ mod tests {
     fn the_history_is_bounded_and_warns_rarely() {
         let mut history = KeyHistory::default();
         let start = Instant::now();
-        let id = |number: usize| format!("00000000-0000-0000-0000-{number:012}").parse().map(MessageId).unwrap();
+        let id = |number: usize| {
+            format!("00000000-0000-0000-0000-{number:012}").parse().map(MessageId).unwrap()
+        };
         let first = sent(&["POST /charges a"]);
         let second = sent(&["POST /charges b"]);
 

@@ -42,7 +42,8 @@ impl LastResponse {
     /// refused a request, which doesn't count as a missing response.
     pub(crate) fn clues(&self, was_refused: bool) -> Option<Box<Clues>> {
         let to_endpoint = self.to_endpoint.lock().clone();
-        let endpoint_accepted = to_endpoint.as_ref().is_some_and(|record| matches!(record.status(), Some(200..300)));
+        let endpoint_accepted =
+            to_endpoint.as_ref().is_some_and(|record| matches!(record.status(), Some(200..300)));
         let record = match to_endpoint {
             Some(record) if !endpoint_accepted => record,
             _ => self.last.lock().clone()?,
@@ -104,7 +105,12 @@ mod tests {
     use super::*;
 
     impl LastResponse {
-        fn start_request(&self, method: &Method, url: &str, redactor: &Redactor) -> Arc<RequestRecord> {
+        fn start_request(
+            &self,
+            method: &Method,
+            url: &str,
+            redactor: &Redactor,
+        ) -> Arc<RequestRecord> {
             let record = Arc::new(RequestRecord::new(method, url, redactor, None));
             self.set(&record);
             record

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The limits of one plugin call: the manifest's `[limits]`, capped by the operator's global limits.
+/// The limits of one plugin call: the manifest's `[limits]`, capped by the operator's global
+/// limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// All linear memories together. Bytes; default 64 MiB.

@@ -39,7 +39,8 @@ impl CallEgress {
     pub(crate) fn note_about(&self, error: &EgressError, asked: Asked<'_>) {
         self.target_status.lock().note(error);
         self.remember(error);
-        let supplied_by = |message: &Message| blame::came_from_message(message, &self.gateway.settings, asked);
+        let supplied_by =
+            |message: &Message| blame::came_from_message(message, &self.gateway.settings, asked);
         let culprit = if error.is_too_large() {
             // Another message could be small enough.
             Culprit::Message
@@ -74,7 +75,10 @@ impl CallEgress {
         if let EgressError::Unavailable(why) = error {
             self.unavailable_reasons.lock().push(why.clone());
         }
-        if matches!(error, EgressError::FirstByteTimeout | EgressError::BetweenBytesTimeout | EgressError::Timeout) {
+        if matches!(
+            error,
+            EgressError::FirstByteTimeout | EgressError::BetweenBytesTimeout | EgressError::Timeout
+        ) {
             self.timed_out.store(true, Ordering::Relaxed);
         }
         let saved = if error.is_refusal() { &self.last_refusal } else { &self.last_failure };
@@ -104,7 +108,8 @@ impl CallEgress {
         self.timed_out.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the guest contacted any target, including over a connection from an earlier call.
+    /// Returns whether the guest contacted any target, including over a connection from an earlier
+    /// call.
     pub fn has_asked(&self) -> bool {
         let has_made_request = self.requests_left.load(Ordering::Relaxed) < self.requests_max;
         has_made_request || self.has_uploaded()
@@ -114,8 +119,8 @@ impl CallEgress {
         self.upload_left.load(Ordering::Relaxed) < self.upload_max
     }
 
-    /// Returns whether the call may have changed something at a target. The host can't tell what raw TCP does, so any
-    /// byte counts.
+    /// Returns whether the call may have changed something at a target. The host can't tell what
+    /// raw TCP does, so any byte counts.
     pub fn had_effects(&self) -> bool {
         self.effect_count.load(Ordering::Relaxed) > 0 || self.may_have_used_tcp()
     }
@@ -124,8 +129,10 @@ impl CallEgress {
     /// don't count. Returns `None` if the call may have used raw TCP.
     #[doc(hidden)]
     pub fn writes(&self) -> Option<usize> {
-        let writes =
-            self.effect_count.load(Ordering::Relaxed).saturating_sub(self.rejected_count.load(Ordering::Relaxed));
+        let writes = self
+            .effect_count
+            .load(Ordering::Relaxed)
+            .saturating_sub(self.rejected_count.load(Ordering::Relaxed));
         if self.may_have_used_tcp() { None } else { Some(writes as usize) }
     }
 
@@ -179,7 +186,11 @@ impl CallEgress {
     /// customer endpoint, the customer sees this, so only requests to the endpoint count.
     pub fn last_response(&self) -> (Option<u16>, Option<String>) {
         let is_for_endpoint = self.recipient.is_some();
-        if is_for_endpoint { self.last_response.shown_to_customer() } else { self.last_response.status_and_excerpt() }
+        if is_for_endpoint {
+            self.last_response.shown_to_customer()
+        } else {
+            self.last_response.status_and_excerpt()
+        }
     }
 }
 

@@ -36,9 +36,10 @@ impl CallEgress {
             writes.lock().report_throttled();
         }
         if let Some(after) = after.filter(|after| !after.is_zero()) {
-            self.target_status
-                .lock()
-                .update(HealthSignal { target: Target::AsksForRest(after), retry_after: Some(after) });
+            self.target_status.lock().update(HealthSignal {
+                target: Target::AsksForRest(after),
+                retry_after: Some(after),
+            });
         }
     }
 

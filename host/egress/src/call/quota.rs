@@ -21,19 +21,25 @@ pub(super) struct UsedUp {
 pub(super) fn used_up(headers: &HeaderMap, now: SystemTime) -> Option<UsedUp> {
     let header = |name: &str| Some(headers.get(name)?.to_str().ok()?.trim());
     // The server's clock may differ from ours.
-    let now = header(DATE.as_str()).and_then(|date| httpdate::parse_http_date(date).ok()).unwrap_or(now);
-    let prefix = PREFIXES.iter().find(|prefix| header(&format!("{prefix}remaining")).is_some_and(is_zero));
+    let now =
+        header(DATE.as_str()).and_then(|date| httpdate::parse_http_date(date).ok()).unwrap_or(now);
+    let prefix =
+        PREFIXES.iter().find(|prefix| header(&format!("{prefix}remaining")).is_some_and(is_zero));
     let reset = match prefix {
         Some(prefix) => header(&format!("{prefix}reset")),
         // The IETF draft has one header with a list of policies, as in
         // `"hour";r=0;t=30, "day";r=9;t=800`. `r` is the remaining quota, and `t` the time until
         // its reset.
         None => {
-            let policy = header("ratelimit")?.split(',').find(|policy| parameter(policy, "r=").is_some_and(is_zero))?;
+            let policy = header("ratelimit")?
+                .split(',')
+                .find(|policy| parameter(policy, "r=").is_some_and(is_zero))?;
             parameter(policy, "t=")
         }
     };
-    Some(UsedUp { resets_in: reset.and_then(|reset| time_until(reset, now)).filter(|time| !time.is_zero()) })
+    Some(UsedUp {
+        resets_in: reset.and_then(|reset| time_until(reset, now)).filter(|time| !time.is_zero()),
+    })
 }
 
 fn is_zero(count: &str) -> bool {
@@ -52,7 +58,9 @@ fn time_until(reset: &str, now: SystemTime) -> Option<Duration> {
             let seconds = if time < 1000.0 * UNIX_TIME_MIN { time } else { time / 1000.0 };
             UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?)?
         }
-        Err(_) => httpdate::parse_http_date(reset).ok().or_else(|| humantime::parse_rfc3339(reset).ok())?,
+        Err(_) => httpdate::parse_http_date(reset)
+            .ok()
+            .or_else(|| humantime::parse_rfc3339(reset).ok())?,
     };
     at.duration_since(now).ok()
 }
@@ -63,17 +71,29 @@ mod tests {
 
     /// Returns the seconds until the reset, or 0 if that is unknown. Our clock reads 1,700,000,000.
     fn resets_in(headers: &[(&'static str, &'static str)]) -> Option<u64> {
-        let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+        let headers = headers
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
+            .collect();
         let used_up = used_up(&headers, UNIX_EPOCH + Duration::from_secs(1_700_000_000))?;
         Some(used_up.resets_in.map_or(0, |time| time.as_secs()))
     }
 
     #[test]
     fn a_reset_is_a_delay_a_unix_time_or_a_date() {
-        for reset in
-            ["30", "30.5", "1700000030", "1700000030000", "Tue, 14 Nov 2023 22:13:50 GMT", "2023-11-14T22:13:50Z"]
-        {
-            assert_eq!(resets_in(&[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", reset)]), Some(30), "{reset}");
+        for reset in [
+            "30",
+            "30.5",
+            "1700000030",
+            "1700000030000",
+            "Tue, 14 Nov 2023 22:13:50 GMT",
+            "2023-11-14T22:13:50Z",
+        ] {
+            assert_eq!(
+                resets_in(&[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", reset)]),
+                Some(30),
+                "{reset}"
+            );
         }
         assert_eq!(resets_in(&[("ratelimit", r#""day";r=9;t=800, "hour";r=0;t=30"#)]), Some(30));
     }
@@ -82,14 +102,25 @@ mod tests {
     fn a_unix_time_counts_from_the_date_of_the_response() {
         let date = ("date", "Tue, 14 Nov 2023 22:13:40 GMT");
 
-        assert_eq!(resets_in(&[date, ("x-rate-limit-remaining", "0"), ("x-rate-limit-reset", "1700000030")]), Some(10));
+        assert_eq!(
+            resets_in(&[
+                date,
+                ("x-rate-limit-remaining", "0"),
+                ("x-rate-limit-reset", "1700000030")
+            ]),
+            Some(10)
+        );
     }
 
     #[test]
     fn a_reset_counts_only_if_it_makes_sense_and_no_quota_remains() {
         assert_eq!(resets_in(&[("ratelimit-remaining", "3"), ("ratelimit-reset", "30")]), None);
         for reset in ["", "soon", "-1", "NaN", "inf", "1e300", "1600000000"] {
-            assert_eq!(resets_in(&[("ratelimit-remaining", "0"), ("ratelimit-reset", reset)]), Some(0), "{reset}");
+            assert_eq!(
+                resets_in(&[("ratelimit-remaining", "0"), ("ratelimit-reset", reset)]),
+                Some(0),
+                "{reset}"
+            );
         }
     }
 }

@@ -130,11 +130,14 @@ impl CallEgress {
     ) -> Arc<RequestRecord> {
         // The placeholder for a secret may differ between instances. `shown_url` turns it into
         // `{{secret:NAME}}`, and works for a header's value too.
-        let with_plain_placeholders = |(name, value): (String, String)| (name, self.shown_url(&value).into_owned());
-        let mut record = RequestRecord::new(method, url, &self.redactor, self.single_claim().cloned());
+        let with_plain_placeholders =
+            |(name, value): (String, String)| (name, self.shown_url(&value).into_owned());
+        let mut record =
+            RequestRecord::new(method, url, &self.redactor, self.single_claim().cloned());
         if let Some(headers) = headers {
-            let recorded_headers =
-                self.records_in_full().then(|| header_texts(headers).map(with_plain_placeholders).collect());
+            let recorded_headers = self
+                .records_in_full()
+                .then(|| header_texts(headers).map(with_plain_placeholders).collect());
             record.set_headers(headers, recorded_headers);
         }
         let record = Arc::new(record);
@@ -158,7 +161,8 @@ impl CallEgress {
             }
         }
         let payload = self.payload_in_batch(message).unwrap_or_else(|| self.payload());
-        let record = Arc::new(SendRecord::new(broker, message, payload, is_email, self.records_in_full()));
+        let record =
+            Arc::new(SendRecord::new(broker, message, payload, is_email, self.records_in_full()));
         self.add_entry(Entry::Send(record.clone()));
         record
     }
@@ -182,8 +186,10 @@ impl CallEgress {
     /// keep more of each response.
     #[doc(hidden)]
     pub fn take_transcripts(&self, has_failed: bool) -> Transcripts {
-        let Recorder { entries, omitted, prelude_len, .. } = std::mem::take(&mut *self.recorder.lock());
-        let shared = Transcript { exchanges: Vec::with_capacity(entries.len()), exchanges_omitted: omitted };
+        let Recorder { entries, omitted, prelude_len, .. } =
+            std::mem::take(&mut *self.recorder.lock());
+        let shared =
+            Transcript { exchanges: Vec::with_capacity(entries.len()), exchanges_omitted: omitted };
         let mut transcripts = Transcripts { shared, per_message: BTreeMap::new() };
         // A broker message names its outbox message by the ID that the handler saw, which may
         // differ from the ID of the row. Without a stored batch, this map from one to the other
@@ -193,7 +199,8 @@ impl CallEgress {
             row_ids.extend(self.messages().map(|message| (message.shown_id(), message.id)));
         }
         let count = entries.len();
-        let redactor = RecordRedactor::new(&self.redactor, self.single_claim().map(|claim| &claim.message));
+        let redactor =
+            RecordRedactor::new(&self.redactor, self.single_claim().map(|claim| &claim.message));
         for (index, (step, entry)) in entries.into_iter().enumerate() {
             let position = match count {
                 1 => Position::Only,
@@ -202,11 +209,18 @@ impl CallEgress {
             };
             let (exchange, shown_id) = match entry {
                 Entry::Request { record, is_for_endpoint } => {
-                    let mut exchange = record.to_exchange(&redactor, &self.gateway.request_lines, has_failed, position);
+                    let mut exchange = record.to_exchange(
+                        &redactor,
+                        &self.gateway.request_lines,
+                        has_failed,
+                        position,
+                    );
                     exchange.endpoint = is_for_endpoint;
                     (exchange, None)
                 }
-                Entry::Send(record) => (record.to_exchange(self.payload(), &redactor), record.message_id),
+                Entry::Send(record) => {
+                    (record.to_exchange(self.payload(), &redactor), record.message_id)
+                }
             };
             let exchanges = match shown_id.and_then(|id| row_ids.get(&id)) {
                 Some(row_id) => transcripts.per_message.entry(*row_id).or_default(),

@@ -71,7 +71,12 @@ pub(super) enum Position {
 }
 
 impl RequestRecord {
-    pub(crate) fn new(method: &Method, url: &str, redactor: &Redactor, claim: Option<Arc<Claim>>) -> RequestRecord {
+    pub(crate) fn new(
+        method: &Method,
+        url: &str,
+        redactor: &Redactor,
+        claim: Option<Arc<Claim>>,
+    ) -> RequestRecord {
         RequestRecord {
             method: method.clone(),
             url: url.into(),
@@ -91,8 +96,10 @@ impl RequestRecord {
     /// Reads the idempotency key and the compression from the request's headers. Passing
     /// `recorded_headers` makes this a full record.
     pub(super) fn set_headers(&mut self, headers: &HeaderMap, recorded_headers: Option<Headers>) {
-        self.idempotency_key =
-            KeyHash::of(self.method.as_str(), headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
+        self.idempotency_key = KeyHash::of(
+            self.method.as_str(),
+            headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())),
+        );
         self.request_body.get_mut().compression = Compression::of(headers);
         self.request_headers = recorded_headers;
     }
@@ -106,7 +113,8 @@ impl RequestRecord {
     pub(crate) fn capture_request_body(&self, data: &[u8], is_last: bool) {
         let mut body = self.request_body.lock();
         // The captured prefix is searched once, as soon as it can't grow any more.
-        let is_prefix_final = |body: &CapturedBody| body.has_ended || body.prefix.len() == BODY_BYTES_MAX;
+        let is_prefix_final =
+            |body: &CapturedBody| body.has_ended || body.prefix.len() == BODY_BYTES_MAX;
         let was_searched = is_prefix_final(&body);
         body.push_sent(data, self.payload());
         body.has_ended |= is_last;
@@ -177,7 +185,9 @@ impl RequestRecord {
         // Values with spaces count as credentials only in a success. In an error, they are usually
         // sentences, as in `"password": "is too short"`.
         let watch = match self.completion.get() {
-            Some((Ok(Some(status)), _)) if status.is_success() => Redactor::watch_successful_response,
+            Some((Ok(Some(status)), _)) if status.is_success() => {
+                Redactor::watch_successful_response
+            }
             _ => Redactor::watch_response,
         };
         let mut response = self.response_body.lock();
@@ -204,7 +214,8 @@ impl RequestRecord {
 
     /// Returns how long the request took, or has taken so far.
     pub(super) fn ms(&self) -> u64 {
-        self.completion.get().map_or_else(|| self.started.elapsed(), |(_, took)| *took).as_millis() as u64
+        self.completion.get().map_or_else(|| self.started.elapsed(), |(_, took)| *took).as_millis()
+            as u64
     }
 
     /// Returns the status and the redacted start of the response's body.
@@ -216,7 +227,8 @@ impl RequestRecord {
 
     fn excerpt(&self, response: &CapturedBody) -> &str {
         self.excerpt.get_or_init(|| {
-            self.redactor.redact(&String::from_utf8_lossy(&response.decompressed(EXCERPT_BYTES_MAX).prefix))
+            self.redactor
+                .redact(&String::from_utf8_lossy(&response.decompressed(EXCERPT_BYTES_MAX).prefix))
         })
     }
 
@@ -260,12 +272,15 @@ impl RequestRecord {
         let response = match status {
             None => RedactedBody::default(),
             Some(_) if is_brief && position == Position::Only => self.excerpt_for_record(redactor),
-            Some(_) => self.response_body.lock().decompressed(response_bytes_max).redacted(redactor),
+            Some(_) => {
+                self.response_body.lock().decompressed(response_bytes_max).redacted(redactor)
+            }
         };
         let has_no_secret = |text: &str| redactor.text(text) == text;
         let body_checksum = self.request_body.lock().public_checksum(self.payload(), has_no_secret);
         let mut exchange = Exchange {
-            to: line_cache.get_or_redact(redactor.request_line(self.method.as_str(), &self.url), redactor),
+            to: line_cache
+                .get_or_redact(redactor.request_line(self.method.as_str(), &self.url), redactor),
             sent: body_checksum,
             ms: self.ms(),
             status,
@@ -273,7 +288,10 @@ impl RequestRecord {
             response: response.text,
             masks: response.masks,
             cut: response.is_truncated,
-            content: self.request_headers.as_ref().map(|headers| Box::new(self.full_content(headers, redactor))),
+            content: self
+                .request_headers
+                .as_ref()
+                .map(|headers| Box::new(self.full_content(headers, redactor))),
             ..Exchange::default()
         };
         if is_brief {
@@ -317,7 +335,8 @@ impl RequestRecord {
     }
 
     fn response_headers(&self, redactor: &RecordRedactor<'_>) -> Headers {
-        let received = Vec::from_iter(self.response_headers.get().into_iter().flat_map(header_texts));
+        let received =
+            Vec::from_iter(self.response_headers.get().into_iter().flat_map(header_texts));
         let mut headers = content::redact_headers(&received, redactor);
         if let Some(masked_location) = self.location(redactor) {
             headers.insert(LOCATION.to_string(), masked_location);
@@ -328,7 +347,10 @@ impl RequestRecord {
     fn failure(&self, redactor: &RecordRedactor<'_>) -> Option<Box<Failure>> {
         use EgressError::*;
         let Some(result) = self.result() else {
-            return Some(Box::new(Failure { kind: "timeout".into(), error: "the call ended first".into() }));
+            return Some(Box::new(Failure {
+                kind: "timeout".into(),
+                error: "the call ended first".into(),
+            }));
         };
         let error = result.as_ref().err()?;
         let kind = match error {
@@ -338,12 +360,17 @@ impl RequestRecord {
             FirstByteTimeout | BetweenBytesTimeout | Timeout => "timeout",
             _ => "connect",
         };
-        Some(Box::new(Failure { kind: kind.into(), error: content::redact_and_truncate(&error.to_string(), redactor) }))
+        Some(Box::new(Failure {
+            kind: kind.into(),
+            error: content::redact_and_truncate(&error.to_string(), redactor),
+        }))
     }
 }
 
 pub(super) fn header_texts(headers: &HeaderMap) -> impl Iterator<Item = (String, String)> {
-    headers.iter().map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()))
+    headers.iter().map(|(name, value)| {
+        (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
+    })
 }
 
 /// Splits a request line into the part before its path or query, and the remainder.
@@ -394,7 +421,8 @@ mod tests {
     #[test]
     fn a_fetched_password_may_have_spaces_and_a_validation_error_stays_readable() {
         let redacted = [StatusCode::OK, StatusCode::UNPROCESSABLE_ENTITY].map(|status| {
-            let record = RequestRecord::new(&Method::GET, "https://a.example", &Redactor::default(), None);
+            let record =
+                RequestRecord::new(&Method::GET, "https://a.example", &Redactor::default(), None);
             record.capture_response_head(status, &HeaderMap::new());
             record.capture_response_body(br#"{"password":"must be longer"}"#);
             record.redactor.redact("login: must be longer")

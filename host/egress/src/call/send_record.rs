@@ -32,7 +32,13 @@ pub(crate) struct SendRecord {
 }
 
 impl SendRecord {
-    pub(super) fn new(broker: &str, message: &Outgoing, payload: &[u8], is_email: bool, is_full: bool) -> SendRecord {
+    pub(super) fn new(
+        broker: &str,
+        message: &Outgoing,
+        payload: &[u8],
+        is_email: bool,
+        is_full: bool,
+    ) -> SendRecord {
         let recipients = if is_email { recipients(message.body()) } else { None };
         let to = match recipients {
             Some(recipients) => format!("{recipients} (from {})", message.destination),
@@ -61,12 +67,14 @@ impl SendRecord {
 
     /// Returns the redacted form that the outbox message's history stores.
     pub(super) fn to_exchange(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Exchange {
-        let (result, took) = self
-            .completion
-            .get_or_init(|| (Err(SendError::Unknown("the call ended first".into())), self.started.elapsed()));
+        let (result, took) = self.completion.get_or_init(|| {
+            (Err(SendError::Unknown("the call ended first".into())), self.started.elapsed())
+        });
         let redact = |text: &str| content::redact_and_truncate(text, redactor);
-        let failure =
-            result.as_ref().err().map(|error| Failure { kind: error.kind().into(), error: redact(&error.to_string()) });
+        let failure = result
+            .as_ref()
+            .err()
+            .map(|error| Failure { kind: error.kind().into(), error: redact(&error.to_string()) });
         let content = self.message.as_ref().map(|message| Content {
             key: message.key.as_deref().map(redact),
             id: Some(redact(&message.id)),
@@ -110,7 +118,8 @@ pub(crate) fn recipients(body: &[u8]) -> Option<String> {
 
     let Email { to, cc, bcc } = serde_json::from_slice(body).ok()?;
     let to_list = |value: Value| if let Value::Array(list) = value { list } else { vec![value] };
-    let to_text = |value: Value| if let Value::String(text) = value { text } else { value.to_string() };
+    let to_text =
+        |value: Value| if let Value::String(text) = value { text } else { value.to_string() };
     let addresses = [to, cc, bcc].into_iter().flatten().flat_map(to_list).map(to_text);
     Some(Vec::from_iter(addresses).join(", "))
 }

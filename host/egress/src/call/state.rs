@@ -125,7 +125,8 @@ impl CallEgress {
         claim: Option<Arc<Claim>>,
         recipient: Option<Arc<Recipient>>,
     ) -> Self {
-        redactor.begin(&gateway.credentials_in_settings, claim.as_ref().map(|claim| claim.message.id));
+        redactor
+            .begin(&gateway.credentials_in_settings, claim.as_ref().map(|claim| claim.message.id));
         CallEgress(Arc::new(SharedState {
             at_most_once_writes: gateway.at_most_once.then(Mutex::default),
             gateway,
@@ -161,7 +162,8 @@ impl CallEgress {
         }))
     }
 
-    /// Makes this the call of a batch, so that the checks of a request consider all of its messages.
+    /// Makes this the call of a batch, so that the checks of a request consider all of its
+    /// messages.
     pub fn set_batch(&self, claims: Arc<[Arc<Claim>]>) {
         self.batch.get_or_init(|| claims);
     }
@@ -186,12 +188,17 @@ impl CallEgress {
     /// Charges one request, TCP connection or DNS lookup to the budget.
     pub(crate) fn charge_request(&self) -> Result<(), EgressError> {
         let decrement = |left: u32| left.checked_sub(1);
-        let charged = self.requests_left.fetch_update(Ordering::AcqRel, Ordering::Acquire, decrement);
+        let charged =
+            self.requests_left.fetch_update(Ordering::AcqRel, Ordering::Acquire, decrement);
         charged.map(|_| ()).map_err(|_| EgressError::RequestsSpent)
     }
 
     /// Checks that a secret may be sent to `destination`.
-    pub(crate) fn check_secret_grant(&self, name: &str, destination: &Destination) -> Result<(), EgressError> {
+    pub(crate) fn check_secret_grant(
+        &self,
+        name: &str,
+        destination: &Destination,
+    ) -> Result<(), EgressError> {
         self.gateway.policy.check_secret_grant(name, destination).map_err(EgressError::Denied)
     }
 
@@ -225,7 +232,13 @@ impl CallEgress {
     /// Returns `signature`, which was made with the secret `name`. When two plugin versions are
     /// compared, it returns a repeatable substitute instead.
     #[doc(hidden)]
-    pub fn signature_for_guest(&self, signature: Vec<u8>, name: &str, algorithm: &str, data: &[u8]) -> Vec<u8> {
+    pub fn signature_for_guest(
+        &self,
+        signature: Vec<u8>,
+        name: &str,
+        algorithm: &str,
+        data: &[u8],
+    ) -> Vec<u8> {
         match &self.gateway.transport {
             Transport::Mock(script) => script.signature(signature, name, algorithm, data),
             Transport::Network(_) => signature,

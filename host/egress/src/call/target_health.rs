@@ -32,17 +32,24 @@ pub(crate) struct HealthSignal {
 impl HealthSignal {
     /// Interprets a response. Also returns what it says about the target's load, for pacing.
     /// `Retry-After` is ignored on a success, which is never retried.
-    pub(crate) fn of(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> (HealthSignal, Reply) {
+    pub(crate) fn of(
+        status: StatusCode,
+        headers: &HeaderMap,
+        now: SystemTime,
+    ) -> (HealthSignal, Reply) {
         if status.is_success() {
             return (Target::Answered.into(), Reply::Accepted);
         }
-        let requested_delay = headers.get_all(RETRY_AFTER).iter().find_map(|value| parse_retry_after(value, now));
+        let requested_delay =
+            headers.get_all(RETRY_AFTER).iter().find_map(|value| parse_retry_after(value, now));
         let used_up = quota::used_up(headers, now);
         let asks_to_wait = requested_delay.is_some() || used_up.is_some();
         let reply = Reply::of_http(status.as_u16(), asks_to_wait);
         let is_throttled = reply == Reply::Throttled;
-        // Any response may report a used-up quota. Only a throttled request must wait for its reset.
-        let quota_resets_in = if is_throttled { used_up.and_then(|used_up| used_up.resets_in) } else { None };
+        // Any response may report a used-up quota. Only a throttled request must wait for its
+        // reset.
+        let quota_resets_in =
+            if is_throttled { used_up.and_then(|used_up| used_up.resets_in) } else { None };
         let retry_after = requested_delay.or(quota_resets_in);
         let target = match retry_after {
             Some(time) if is_throttled => Target::AsksForRest(time),
@@ -59,7 +66,8 @@ impl From<Target> for HealthSignal {
     }
 }
 
-/// Returns whether a request failed because its target is unhealthy, rather than because of the guest or its grant.
+/// Returns whether a request failed because its target is unhealthy, rather than because of the
+/// guest or its grant.
 pub(crate) fn is_target_failure(error: &EgressError) -> bool {
     match error {
         EgressError::Dns(_)
@@ -92,8 +100,8 @@ pub(crate) enum TcpAttempt {
     Failed,
 }
 
-/// The combined health of a call's targets. The last conclusive request decides, but a requested pause is kept
-/// regardless of later responses.
+/// The combined health of a call's targets. The last conclusive request decides, but a requested
+/// pause is kept regardless of later responses.
 #[derive(Debug, Default)]
 pub(crate) struct TargetStatus {
     /// The health according to the last conclusive request.
@@ -126,8 +134,8 @@ impl TargetStatus {
         }
     }
 
-    /// Records a raw TCP connection attempt. A successful one only clears earlier lookup and connection failures,
-    /// because the host can't interpret the bytes that follow.
+    /// Records a raw TCP connection attempt. A successful one only clears earlier lookup and
+    /// connection failures, because the host can't interpret the bytes that follow.
     pub(crate) fn note_tcp_attempt(&mut self, attempt: TcpAttempt) {
         self.tcp_failed = attempt == TcpAttempt::Failed;
     }
@@ -141,7 +149,8 @@ impl TargetStatus {
 
     /// Returns the combined health. A response that is still pending counts as a failure.
     pub(crate) fn target(&self) -> Target {
-        let last = if self.pending_responses > 0 || self.tcp_failed { Target::Failed } else { self.last };
+        let last =
+            if self.pending_responses > 0 || self.tcp_failed { Target::Failed } else { self.last };
         self.requested_pause.map_or(last, Target::AsksForRest)
     }
 
@@ -163,7 +172,8 @@ impl PendingResponse {
         PendingResponse { target_status: target_status.clone(), signal: Target::Failed.into() }
     }
 
-    /// Ends the wait with the response's signal. Pass `Unseen` if it is inconclusive or its error is already recorded.
+    /// Ends the wait with the response's signal. Pass `Unseen` if it is inconclusive or its error
+    /// is already recorded.
     pub(crate) fn end(mut self, signal: impl Into<HealthSignal>) {
         // `self` is dropped on return, which records the signal.
         self.signal = signal.into();
@@ -178,8 +188,8 @@ impl Drop for PendingResponse {
     }
 }
 
-/// Parses `Retry-After` as seconds or a date. Invalid values, zero and past dates are ignored. The standard has no
-/// fractions, but some APIs send them.
+/// Parses `Retry-After` as seconds or a date. Invalid values, zero and past dates are ignored. The
+/// standard has no fractions, but some APIs send them.
 pub(crate) fn parse_retry_after(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
     let value = value.to_str().ok()?.trim();
     let time = if value.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
@@ -225,7 +235,10 @@ mod tests {
     fn only_a_throttling_response_pauses_a_key() {
         assert_eq!(health(429, "7"), Target::AsksForRest(Duration::from_secs(7)));
         assert_eq!(health(429, "2.5"), Target::AsksForRest(Duration::from_millis(2500)));
-        assert_eq!(health(503, "Thu, 01 Jan 1970 00:01:00 GMT"), Target::AsksForRest(Duration::from_secs(60)));
+        assert_eq!(
+            health(503, "Thu, 01 Jan 1970 00:01:00 GMT"),
+            Target::AsksForRest(Duration::from_secs(60))
+        );
         assert_eq!(
             (health(200, "7"), health(404, "7"), health(500, "7")),
             (Target::Answered, Target::Answered, Target::Failed)
@@ -248,8 +261,13 @@ mod tests {
 
     #[test]
     fn an_invalid_retry_after_is_ignored() {
-        for invalid in ["", "0", "0.0", ".", "1.2.3", "-1", "soon", "Thu, 01 Jan 1969 00:00:00 GMT"] {
-            assert_eq!((health(429, invalid), health(503, invalid)), (Target::Answered, Target::Failed), "{invalid:?}");
+        for invalid in ["", "0", "0.0", ".", "1.2.3", "-1", "soon", "Thu, 01 Jan 1969 00:00:00 GMT"]
+        {
+            assert_eq!(
+                (health(429, invalid), health(503, invalid)),
+                (Target::Answered, Target::Failed),
+                "{invalid:?}"
+            );
         }
         assert!(matches!(health(429, "99999999999999999999999"), Target::AsksForRest(_)));
     }
@@ -286,7 +304,10 @@ mod tests {
                 status.note(error);
                 status.target()
             };
-            assert!(target_failures.iter().all(|error| after(error) == Target::Failed), "after {before:?}");
+            assert!(
+                target_failures.iter().all(|error| after(error) == Target::Failed),
+                "after {before:?}"
+            );
             assert!(inconclusive.iter().all(|error| after(error) == before), "after {before:?}");
         }
     }

@@ -57,7 +57,11 @@ pub(super) enum TokenLookup {
 impl Cache {
     /// Looks for a usable token other than `except`, which is one that the caller wants replaced.
     /// If this also returns a sender, the caller must start a fetch and send its result there.
-    pub(super) fn look_up(&mut self, except: Option<&Arc<Token>>, now: Instant) -> (TokenLookup, Option<FetchSender>) {
+    pub(super) fn look_up(
+        &mut self,
+        except: Option<&Arc<Token>>,
+        now: Instant,
+    ) -> (TokenLookup, Option<FetchSender>) {
         let freshness = self.token.as_ref().map_or(Freshness::Expired, |token| token.freshness());
         let is_excepted = except.is_some_and(|token| self.is_current(token));
         let is_usable = freshness != Freshness::Expired && !is_excepted;
@@ -92,7 +96,8 @@ impl Cache {
         (receiver, Some(sender))
     }
 
-    /// Records the result of a fetch. After a failure, the current token stays in use until it expires.
+    /// Records the result of a fetch. After a failure, the current token stays in use until it
+    /// expires.
     pub(super) fn record(&mut self, fetched: &Result<Arc<Token>, FetchError>, now: Instant) {
         self.fetch = None;
         match fetched {
@@ -105,7 +110,8 @@ impl Cache {
                 // The cap only keeps the shift from overflowing.
                 let doublings = self.failure_count.min(16);
                 let delay = BACKOFF_MIN.saturating_mul(1 << doublings).min(BACKOFF_MAX);
-                let backoff_ends = if error.is_rejection { self.login_backoff.note(now) } else { now + delay };
+                let backoff_ends =
+                    if error.is_rejection { self.login_backoff.note(now) } else { now + delay };
                 let retry_after_ends = now + error.retry_after.min(RETRY_AFTER_MAX);
                 self.last_failure = Some((error.clone(), backoff_ends.max(retry_after_ends)));
                 self.failure_count = self.failure_count.saturating_add(1);
@@ -120,7 +126,8 @@ impl Cache {
         if !self.is_current(token) {
             return true;
         }
-        // `admit` limits how often a 401 causes a refresh. One that is already due isn't counted again.
+        // `admit` limits how often a 401 causes a refresh. One that is already due isn't counted
+        // again.
         if !self.needs_early_refresh {
             self.needs_early_refresh = self.replacements.admit(resource, now);
         }
@@ -130,7 +137,8 @@ impl Cache {
     /// Records a failure that `token` may or may not have caused, such as a 400 or 403 from AWS.
     /// This triggers an early refresh, at most once per [`replacements::INTERVAL_MIN`].
     pub(super) fn note_possible_revocation(&mut self, token: &Arc<Token>, now: Instant) {
-        let has_interval_passed = self.revocation_noted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN);
+        let has_interval_passed =
+            self.revocation_noted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN);
         if self.is_current(token) && has_interval_passed {
             self.needs_early_refresh = true;
             self.revocation_noted_at = Some(now);
@@ -179,7 +187,11 @@ mod tests {
     /// A token with a lifetime of 100 seconds.
     fn token(age_s: u64) -> Arc<Token> {
         let requested = (Instant::now(), SystemTime::now() - Duration::from_secs(age_s));
-        Arc::new(Token::new(AuthData::header("Bearer", "t").unwrap(), Duration::from_secs(100), requested))
+        Arc::new(Token::new(
+            AuthData::header("Bearer", "t").unwrap(),
+            Duration::from_secs(100),
+            requested,
+        ))
     }
 
     /// Returns what a request gets, and whether it starts a fetch. That fetch is abandoned.
@@ -187,7 +199,11 @@ mod tests {
         look_up_except(cache, None, now)
     }
 
-    fn look_up_except(cache: &mut Cache, except: Option<&Arc<Token>>, now: Instant) -> (&'static str, bool) {
+    fn look_up_except(
+        cache: &mut Cache,
+        except: Option<&Arc<Token>>,
+        now: Instant,
+    ) -> (&'static str, bool) {
         let (lookup, sender) = cache.look_up(except, now);
         let result = match lookup {
             TokenLookup::Ready(Ok(_)) => "token",
@@ -259,7 +275,10 @@ mod tests {
         assert!(cache.reject(&first, resource, now));
         cache.record(&Ok(second.clone()), now);
 
-        assert!(cache.reject(&first, resource, now), "a late response to the first token is resent with the second");
+        assert!(
+            cache.reject(&first, resource, now),
+            "a late response to the first token is resent with the second"
+        );
         assert!(!cache.reject(&second, resource, now));
         assert_eq!(look_up(&mut cache, now), ("token", false));
         assert!(cache.reject(&second, resource, now + replacements::INTERVAL_MIN));
@@ -304,7 +323,10 @@ mod tests {
         };
 
         assert_eq!(fetches(FetchError { is_rejection: true, .."401".into() }), 5);
-        assert_eq!(fetches(FetchError { retry_after: Duration::from_secs(400), .."429".into() }), 2);
+        assert_eq!(
+            fetches(FetchError { retry_after: Duration::from_secs(400), .."429".into() }),
+            2
+        );
         assert_eq!(fetches(FetchError { retry_after: Duration::MAX, .."429".into() }), 1);
     }
 }

@@ -24,7 +24,8 @@ pub(crate) struct ClientCertificate {
 impl ClientCertificate {
     pub(super) fn parse(identity: &Identity) -> Result<ClientCertificate, String> {
         let chain = CertificateDer::pem_slice_iter(identity.certificate.expose().as_bytes());
-        let chain: Vec<CertificateDer<'static>> = chain.collect::<Result<_, _>>().unwrap_or_default();
+        let chain: Vec<CertificateDer<'static>> =
+            chain.collect::<Result<_, _>>().unwrap_or_default();
         let key = pem::private_key("key", identity.key.expose())?;
         let leaf = chain.first().and_then(|der| x509_parser::parse_x509_certificate(der).ok());
         let (_, leaf) = leaf.ok_or("certificate contains no certificate in PEM format")?;
@@ -35,21 +36,32 @@ impl ClientCertificate {
                 "key does not match certificate; the client's own certificate must come first in its file".into()
             );
         }
-        let time = |time: ASN1Time| UNIX_EPOCH + Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or(0));
+        let time = |time: ASN1Time| {
+            UNIX_EPOCH + Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or(0))
+        };
         let not_before = time(leaf.validity().not_before);
         let not_after = time(leaf.validity().not_after);
-        Ok(ClientCertificate { key: Arc::new(CertifiedKey::new(chain.clone(), key)), not_before, not_after })
+        Ok(ClientCertificate {
+            key: Arc::new(CertifiedKey::new(chain.clone(), key)),
+            not_before,
+            not_after,
+        })
     }
 
     /// Fails if the certificate has expired or isn't valid yet. A target would reject it with a TLS
     /// alert that doesn't say why.
     pub(super) fn check_dates(&self, now: SystemTime) -> Result<(), String> {
         if now > self.not_after {
-            return Err(format!("its certificate expired on {}; renew it", httpdate::fmt_http_date(self.not_after)));
+            return Err(format!(
+                "its certificate expired on {}; renew it",
+                httpdate::fmt_http_date(self.not_after)
+            ));
         }
         if now < self.not_before {
             let date = httpdate::fmt_http_date(self.not_before);
-            return Err(format!("its certificate is not valid before {date}; check this machine's clock"));
+            return Err(format!(
+                "its certificate is not valid before {date}; check this machine's clock"
+            ));
         }
         Ok(())
     }

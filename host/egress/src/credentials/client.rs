@@ -10,7 +10,9 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, RETRY_AFTER, USER_AGENT};
+use http::header::{
+    ACCEPT, ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, RETRY_AFTER, USER_AGENT,
+};
 use http::request::Builder;
 use http::response::Parts;
 use http::{Method, Request, StatusCode};
@@ -46,7 +48,8 @@ type Reconnect = fn() -> BoxFuture<'static, Result<Socket, EgressError>>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct FetchError {
     pub(super) why: String,
-    /// The endpoint rejected the credential's secret or settings, and may lock the client if that is repeated.
+    /// The endpoint rejected the credential's secret or settings, and may lock the client if that
+    /// is repeated.
     pub(super) is_rejection: bool,
     /// The endpoint's `Retry-After`, or zero.
     pub(super) retry_after: Duration,
@@ -78,7 +81,8 @@ impl LazyConnector {
             return Ok(connector.clone());
         }
         // Grant every network, so that SSRF protection allows any address.
-        let private_networks = ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect();
+        let private_networks =
+            ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect();
         let connector = Connector {
             guard: Arc::new(AddressGuard { private_networks, ..AddressGuard::default() }),
             tls: client_config(&self.roots)?,
@@ -109,18 +113,29 @@ impl TokenClient {
         form: &[(&str, &str)],
     ) -> Result<String, FetchError> {
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
-        let request = request.method(Method::POST).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let request =
+            request.method(Method::POST).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         self.send(endpoint, request, body).await
     }
 
     /// Returns the body of a successful response.
-    pub(super) async fn send(&self, endpoint: &Endpoint, request: Builder, body: String) -> Result<String, FetchError> {
+    pub(super) async fn send(
+        &self,
+        endpoint: &Endpoint,
+        request: Builder,
+        body: String,
+    ) -> Result<String, FetchError> {
         let request = request.uri(endpoint.uri.clone()).body(Bytes::from(body));
-        let request = request.map_err(|_| format!("a header for {endpoint} contains a control character"))?;
+        let request =
+            request.map_err(|_| format!("a header for {endpoint} contains a control character"))?;
         match self.exchange(endpoint, request).await {
             Ok((head, body)) if head.status.is_success() => Ok(body),
             Ok((head, body)) => Err(FetchError {
-                why: describe_failure(endpoint, head.status, &self.redactor.redact(&error_description(&body))),
+                why: describe_failure(
+                    endpoint,
+                    head.status,
+                    &self.redactor.redact(&error_description(&body)),
+                ),
                 is_rejection: matches!(head.status.as_u16(), 400 | 401 | 403),
                 retry_after: head
                     .headers
@@ -133,14 +148,21 @@ impl TokenClient {
     }
 
     /// Sends a request on a new connection, and reads the whole response.
-    async fn exchange(&self, endpoint: &Endpoint, mut request: Request<Bytes>) -> Result<(Parts, String), EgressError> {
+    async fn exchange(
+        &self,
+        endpoint: &Endpoint,
+        mut request: Request<Bytes>,
+    ) -> Result<(Parts, String), EgressError> {
         to_origin_form(&mut request, &endpoint.destination);
         if request.method() != Method::GET {
             let length = request.body().len();
             request.headers_mut().insert(CONTENT_LENGTH, length.into());
         }
         let headers = request.headers_mut();
-        headers.insert(USER_AGENT, HeaderValue::from_static(concat!("outboxd/", env!("CARGO_PKG_VERSION"))));
+        headers.insert(
+            USER_AGENT,
+            HeaderValue::from_static(concat!("outboxd/", env!("CARGO_PKG_VERSION"))),
+        );
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
 
@@ -157,8 +179,11 @@ impl TokenClient {
                 connection.drive(cx);
                 Pin::new(&mut body).poll_frame(cx)
             });
-            let Some(frame) = frame.await else { return Ok((head, String::from_utf8_lossy(&bytes).into())) };
-            let frame = frame.map_err(|error| failure::of_exchange(&error, "in the middle of its response"))?;
+            let Some(frame) = frame.await else {
+                return Ok((head, String::from_utf8_lossy(&bytes).into()));
+            };
+            let frame = frame
+                .map_err(|error| failure::of_exchange(&error, "in the middle of its response"))?;
             bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
             if bytes.len() > RESPONSE_BYTES_MAX {
                 return Err(EgressError::Protocol("the response is too large for a token".into()));
@@ -189,7 +214,8 @@ pub(super) fn describe_missing_field(endpoint: &Endpoint, body: &str, name: &str
     format!("the response of {endpoint} has no {name}; {advice}")
 }
 
-/// Returns the error code and description in a response. The rest of a body is never quoted: it may contain a token.
+/// Returns the error code and description in a response. The rest of a body is never quoted: it may
+/// contain a token.
 fn error_description(body: &str) -> String {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
     let fields = ["error", "error_description", "Code", "code", "Message", "message"];

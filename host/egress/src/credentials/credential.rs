@@ -79,9 +79,11 @@ impl LoadedCredential {
         let auth_data = static_auth_data(&options)?;
         let endpoint = token_endpoint(&options)?;
         let unlimited_lifetime = Duration::MAX;
-        let static_token = auth_data
-            .map(|auth_data| Arc::new(Token::new(auth_data, unlimited_lifetime, (Instant::now(), SystemTime::now()))));
-        let certificate = options.identity.as_ref().map(ClientCertificate::parse).transpose()?.map(Arc::new);
+        let static_token = auth_data.map(|auth_data| {
+            Arc::new(Token::new(auth_data, unlimited_lifetime, (Instant::now(), SystemTime::now())))
+        });
+        let certificate =
+            options.identity.as_ref().map(ClientCertificate::parse).transpose()?.map(Arc::new);
         let revision = NEXT_REVISION.fetch_add(1, Ordering::Relaxed);
         Ok(LoadedCredential { options, revision, static_token, endpoint, certificate })
     }
@@ -92,7 +94,8 @@ fn static_auth_data(options: &CredentialOptions) -> Result<Option<AuthData>, Str
     let auth_data = match &options.method {
         Some(Method::Bearer(token)) => AuthData::header("Bearer", token.expose())?,
         Some(Method::Basic { user, password }) => {
-            let pair = format!("{}:{}", user.expose(), password.as_ref().map_or("", SecretValue::expose));
+            let pair =
+                format!("{}:{}", user.expose(), password.as_ref().map_or("", SecretValue::expose));
             AuthData::header("Basic", &STANDARD.encode(pair))?
         }
         Some(Method::AwsKeys { key_id, secret_key, session_token }) => {
@@ -115,13 +118,19 @@ fn token_endpoint(options: &CredentialOptions) -> Result<Option<Endpoint>, Strin
             client.endpoint.clone()
         }
         Some(Method::Google(google)) => match &google.account {
-            GoogleAccount::Key { file, endpoint, .. } => AccountKey::parse(file.expose(), endpoint.as_ref())?.endpoint,
+            GoogleAccount::Key { file, endpoint, .. } => {
+                AccountKey::parse(file.expose(), endpoint.as_ref())?.endpoint
+            }
             GoogleAccount::Instance(endpoint) => endpoint.clone(),
         },
         Some(Method::AwsRole(
-            AwsRole::WebIdentity { endpoint, .. } | AwsRole::Container { endpoint, .. } | AwsRole::Instance(endpoint),
+            AwsRole::WebIdentity { endpoint, .. }
+            | AwsRole::Container { endpoint, .. }
+            | AwsRole::Instance(endpoint),
         )) => endpoint.clone(),
-        Some(Method::Bearer(_) | Method::Basic { .. } | Method::AwsKeys { .. }) | None => return Ok(None),
+        Some(Method::Bearer(_) | Method::Basic { .. } | Method::AwsKeys { .. }) | None => {
+            return Ok(None);
+        }
     };
     Ok(Some(endpoint))
 }
@@ -170,16 +179,24 @@ impl Credential {
         }
         let is_only_certificate = loaded.options.method.is_none();
         if is_only_certificate && grant.origins.iter().any(|origin| origin.is_plain_http()) {
-            return Err("a client certificate requires TLS; grant it only for https:// origins".into());
+            return Err(
+                "a client certificate requires TLS; grant it only for https:// origins".into()
+            );
         }
         Ok(())
     }
 
     /// Returns whether a request would reach this credential's own token endpoint. Its response
     /// would give the plugin a token.
-    pub(crate) fn is_own_endpoint(&self, destination: &Destination, path: &str, service: Option<&str>) -> bool {
+    pub(crate) fn is_own_endpoint(
+        &self,
+        destination: &Destination,
+        path: &str,
+        service: Option<&str>,
+    ) -> bool {
         let loaded = self.loaded.load();
-        let endpoint = loaded.endpoint.as_ref().filter(|endpoint| endpoint.destination == *destination);
+        let endpoint =
+            loaded.endpoint.as_ref().filter(|endpoint| endpoint.destination == *destination);
         endpoint.is_some_and(|endpoint| match loaded.options.method {
             // An emulator serves STS and the other services at one URL, so the path can't tell them
             // apart. The AWS service that the request is signed for does.
@@ -197,8 +214,8 @@ impl Credential {
         Ok(certificate)
     }
 
-    /// Returns the current token, or waits for one. A credential that is only a certificate has none. Safe to cancel:
-    /// the fetch continues for the other callers.
+    /// Returns the current token, or waits for one. A credential that is only a certificate has
+    /// none. Safe to cancel: the fetch continues for the other callers.
     pub(crate) async fn token(self: &Arc<Self>) -> Result<Option<Arc<Token>>, String> {
         if !self.has_token_endpoint() {
             return Ok(self.loaded.load().static_token.clone());
@@ -224,7 +241,8 @@ impl Credential {
             TokenLookup::Ready(result) => result,
             TokenLookup::Pending(mut fetch) => {
                 // This is `None` if the fetch's task ended without sending a result.
-                let result = fetch.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
+                let result =
+                    fetch.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
                 result.unwrap_or_else(|| Err("the token request was interrupted".into()))
             }
         }
@@ -285,7 +303,11 @@ impl Credential {
         let fetched = self.fetch().await;
         match &fetched {
             Ok(token) => {
-                debug!("credential {:?} has a new token for {} s", self.name, token.valid_for().as_secs());
+                debug!(
+                    "credential {:?} has a new token for {} s",
+                    self.name,
+                    token.valid_for().as_secs()
+                );
                 self.outage.lock().over();
             }
             Err(error) => {
@@ -373,7 +395,10 @@ impl Credential {
                 cache.replacements = Replacements::default();
                 info!("credential {:?} was reloaded from its files", self.name);
             }
-            Err(why) => warn!("credential {:?} has changed, but its old files stay in use: {why}", self.name),
+            Err(why) => warn!(
+                "credential {:?} has changed, but its old files stay in use: {why}",
+                self.name
+            ),
         }
     }
 }
@@ -384,8 +409,12 @@ mod tests {
 
     #[test]
     fn a_token_with_no_time_left_is_replaced_at_once_unless_the_server_always_says_so() {
-        let credential =
-            Credential::new("a", CredentialOptions { method: None, identity: None }, Arc::default()).unwrap();
+        let credential = Credential::new(
+            "a",
+            CredentialOptions { method: None, identity: None },
+            Arc::default(),
+        )
+        .unwrap();
         let assumed = |stated| credential.assumed_lifetime(Duration::from_secs(stated)).as_secs();
 
         assert_eq!([3, 0, 3600, 0].map(assumed), [3, 2, 3600, 2]);

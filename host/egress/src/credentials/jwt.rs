@@ -36,15 +36,22 @@ pub(super) struct JwtKey {
 }
 
 impl JwtKey {
-    /// If `pem` also contains the key's certificate, the header gets its thumbprint, as Microsoft Entra ID requires.
-    pub(super) fn parse(pem: &str, algorithm: Option<&str>, key_id: Option<&str>) -> Result<JwtKey, String> {
+    /// If `pem` also contains the key's certificate, the header gets its thumbprint, as Microsoft
+    /// Entra ID requires.
+    pub(super) fn parse(
+        pem: &str,
+        algorithm: Option<&str>,
+        key_id: Option<&str>,
+    ) -> Result<JwtKey, String> {
         let key = pem::private_key("private_key", pem)?;
         let mut candidates = ALGORITHMS
             .into_iter()
             .zip(SCHEMES)
             .filter(|(name, _)| algorithm.is_none_or(|configured| configured == *name));
-        let chosen = candidates.find_map(|(name, scheme)| Some((name, key.choose_scheme(&[scheme])?)));
-        let (algorithm, signer) = chosen.ok_or("algorithm does not fit the type of private_key; remove it")?;
+        let chosen =
+            candidates.find_map(|(name, scheme)| Some((name, key.choose_scheme(&[scheme])?)));
+        let (algorithm, signer) =
+            chosen.ok_or("algorithm does not fit the type of private_key; remove it")?;
         let mut header = json!({ "alg": algorithm, "typ": "JWT" });
         if let Some(key_id) = key_id {
             header["kid"] = key_id.into();
@@ -60,20 +67,33 @@ impl JwtKey {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         claims["iat"] = now.into();
         claims["exp"] = (now + LIFETIME_S).into();
-        let content = [&self.header, &claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        let signature = signature(&*self.signer, content.as_bytes()).ok_or("private_key cannot sign")?;
+        let content =
+            [&self.header, &claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        let signature =
+            signature(&*self.signer, content.as_bytes()).ok_or("private_key cannot sign")?;
         Ok(format!("{content}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 }
 
 /// Signs `data` with a key in PEM format. `secret` names the key in errors.
-pub(crate) fn sign_with(secret: &str, pem: &str, algorithm: &str, data: &[u8]) -> Result<Vec<u8>, String> {
+pub(crate) fn sign_with(
+    secret: &str,
+    pem: &str,
+    algorithm: &str,
+    data: &[u8],
+) -> Result<Vec<u8>, String> {
     let known = ALGORITHMS.into_iter().zip(SCHEMES).find(|(name, _)| *name == algorithm);
     let (_, scheme) = known.ok_or_else(|| {
-        format!("unknown algorithm {:?}: expected {} or HS256", safe_text(algorithm, 20), ALGORITHMS.join(", "))
+        format!(
+            "unknown algorithm {:?}: expected {} or HS256",
+            safe_text(algorithm, 20),
+            ALGORITHMS.join(", ")
+        )
     })?;
     let signer = pem::private_key(secret, pem)?.choose_scheme(&[scheme]);
-    signer.and_then(|signer| signature(&*signer, data)).ok_or_else(|| format!("{secret} is not a key for {algorithm}"))
+    signer
+        .and_then(|signer| signature(&*signer, data))
+        .ok_or_else(|| format!("{secret} is not a key for {algorithm}"))
 }
 
 fn signature(signer: &dyn Signer, data: &[u8]) -> Option<Vec<u8>> {
@@ -108,7 +128,10 @@ mod tests {
 
     #[test]
     fn the_integers_of_a_signature_lose_their_sign_byte_and_are_padded() {
-        assert_eq!(fixed_width(&[0x30, 8, 0x02, 3, 0, 0x80, 1, 0x02, 1, 7], 2), Some(vec![0x80, 1, 0, 7]));
+        assert_eq!(
+            fixed_width(&[0x30, 8, 0x02, 3, 0, 0x80, 1, 0x02, 1, 7], 2),
+            Some(vec![0x80, 1, 0, 7])
+        );
         assert_eq!(fixed_width(&[0x30, 3, 0x02, 9, 1], 2), None);
     }
 }

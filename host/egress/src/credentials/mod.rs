@@ -44,7 +44,8 @@ pub(crate) mod token;
 
 pub use self::jwt::ALGORITHMS;
 pub use self::options::{
-    Assertion, AwsRole, ClientAuth, CredentialOptions, Endpoint, Google, GoogleAccount, Identity, Method, OAuth2,
+    Assertion, AwsRole, ClientAuth, CredentialOptions, Endpoint, Google, GoogleAccount, Identity,
+    Method, OAuth2,
 };
 pub use self::registry::{Credentials, Examined};
 pub use self::token::AwsKeys;

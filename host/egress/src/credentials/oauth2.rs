@@ -15,7 +15,8 @@ use super::options::{Assertion, ClientAuth, Endpoint, OAuth2};
 use super::token::AuthData;
 use crate::http::percent;
 
-/// The lifetime of a token whose response does not state one. If it expires sooner, a 401 replaces it.
+/// The lifetime of a token whose response does not state one. If it expires sooner, a 401 replaces
+/// it.
 pub(super) const LIFETIME_DEFAULT: Duration = Duration::from_secs(600);
 const ASSERTION_TYPE: (&str, &str) =
     ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
@@ -25,11 +26,15 @@ const ASSERTION_TYPE: (&str, &str) =
 /// RFC 6749 (2.3.1) requires the client ID and secret in a Basic header to be form-encoded.
 /// Otherwise a "+" in a secret arrives as a space. But many servers don't decode them, so a
 /// rejected request is repeated once without that encoding.
-pub(super) async fn fetch(client: &TokenClient, options: &OAuth2) -> Result<(AuthData, Duration), FetchError> {
+pub(super) async fn fetch(
+    client: &TokenClient,
+    options: &OAuth2,
+) -> Result<(AuthData, Duration), FetchError> {
     let encoded = |part: &str| percent::encoded(part.as_bytes(), b"-._~");
     let fetched = request_token(client, options, encoded).await;
     let ClientAuth::SecretInHeader(secret) = &options.client_auth else { return fetched };
-    let encoding_matters = [options.client_id.as_str(), secret.expose()].iter().any(|part| encoded(part) != *part);
+    let encoding_matters =
+        [options.client_id.as_str(), secret.expose()].iter().any(|part| encoded(part) != *part);
     match fetched {
         Err(error) if error.is_rejection && encoding_matters => {
             let without_encoding = request_token(client, options, str::to_owned).await;
@@ -52,7 +57,8 @@ async fn request_token(
     let mut form = vec![("grant_type", "client_credentials"), ("client_id", client_id.as_str())];
     match client_auth {
         ClientAuth::SecretInHeader(secret) => {
-            let basic = STANDARD.encode([client_id.as_str(), secret.expose()].map(encode).join(":"));
+            let basic =
+                STANDARD.encode([client_id.as_str(), secret.expose()].map(encode).join(":"));
             client.hide_in_errors(&basic);
             client.hide_in_errors(secret.expose());
             request = request.header(AUTHORIZATION, format!("Basic {basic}"));
@@ -72,7 +78,9 @@ async fn request_token(
             client.hide_in_errors(&signed);
             form.extend([ASSERTION_TYPE, ("client_assertion", signed.as_str())]);
         }
-        ClientAuth::IssuedAssertion(issued) => form.extend([ASSERTION_TYPE, ("client_assertion", issued.expose())]),
+        ClientAuth::IssuedAssertion(issued) => {
+            form.extend([ASSERTION_TYPE, ("client_assertion", issued.expose())])
+        }
         ClientAuth::Certificate => {}
     }
     // The operator's `params` override our own fields.
@@ -103,7 +111,8 @@ pub(super) fn parse_token_response(
     };
     // Some servers send the number as a string, and some send -1 for a token that does not expire.
     // Such a token gets the default lifetime.
-    let seconds = json["expires_in"].as_f64().or_else(|| json["expires_in"].as_str()?.trim().parse().ok());
+    let seconds =
+        json["expires_in"].as_f64().or_else(|| json["expires_in"].as_str()?.trim().parse().ok());
     let lifetime = seconds
         .filter(|seconds| *seconds != -1.0)
         .and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
@@ -116,7 +125,8 @@ mod tests {
 
     fn read(body: &str) -> Result<u64, String> {
         let endpoint = Endpoint::parse("https://login.test/token?key=hidden").unwrap();
-        parse_token_response(&endpoint, body, "access_token").map(|(_, lifetime)| lifetime.as_secs())
+        parse_token_response(&endpoint, body, "access_token")
+            .map(|(_, lifetime)| lifetime.as_secs())
     }
 
     #[test]
@@ -131,7 +141,10 @@ mod tests {
             ("-1", 600),
             ("1e99", 600),
         ] {
-            assert_eq!(read(&format!(r#"{{"access_token": "t", "expires_in": {expires_in}}}"#)), Ok(seconds));
+            assert_eq!(
+                read(&format!(r#"{{"access_token": "t", "expires_in": {expires_in}}}"#)),
+                Ok(seconds)
+            );
         }
     }
 
@@ -139,7 +152,10 @@ mod tests {
     fn a_response_without_a_usable_token_is_explained_and_not_quoted() {
         for (body, expected) in [
             ("access_token=hidden", "is not JSON"),
-            (r#"{"token": "hidden"}"#, "https://login.test/token has no access_token; check the URL"),
+            (
+                r#"{"token": "hidden"}"#,
+                "https://login.test/token has no access_token; check the URL",
+            ),
             (r#"{"access_token": "", "error": "bad_scope"}"#, "has no access_token; bad_scope"),
             (r#"{"access_token": "hidden\r\nx: y"}"#, "contains a line break"),
             ("[]", "has no access_token"),

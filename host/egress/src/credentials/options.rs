@@ -102,14 +102,23 @@ pub struct Endpoint {
 
 impl Endpoint {
     pub fn parse(text: &str) -> Result<Endpoint, String> {
-        let uri = text.parse::<Uri>().ok().filter(|uri| uri.scheme().is_some() && !has_ambiguous_chars(text));
-        let uri = uri.ok_or_else(|| format!("{text:?} is not a URL such as \"https://login.example.com/token\""))?;
+        let uri = text
+            .parse::<Uri>()
+            .ok()
+            .filter(|uri| uri.scheme().is_some() && !has_ambiguous_chars(text));
+        let uri = uri.ok_or_else(|| {
+            format!("{text:?} is not a URL such as \"https://login.example.com/token\"")
+        })?;
         Ok(Endpoint { destination: Destination::of(&uri)?, uri })
     }
 
     /// Appends a path, which may have a query.
     pub(super) fn join(&self, path: &str) -> Result<Endpoint, String> {
-        Endpoint::parse(&format!("{}{}{path}", self.destination, self.uri.path().trim_end_matches('/')))
+        Endpoint::parse(&format!(
+            "{}{}{path}",
+            self.destination,
+            self.uri.path().trim_end_matches('/')
+        ))
     }
 }
 
@@ -133,7 +142,9 @@ impl CredentialOptions {
                 | ClientAuth::Assertion(Assertion { private_key: value, .. }) => vec![value],
                 ClientAuth::Certificate => vec![],
             },
-            Some(Method::Google(Google { account: GoogleAccount::Key { file, .. }, .. })) => vec![file],
+            Some(Method::Google(Google { account: GoogleAccount::Key { file, .. }, .. })) => {
+                vec![file]
+            }
             Some(Method::AwsKeys { key_id, secret_key, session_token }) => {
                 [key_id, secret_key].into_iter().chain(session_token).collect()
             }
@@ -141,7 +152,9 @@ impl CredentialOptions {
             Some(Method::AwsRole(AwsRole::Container { token, .. })) => token.iter_mut().collect(),
             Some(Method::Google(_) | Method::AwsRole(AwsRole::Instance(_))) | None => vec![],
         };
-        values.extend(self.identity.iter_mut().flat_map(|Identity { certificate, key }| [certificate, key]));
+        values.extend(
+            self.identity.iter_mut().flat_map(|Identity { certificate, key }| [certificate, key]),
+        );
         values
     }
 
@@ -173,15 +186,23 @@ impl fmt::Display for CredentialOptions {
             None => return f.write_str("client certificate"),
             Some(Method::Bearer(_)) => f.write_str("bearer token"),
             Some(Method::Basic { .. }) => f.write_str("Basic authentication"),
-            Some(Method::OAuth2(client)) => write!(f, "OAuth2 client {:?} at {}", client.client_id, client.endpoint),
+            Some(Method::OAuth2(client)) => {
+                write!(f, "OAuth2 client {:?} at {}", client.client_id, client.endpoint)
+            }
             Some(Method::Google(google)) => match &google.account {
                 GoogleAccount::Key { .. } => f.write_str("Google service account key"),
-                GoogleAccount::Instance(endpoint) => write!(f, "Google service account from {endpoint}"),
+                GoogleAccount::Instance(endpoint) => {
+                    write!(f, "Google service account from {endpoint}")
+                }
             },
             Some(Method::AwsKeys { .. }) => f.write_str("AWS keys"),
             Some(Method::AwsRole(role)) => match role {
-                AwsRole::WebIdentity { endpoint, role_arn, .. } => write!(f, "AWS role {role_arn:?} from {endpoint}"),
-                AwsRole::Container { endpoint, .. } => write!(f, "AWS container role from {}", endpoint.destination),
+                AwsRole::WebIdentity { endpoint, role_arn, .. } => {
+                    write!(f, "AWS role {role_arn:?} from {endpoint}")
+                }
+                AwsRole::Container { endpoint, .. } => {
+                    write!(f, "AWS container role from {}", endpoint.destination)
+                }
                 AwsRole::Instance(endpoint) => write!(f, "AWS instance role from {endpoint}"),
             },
         }?;

@@ -39,7 +39,11 @@ pub struct Examined {
 impl Credentials {
     /// Creates the credentials without fetching any token. Options that fail
     /// [`CredentialOptions::check`] are left out.
-    pub fn new(options: BTreeMap<String, CredentialOptions>, roots: TlsRoots, proxies: Arc<Proxies>) -> Credentials {
+    pub fn new(
+        options: BTreeMap<String, CredentialOptions>,
+        roots: TlsRoots,
+        proxies: Arc<Proxies>,
+    ) -> Credentials {
         let lazy_connector = Arc::new(LazyConnector { roots, proxies, ..LazyConnector::default() });
         let credentials = Credentials { all: Arc::default(), lazy_connector };
         credentials.set(options);
@@ -54,10 +58,16 @@ impl Credentials {
         self.all.load().get(name).map(|credential| credential.loaded().options.clone())
     }
 
-    /// Replaces the credentials with those of `other`, here and in every clone. An unchanged one keeps its token.
+    /// Replaces the credentials with those of `other`, here and in every clone. An unchanged one
+    /// keeps its token.
     pub fn replace_with(&self, other: &Credentials) {
         let other = other.all.load();
-        self.set(other.iter().map(|(name, credential)| (name.clone(), credential.loaded().options.clone())).collect());
+        self.set(
+            other
+                .iter()
+                .map(|(name, credential)| (name.clone(), credential.loaded().options.clone()))
+                .collect(),
+        );
     }
 
     fn set(&self, options: BTreeMap<String, CredentialOptions>) {
@@ -66,7 +76,9 @@ impl Credentials {
         for (name, options) in options {
             if let Some(unchanged) = old.get(&name).filter(|old| old.loaded().options == options) {
                 new.insert(name, unchanged.clone());
-            } else if let Ok(credential) = Credential::new(&name, options, self.lazy_connector.clone()) {
+            } else if let Ok(credential) =
+                Credential::new(&name, options, self.lazy_connector.clone())
+            {
                 new.insert(name, Arc::new(credential));
             }
         }
@@ -122,10 +134,12 @@ impl Credentials {
     /// Records that a server rejected this bearer token or AWS key ID. The next caller starts a
     /// refresh, and the token stays in use until that succeeds.
     pub fn reject(&self, name: &str, rejected: &SecretString) {
-        let is_rejected_value = |sent: &SecretString| sent.expose_secret() == rejected.expose_secret();
+        let is_rejected_value =
+            |sent: &SecretString| sent.expose_secret() == rejected.expose_secret();
         if let Ok(credential) = self.get(name)
-            && let Some(token) =
-                credential.current().filter(|token| token.auth_data.sent_secrets().any(is_rejected_value))
+            && let Some(token) = credential
+                .current()
+                .filter(|token| token.auth_data.sent_secrets().any(is_rejected_value))
         {
             credential.reject_login(&token);
         }
@@ -152,15 +166,18 @@ impl Credentials {
     async fn token_with_validity(&self, name: &str) -> Result<(Arc<Token>, Duration), String> {
         let credential = self.get(name)?;
         let token = credential.token().await.map_err(|why| credential_error(name, &why))?;
-        let token = token.ok_or_else(|| credential_error(name, "it is only a client certificate"))?;
-        let valid_for = if credential.has_token_endpoint() { token.valid_for() } else { STATIC_VALID_FOR };
+        let token =
+            token.ok_or_else(|| credential_error(name, "it is only a client certificate"))?;
+        let valid_for =
+            if credential.has_token_endpoint() { token.valid_for() } else { STATIC_VALID_FOR };
         Ok((token, valid_for))
     }
 
     /// Checks a credential's certificate, and fetches a new token if it has an endpoint.
     pub async fn examine(&self, name: &str) -> Result<Examined, String> {
         let credential = self.get(name)?;
-        let certificate_expires = credential.certificate()?.map(|certificate| certificate.not_after);
+        let certificate_expires =
+            credential.certificate()?.map(|certificate| certificate.not_after);
         let token_valid_for = if credential.has_token_endpoint() {
             Some(credential.fetch().await.map_err(|error| error.why)?.valid_for())
         } else {

@@ -62,7 +62,8 @@ impl Replacements {
             }
             // Each `INTERVAL_MAX` without a replacement undoes one doubling.
             let quiet_periods = elapsed.as_secs() / INTERVAL_MAX.as_secs();
-            backoff.doublings = (backoff.doublings + 1).saturating_sub(quiet_periods).min(DOUBLINGS_MAX);
+            backoff.doublings =
+                (backoff.doublings + 1).saturating_sub(quiet_periods).min(DOUBLINGS_MAX);
         }
         backoff.last = Some(now);
         true
@@ -82,7 +83,11 @@ impl Replacements {
     }
 
     fn backoff(&mut self, resource: Resource) -> &mut Backoff {
-        if self.accepting.contains(&resource) { &mut self.accepting_backoff } else { &mut self.other_backoff }
+        if self.accepting.contains(&resource) {
+            &mut self.accepting_backoff
+        } else {
+            &mut self.other_backoff
+        }
     }
 }
 
@@ -94,7 +99,9 @@ mod tests {
 
     /// Counts the fetches that a day of 401s causes, one each second.
     fn fetches(replacements: &mut Replacements, resource: Resource, start: Instant) -> usize {
-        (0..DAY_S).filter(|second| replacements.admit(resource, start + Duration::from_secs(*second))).count()
+        (0..DAY_S)
+            .filter(|second| replacements.admit(resource, start + Duration::from_secs(*second)))
+            .count()
     }
 
     #[test]

@@ -48,11 +48,20 @@ impl AuthData {
         Ok(AuthData::Header { header, secret: secret.into() })
     }
 
-    pub(super) fn aws(key_id: &str, secret_key: &str, session_token: Option<&str>) -> Result<AuthData, String> {
-        let checked = |text: &str| header_value(text.trim()).map(|_| SecretString::from(text.trim()));
+    pub(super) fn aws(
+        key_id: &str,
+        secret_key: &str,
+        session_token: Option<&str>,
+    ) -> Result<AuthData, String> {
+        let checked =
+            |text: &str| header_value(text.trim()).map(|_| SecretString::from(text.trim()));
         let key_id = checked(key_id)?;
         let secret_key = checked(secret_key)?;
-        Ok(AuthData::Aws(AwsKeys { key_id, secret_key, session_token: session_token.map(checked).transpose()? }))
+        Ok(AuthData::Aws(AwsKeys {
+            key_id,
+            secret_key,
+            session_token: session_token.map(checked).transpose()?,
+        }))
     }
 
     /// Returns the secret values that a target receives, and so may echo.
@@ -66,7 +75,8 @@ impl AuthData {
 }
 
 fn header_value(text: &str) -> Result<HeaderValue, String> {
-    HeaderValue::from_str(text).map_err(|_| "the token or key contains a line break or a control character".into())
+    HeaderValue::from_str(text)
+        .map_err(|_| "the token or key contains a line break or a control character".into())
 }
 
 /// Authentication data with its lifetime.
@@ -89,7 +99,11 @@ pub(super) enum Freshness {
 }
 
 impl Token {
-    pub(super) fn new(auth_data: AuthData, lifetime: Duration, requested: (Instant, SystemTime)) -> Token {
+    pub(super) fn new(
+        auth_data: AuthData,
+        lifetime: Duration,
+        requested: (Instant, SystemTime),
+    ) -> Token {
         Token { auth_data, lifetime: lifetime.clamp(LIFETIME_MIN, LIFETIME_MAX), requested }
     }
 
@@ -137,6 +151,9 @@ mod tests {
         let auth_data = AuthData::header("Bearer", "t").unwrap();
         let hour = Duration::from_secs(3600);
 
-        assert_eq!(Token::new(auth_data, hour, (Instant::now(), SystemTime::now() - hour)).freshness(), Expired);
+        assert_eq!(
+            Token::new(auth_data, hour, (Instant::now(), SystemTime::now() - hour)).freshness(),
+            Expired
+        );
     }
 }

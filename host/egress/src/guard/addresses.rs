@@ -36,10 +36,12 @@ pub struct AddressGuard {
 }
 
 impl AddressGuard {
-    /// Checks that a connection to `destination` may be opened at `address`; the error says why not.
+    /// Checks that a connection to `destination` may be opened at `address`; the error says why
+    /// not.
     pub fn check_for(&self, destination: &Destination, address: SocketAddr) -> Result<(), String> {
         let is_literal = matches!(destination.host, Host::Ip(_));
-        let is_granted_literally = is_literal && self.literals.iter().any(|pattern| pattern.matches(destination));
+        let is_granted_literally =
+            is_literal && self.literals.iter().any(|pattern| pattern.matches(destination));
         if is_granted_literally {
             return self.check_refused(address);
         }
@@ -78,14 +80,24 @@ impl AddressGuard {
     /// Like [`Self::check`], for a server of the broker `name`. Manifests don't apply to the
     /// relay's own connections, so the error points to outboxd.toml.
     pub fn check_broker(&self, name: &str, address: SocketAddr) -> Result<(), String> {
-        self.check_with(address, |ip| format!("add \"{ip}\" to private_networks of brokers.{name} in outboxd.toml"))
+        self.check_with(address, |ip| {
+            format!("add \"{ip}\" to private_networks of brokers.{name} in outboxd.toml")
+        })
     }
 
-    fn check_with(&self, address: SocketAddr, how_to_grant: impl Fn(IpAddr) -> String) -> Result<(), String> {
+    fn check_with(
+        &self,
+        address: SocketAddr,
+        how_to_grant: impl Fn(IpAddr) -> String,
+    ) -> Result<(), String> {
         self.check_refused(address)?;
         for ip in embedded_ipv4(address.ip()) {
-            if !is_public(ip) && !self.private_networks.iter().any(|network| network.contains(&ip)) {
-                return Err(format!("{address} is not a public address; to allow it, {}", how_to_grant(ip)));
+            if !is_public(ip) && !self.private_networks.iter().any(|network| network.contains(&ip))
+            {
+                return Err(format!(
+                    "{address} is not a public address; to allow it, {}",
+                    how_to_grant(ip)
+                ));
             }
         }
         Ok(())
@@ -95,7 +107,8 @@ impl AddressGuard {
     fn how_to_grant(&self, ip: IpAddr) -> String {
         let grantable = self.grantable_networks.iter().find(|network| network.contains(&ip));
         let network = grantable.copied().unwrap_or(IpNet::from(ip));
-        let line = format!("add \"{network}\" to private_networks in [grants] of {}", self.manifest);
+        let line =
+            format!("add \"{network}\" to private_networks in [grants] of {}", self.manifest);
         match grantable {
             Some(_) => line,
             None => format!("{line}, and in [sandbox] of outboxd.toml"),
@@ -149,7 +162,8 @@ mod tests {
             refused: vec!["127.0.0.9:80".parse().unwrap()],
             ..AddressGuard::default()
         };
-        let addresses = |ips: &str| ips.split(' ').map(|ip| SocketAddr::new(ip.parse().unwrap(), 80)).collect();
+        let addresses =
+            |ips: &str| ips.split(' ').map(|ip| SocketAddr::new(ip.parse().unwrap(), 80)).collect();
 
         for (found, expected) in [
             ("::1 127.0.0.1", Some("127.0.0.1")),
@@ -184,7 +198,10 @@ mod tests {
 
     #[test]
     fn only_a_granted_network_is_admitted_also_when_mapped_to_ipv6() {
-        let guard = AddressGuard { private_networks: vec!["127.0.0.0/8".parse().unwrap()], ..AddressGuard::default() };
+        let guard = AddressGuard {
+            private_networks: vec!["127.0.0.0/8".parse().unwrap()],
+            ..AddressGuard::default()
+        };
 
         assert!(is_admitted(&guard, "127.0.0.1"));
         assert!(is_admitted(&guard, "::ffff:127.0.0.1"));
@@ -204,7 +221,15 @@ mod tests {
             ..AddressGuard::default()
         };
 
-        for address in ["127.0.0.1", "::ffff:127.0.0.1", "0.0.0.0", "10.0.0.5", "64:ff9b::10.0.0.5", "::1", "::"] {
+        for address in [
+            "127.0.0.1",
+            "::ffff:127.0.0.1",
+            "0.0.0.0",
+            "10.0.0.5",
+            "64:ff9b::10.0.0.5",
+            "::1",
+            "::",
+        ] {
             assert!(!is_admitted(&guard, address), "{address}");
         }
         assert!(is_admitted(&guard, "10.0.0.6"));

@@ -35,8 +35,13 @@ impl Origin {
         let path_at = text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at);
         let (origin, prefix) = text.split_at(path_at);
         let host = HostPattern::parse(origin)?;
-        if has_ambiguous_chars(prefix) || prefix.contains(['?', '#', '*']) || has_parent_segment(prefix) {
-            return Err(format!("{text:?} must end with a plain path prefix, as in \"https://api.example.com/v1\""));
+        if has_ambiguous_chars(prefix)
+            || prefix.contains(['?', '#', '*'])
+            || has_parent_segment(prefix)
+        {
+            return Err(format!(
+                "{text:?} must end with a plain path prefix, as in \"https://api.example.com/v1\""
+            ));
         }
         Ok(Origin { host, prefix: prefix.trim_end_matches('/').into() })
     }
@@ -51,7 +56,9 @@ impl Origin {
     }
 
     fn has_path(&self, path: &str) -> bool {
-        let is_below = |suffix: &str| (suffix.is_empty() || suffix.starts_with('/')) && !has_parent_segment(suffix);
+        let is_below = |suffix: &str| {
+            (suffix.is_empty() || suffix.starts_with('/')) && !has_parent_segment(suffix)
+        };
         self.prefix.is_empty() || path.strip_prefix(&self.prefix).is_some_and(is_below)
     }
 }
@@ -71,14 +78,17 @@ impl fmt::Display for CredentialGrant {
     }
 }
 
-/// Returns the grant with the most specific match: an exact origin before a wildcard, then the longest path prefix.
+/// Returns the grant with the most specific match: an exact origin before a wildcard, then the
+/// longest path prefix.
 pub(crate) fn choose<'a>(
     grants: &'a [Arc<CredentialGrant>],
     destination: &Destination,
     path: &str,
 ) -> Option<&'a Arc<CredentialGrant>> {
-    let origins = grants.iter().flat_map(|grant| grant.origins.iter().map(move |origin| (grant, origin)));
-    let matching = origins.filter(|(_, origin)| origin.host.matches(destination) && origin.has_path(path));
+    let origins =
+        grants.iter().flat_map(|grant| grant.origins.iter().map(move |origin| (grant, origin)));
+    let matching =
+        origins.filter(|(_, origin)| origin.host.matches(destination) && origin.has_path(path));
     let best = matching.max_by_key(|(_, origin)| (origin.host.specificity(), origin.prefix.len()));
     best.map(|(grant, _)| grant)
 }
@@ -88,8 +98,11 @@ pub(crate) fn choose<'a>(
 /// also differ in how they resolve `..`, so a path with `..` always matches.
 pub(crate) fn may_route_to(resource: &str, path: &str) -> bool {
     let normalized = |path: &str| -> Vec<String> {
-        let segments = segments(path).into_iter().filter(|segment| !matches!(segment.as_str(), "" | "."));
-        segments.map(|segment| segment.split('.').next().unwrap_or_default().to_ascii_lowercase()).collect()
+        let segments =
+            segments(path).into_iter().filter(|segment| !matches!(segment.as_str(), "" | "."));
+        segments
+            .map(|segment| segment.split('.').next().unwrap_or_default().to_ascii_lowercase())
+            .collect()
     };
     has_parent_segment(path) || normalized(path).starts_with(&normalized(resource))
 }
@@ -103,7 +116,8 @@ fn has_parent_segment(path: &str) -> bool {
 /// proxy and the server behind it may each decode it once.
 fn segments(path: &str) -> Vec<String> {
     let decoded = |text: &str| String::from_utf8_lossy(&percent::decoded(text)).into_owned();
-    let without_parameters = |segment: &str| segment.split(';').next().unwrap_or_default().trim().to_owned();
+    let without_parameters =
+        |segment: &str| segment.split(';').next().unwrap_or_default().trim().to_owned();
     decoded(&decoded(path)).split(['/', '\\']).map(without_parameters).collect()
 }
 
@@ -114,7 +128,11 @@ mod tests {
     fn chosen(origins: &[&str], url: &str) -> Option<String> {
         let grant = |text: &&str| {
             let origins = vec![Origin::parse(text).unwrap()];
-            Arc::new(CredentialGrant { name: text.to_string(), origins, ..CredentialGrant::default() })
+            Arc::new(CredentialGrant {
+                name: text.to_string(),
+                origins,
+                ..CredentialGrant::default()
+            })
         };
         let grants: Vec<_> = origins.iter().map(grant).collect();
         let uri: http::Uri = url.parse().unwrap();
@@ -123,18 +141,34 @@ mod tests {
 
     #[test]
     fn a_prefix_matches_whole_segments_and_no_path_that_could_leave_it() {
-        let matches = |path: &&str| chosen(&["https://a.test/v1/"], &format!("https://a.test{path}")).is_some();
+        let matches = |path: &&str| {
+            chosen(&["https://a.test/v1/"], &format!("https://a.test{path}")).is_some()
+        };
 
         assert!(["/v1", "/v1/", "/v1/a..b?x=/../"].iter().all(matches));
-        for path in ["/", "/v10", "/V1", "/v1/../x", "/v1/%2e%2E/x", "/v1/..%2fx", "/v1/..;/x", "/v1/%252e%252e%5cx"] {
+        for path in [
+            "/",
+            "/v10",
+            "/V1",
+            "/v1/../x",
+            "/v1/%2e%2E/x",
+            "/v1/..%2fx",
+            "/v1/..;/x",
+            "/v1/%252e%252e%5cx",
+        ] {
             assert!(!matches(&path), "{path}");
         }
     }
 
     #[test]
     fn the_most_specific_grant_wins() {
-        let origins =
-            ["https://a.b.test/v1", "https://a.b.test", "https://*.b.test/v1/x", "https://*.test", "https://*"];
+        let origins = [
+            "https://a.b.test/v1",
+            "https://a.b.test",
+            "https://*.b.test/v1/x",
+            "https://*.test",
+            "https://*",
+        ];
         for (url, expected) in [
             ("https://a.b.test/v1/x", Some(0)),
             ("https://a.b.test/v2", Some(1)),
@@ -143,7 +177,11 @@ mod tests {
             ("http://a.b.test/v1", None),
             ("https://a.b.test:8443/v1", None),
         ] {
-            assert_eq!(chosen(&origins, url).as_deref(), expected.map(|index: usize| origins[index]), "{url}");
+            assert_eq!(
+                chosen(&origins, url).as_deref(),
+                expected.map(|index: usize| origins[index]),
+                "{url}"
+            );
         }
     }
 
@@ -160,6 +198,8 @@ mod tests {
         ] {
             assert!(may_route_to("/oauth/token", path), "{path}");
         }
-        assert!(!may_route_to("/oauth/token", "/oauth/tokens") && !may_route_to("/oauth/token", "/"));
+        assert!(
+            !may_route_to("/oauth/token", "/oauth/tokens") && !may_route_to("/oauth/token", "/")
+        );
     }
 }

@@ -47,8 +47,11 @@ impl Host {
     /// `2130706433`, `0177.0.0.1`) are refused.
     pub fn parse(text: &str) -> Result<Host, String> {
         if let Some(inner) = text.strip_prefix('[') {
-            let inner = inner.strip_suffix(']').ok_or_else(|| format!("{text:?} lacks its closing bracket"))?;
-            let ip: Ipv6Addr = inner.parse().map_err(|_| format!("{text:?} is not a valid IPv6 address"))?;
+            let inner = inner
+                .strip_suffix(']')
+                .ok_or_else(|| format!("{text:?} lacks its closing bracket"))?;
+            let ip: Ipv6Addr =
+                inner.parse().map_err(|_| format!("{text:?} is not a valid IPv6 address"))?;
             return Ok(Host::Ip(IpAddr::V6(ip)));
         }
         let name = text.to_ascii_lowercase();
@@ -69,11 +72,13 @@ impl Host {
         // No top-level domain is a number, so a host that ends with one must be an IPv4 address.
         let last_label = name.rsplit('.').next().unwrap_or_default();
         let looks_numeric = last_label.bytes().all(|b| b.is_ascii_digit())
-            || last_label.strip_prefix("0x").is_some_and(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()));
+            || last_label
+                .strip_prefix("0x")
+                .is_some_and(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()));
         if looks_numeric {
-            let ip: Ipv4Addr = name
-                .parse()
-                .map_err(|_| format!("{text:?} is an odd form of an address; write it as four decimal numbers"))?;
+            let ip: Ipv4Addr = name.parse().map_err(|_| {
+                format!("{text:?} is an odd form of an address; write it as four decimal numbers")
+            })?;
             return Ok(Host::Ip(IpAddr::V4(ip)));
         }
         Ok(Host::Name(name))
@@ -102,7 +107,8 @@ impl Destination {
     /// Parses the destination of a URI. The error explains why it is invalid.
     pub fn of(uri: &http::Uri) -> Result<Destination, String> {
         let scheme = uri.scheme_str().unwrap_or_default();
-        let scheme = Scheme::parse(scheme).ok_or_else(|| format!("scheme {scheme:?} is neither http nor https"))?;
+        let scheme = Scheme::parse(scheme)
+            .ok_or_else(|| format!("scheme {scheme:?} is neither http nor https"))?;
         let authority = uri.authority().ok_or("the URL names no host")?.as_str();
         if authority.contains('@') {
             return Err("a URL with user or password in it is refused; use a header".into());
@@ -112,7 +118,8 @@ impl Destination {
             None => scheme.default_port(),
             // The error doesn't quote the port, which may really be the start of a password that
             // contains a slash.
-            Some(digits) => parse_port(digits).map_err(|_| "the text after the host is not a port from 1 to 65535")?,
+            Some(digits) => parse_port(digits)
+                .map_err(|_| "the text after the host is not a port from 1 to 65535")?,
         };
         Ok(Destination { scheme, host: Host::parse(host)?, port })
     }
@@ -130,9 +137,10 @@ impl fmt::Display for Destination {
 /// either.
 pub(crate) fn split_port(authority: &str) -> Result<(&str, Option<&str>), String> {
     let host_end = match authority.strip_prefix('[') {
-        Some(_) => {
-            authority.find(']').map(|at| at + 1).ok_or_else(|| format!("{authority:?} lacks its closing bracket"))?
-        }
+        Some(_) => authority
+            .find(']')
+            .map(|at| at + 1)
+            .ok_or_else(|| format!("{authority:?} lacks its closing bracket"))?,
         None => authority.find(':').unwrap_or(authority.len()),
     };
     let (host, rest) = authority.split_at(host_end);
@@ -146,11 +154,13 @@ pub(crate) fn split_port(authority: &str) -> Result<(&str, Option<&str>), String
 /// Returns whether a string has characters that URL parsers disagree about. For example, some treat
 /// a backslash as a slash, or skip whitespace.
 pub(crate) fn has_ambiguous_chars(text: &str) -> bool {
-    text.bytes().any(|byte| byte == b'\\' || byte.is_ascii_control() || byte == b' ' || byte >= 0x80)
+    text.bytes()
+        .any(|byte| byte == b'\\' || byte.is_ascii_control() || byte == b' ' || byte >= 0x80)
 }
 
 pub(crate) fn parse_port(digits: &str) -> Result<u16, String> {
-    let is_plain_number = (1..=5).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
+    let is_plain_number =
+        (1..=5).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
     match digits.parse::<u16>() {
         Ok(port) if is_plain_number && port > 0 => Ok(port),
         _ => Err(format!("{digits:?} is not a port from 1 to 65535")),
@@ -176,7 +186,8 @@ pub struct HostPattern {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum HostMatch {
     Any,
-    /// The suffix after the wildcard, including its dot: `.example.net`. At least one label must precede it.
+    /// The suffix after the wildcard, including its dot: `.example.net`. At least one label must
+    /// precede it.
     Suffix(String),
     Exact(Host),
 }
@@ -193,9 +204,10 @@ impl HostPattern {
             return Ok(HostPattern::everything());
         }
         let advice = "write it as \"https://host\" or \"https://host:port\"";
-        let (scheme, rest) = text.split_once("://").ok_or_else(|| format!("{text:?} has no scheme; {advice}"))?;
-        let scheme =
-            Scheme::parse(scheme).ok_or_else(|| format!("{text:?}: scheme {scheme:?} is neither http nor https"))?;
+        let (scheme, rest) =
+            text.split_once("://").ok_or_else(|| format!("{text:?} has no scheme; {advice}"))?;
+        let scheme = Scheme::parse(scheme)
+            .ok_or_else(|| format!("{text:?}: scheme {scheme:?} is neither http nor https"))?;
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         if rest.contains(['/', '?', '#', '@', '\\']) {
             return Err(format!("{text:?} has more than a host and a port; {advice}"));
@@ -212,7 +224,11 @@ impl HostPattern {
                 Host::Name(name) => HostMatch::Suffix(format!(".{name}")),
                 Host::Ip(_) => return Err(format!("{text:?}: an address has no subdomains")),
             },
-            Some(_) => return Err(format!("{text:?}: \"*\" stands for whole labels, as in \"*.example.com\"")),
+            Some(_) => {
+                return Err(format!(
+                    "{text:?}: \"*\" stands for whole labels, as in \"*.example.com\""
+                ));
+            }
             None => HostMatch::Exact(Host::parse(host)?),
         };
         Ok(HostPattern { scheme: Some(scheme), host, port })
@@ -220,7 +236,10 @@ impl HostPattern {
 
     /// Returns a URL that the pattern matches, by replacing its wildcards.
     pub(crate) fn example(&self) -> String {
-        self.to_string().replace("://*.", "://any.").replace("://*", "://any.example").replace(":*", "")
+        self.to_string()
+            .replace("://*.", "://any.")
+            .replace("://*", "://any.example")
+            .replace(":*", "")
     }
 
     pub fn is_everything(&self) -> bool {
@@ -272,7 +291,9 @@ impl HostPattern {
         let covers_host = match (&self.host, &other.host) {
             (HostMatch::Any, _) => true,
             (HostMatch::Suffix(wide), HostMatch::Suffix(narrow)) => narrow.ends_with(wide.as_str()),
-            (HostMatch::Suffix(suffix), HostMatch::Exact(Host::Name(name))) => name.ends_with(suffix.as_str()),
+            (HostMatch::Suffix(suffix), HostMatch::Exact(Host::Name(name))) => {
+                name.ends_with(suffix.as_str())
+            }
             (HostMatch::Exact(a), HostMatch::Exact(b)) => a == b,
             _ => false,
         };

@@ -54,21 +54,32 @@ impl EgressPolicy {
     }
 
     /// Like [`Self::admit`], for the URL of a customer endpoint.
-    pub(crate) fn admit_endpoint(&self, method: &Method, uri: &Uri) -> Result<Destination, EgressError> {
+    pub(crate) fn admit_endpoint(
+        &self,
+        method: &Method,
+        uri: &Uri,
+    ) -> Result<Destination, EgressError> {
         self.admit_among(&self.endpoint_hosts, method, uri)
     }
 
-    fn admit_among(&self, hosts: &[HostPattern], method: &Method, uri: &Uri) -> Result<Destination, EgressError> {
+    fn admit_among(
+        &self,
+        hosts: &[HostPattern],
+        method: &Method,
+        uri: &Uri,
+    ) -> Result<Destination, EgressError> {
         let refuse = |why: String| Err(EgressError::Denied(why));
         if *method == Method::CONNECT || *method == Method::TRACE {
             return refuse(format!("method {method} is not for plugins"));
         }
         let path = uri.path_and_query().map_or("", |path| path.as_str());
-        if uri.authority().map_or(0, |authority| authority.as_str().len()) + path.len() > URL_BYTES_MAX {
+        if uri.authority().map_or(0, |authority| authority.as_str().len()) + path.len()
+            > URL_BYTES_MAX
+        {
             return Err(EgressError::UrlTooLong);
         }
-        // The path goes into the request line, where an absolute URL would name another host than the one that is
-        // checked.
+        // The path goes into the request line, where an absolute URL would name another host than
+        // the one that is checked.
         let is_relative = path.is_empty() || path.starts_with(['/', '?']);
         if !is_relative {
             return refuse(format!("{:?} is not a valid path", shorten(path)));
@@ -83,10 +94,17 @@ impl EgressPolicy {
         Ok(destination)
     }
 
-    /// Checks that the placeholder of `secret` may be filled in a request to `destination`; the error says why not.
-    pub(crate) fn check_secret_grant(&self, secret: &str, destination: &Destination) -> Result<(), String> {
+    /// Checks that the placeholder of `secret` may be filled in a request to `destination`; the
+    /// error says why not.
+    pub(crate) fn check_secret_grant(
+        &self,
+        secret: &str,
+        destination: &Destination,
+    ) -> Result<(), String> {
         let granted_hosts = self.secrets.get(secret);
-        if granted_hosts.is_some_and(|hosts| hosts.iter().any(|pattern| pattern.matches(destination))) {
+        if granted_hosts
+            .is_some_and(|hosts| hosts.iter().any(|pattern| pattern.matches(destination)))
+        {
             return Ok(());
         }
         let name = safe_text(secret, 64);
@@ -108,7 +126,8 @@ fn shorten(text: &str) -> &str {
     &text[..text.floor_char_boundary(80)]
 }
 
-/// Returns whether a header is reserved for the host, because it controls the connection or frames the body.
+/// Returns whether a header is reserved for the host, because it controls the connection or frames
+/// the body.
 pub fn is_reserved_header(name: &HeaderName) -> bool {
     const RESERVED: [HeaderName; 9] = [
         header::HOST,
@@ -128,7 +147,10 @@ pub fn is_reserved_header(name: &HeaderName) -> bool {
 
 /// Returns the guest's headers without the reserved ones. Fails if they are too many or too large.
 pub(crate) fn strip_reserved_headers(headers: HeaderMap) -> Result<HeaderMap, EgressError> {
-    let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len()).sum();
+    let bytes: usize = headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len())
+        .sum();
     if headers.len() > HEADERS_MAX || bytes > HEADER_BYTES_MAX {
         return Err(EgressError::HeadersTooLarge);
     }
@@ -151,7 +173,9 @@ pub(crate) fn strip_reserved_headers(headers: HeaderMap) -> Result<HeaderMap, Eg
         if name.is_some() {
             current_name = name;
         }
-        if let Some(name) = current_name.as_ref().filter(|name| !is_reserved_header(name) && !hop_by_hop.contains(name))
+        if let Some(name) = current_name
+            .as_ref()
+            .filter(|name| !is_reserved_header(name) && !hop_by_hop.contains(name))
         {
             kept.append(name.clone(), value);
         }
@@ -178,11 +202,19 @@ mod tests {
     /// else.
     #[test]
     fn an_ambiguous_url_is_refused_even_with_wildcard_grants() {
-        let policy = policy(&["https://*.example.com", "https://hooks.example.com", "http://*.example.com:*"]);
+        let policy = policy(&[
+            "https://*.example.com",
+            "https://hooks.example.com",
+            "http://*.example.com:*",
+        ]);
         let forms = include_str!("odd_urls.txt");
         let mut count = 0;
         for url in forms.lines().filter(|line| !line.is_empty() && !line.starts_with("# ")) {
-            let url = url.replace("\\t", "\t").replace("\\r", "\r").replace("\\n", "\n").replace("\\0", "\0");
+            let url = url
+                .replace("\\t", "\t")
+                .replace("\\r", "\r")
+                .replace("\\n", "\n")
+                .replace("\\0", "\0");
             count += 1;
             assert!(!is_admitted(&policy, &url), "{url:?} was admitted");
         }
@@ -251,7 +283,10 @@ mod tests {
     fn too_many_headers_are_refused() {
         let mut headers = HeaderMap::new();
         for n in 0..=HEADERS_MAX {
-            headers.append(HeaderName::from_bytes(format!("x-{n}").as_bytes()).unwrap(), HeaderValue::from_static("v"));
+            headers.append(
+                HeaderName::from_bytes(format!("x-{n}").as_bytes()).unwrap(),
+                HeaderValue::from_static("v"),
+            );
         }
 
         assert!(matches!(strip_reserved_headers(headers), Err(EgressError::HeadersTooLarge)));

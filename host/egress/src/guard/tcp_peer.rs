@@ -12,7 +12,8 @@ pub struct TcpPeer {
 }
 
 impl TcpPeer {
-    /// Parses one entry of `tcp`. Wildcards are not supported: each peer must be granted explicitly.
+    /// Parses one entry of `tcp`. Wildcards are not supported: each peer must be granted
+    /// explicitly.
     pub fn parse(text: &str) -> Result<Self, String> {
         let advice = "write it as \"host:port\"";
         if text.contains("://") {
@@ -48,7 +49,9 @@ mod tests {
 
     #[test]
     fn a_peer_is_one_host_and_one_port() {
-        for text in ["redis.internal:6379", "10.0.0.7:4222", "[::1]:6379", "xn--bcher-kva.example:1"] {
+        for text in
+            ["redis.internal:6379", "10.0.0.7:4222", "[::1]:6379", "xn--bcher-kva.example:1"]
+        {
             assert_eq!(TcpPeer::parse(text).map(|peer| peer.to_string()), Ok(text.to_owned()));
         }
         assert_eq!(TcpPeer::parse("REDIS:6379").unwrap().to_string(), "redis:6379");

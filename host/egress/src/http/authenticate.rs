@@ -45,7 +45,9 @@ impl CallEgress {
         headers: &HeaderMap,
     ) -> Result<Option<ChosenCredential>, EgressError> {
         let policy = &self.gateway.policy;
-        let Some(grant) = credentials::choose(&policy.credentials, destination, path) else { return Ok(None) };
+        let Some(grant) = credentials::choose(&policy.credentials, destination, path) else {
+            return Ok(None);
+        };
         // Only the grant of an AWS credential lists services.
         let scope = if grant.services.is_empty() {
             None
@@ -66,7 +68,8 @@ impl CallEgress {
     ) -> Result<Response<IncomingBody>, EgressError> {
         let name = grant.name.as_str();
         let is_aws = scope.is_some();
-        let credential = self.gateway.named_credentials.granted(&grant).map_err(EgressError::Unavailable)?;
+        let credential =
+            self.gateway.named_credentials.granted(&grant).map_err(EgressError::Unavailable)?;
         let service = scope.as_ref().map(|scope| scope.service.as_str());
         if credential.is_own_endpoint(destination, request.uri().path(), service) {
             return Err(EgressError::Denied(format!(
@@ -78,19 +81,22 @@ impl CallEgress {
         let certificate = credential.certificate().map_err(|why| unavailable(name, &why))?;
         let has_certificate = certificate.is_some();
         let (pool, connector) = match certificate {
-            Some(certificate) => self.gateway.certificate_pools.get(name, certificate, pool, &self.gateway.connector),
+            Some(certificate) => {
+                self.gateway.certificate_pools.get(name, certificate, pool, &self.gateway.connector)
+            }
             None => (pool.clone(), self.gateway.connector.clone()),
         };
         // The TLS alert for a rejected certificate is often the same as for a missing one, so the
         // error names the credential.
         let add_certificate_hint = move |error: EgressError| match error {
-            EgressError::Tls(why) if has_certificate => {
-                EgressError::Tls(format!("{why}; check that it accepts the certificate of credential {name:?}"))
-            }
+            EgressError::Tls(why) if has_certificate => EgressError::Tls(format!(
+                "{why}; check that it accepts the certificate of credential {name:?}"
+            )),
             error => error,
         };
         let send_once = |request| {
-            self.send_on_network(&pool, &connector, destination, request, waits).map_err(add_certificate_hint)
+            self.send_on_network(&pool, &connector, destination, request, waits)
+                .map_err(add_certificate_hint)
         };
 
         // A credential that is only a client certificate has no token.
@@ -130,7 +136,8 @@ impl CallEgress {
             credential.note_possible_revocation(&token);
         }
         // `reject` records the 401, and returns whether a new token may be fetched for it.
-        let should_resend = response.status() == StatusCode::UNAUTHORIZED && credential.reject(&token, resource);
+        let should_resend =
+            response.status() == StatusCode::UNAUTHORIZED && credential.reject(&token, resource);
         if !should_resend {
             return Ok(response);
         }
@@ -142,8 +149,9 @@ impl CallEgress {
         if is_write {
             self.effect_count.fetch_sub(1, Ordering::Relaxed);
         }
-        let replacement =
-            credential.replacement(&token).map_err(|why| format!("{destination} responded 401, and {why}"));
+        let replacement = credential
+            .replacement(&token)
+            .map_err(|why| format!("{destination} responded 401, and {why}"));
         let replacement = self.wait_for_token(name, replacement, waits).await?;
         let response = send_once(authorized_request(&replacement)?).await?;
         if response.status().is_success() {
@@ -192,8 +200,12 @@ impl CallEgress {
                 head.headers.insert(AUTHORIZATION, header.clone());
                 Ok(())
             }
-            (AuthData::Aws(keys), Some(scope)) => resign::sign(head, body, keys, scope, SystemTime::now()),
-            (AuthData::Aws(_), None) => Err(EgressError::Denied("the request names no AWS service".into())),
+            (AuthData::Aws(keys), Some(scope)) => {
+                resign::sign(head, body, keys, scope, SystemTime::now())
+            }
+            (AuthData::Aws(_), None) => {
+                Err(EgressError::Denied("the request names no AWS service".into()))
+            }
         }
     }
 }

@@ -49,11 +49,12 @@ pub(crate) async fn buffer_body(mut body: RequestBody) -> Result<Bytes, EgressEr
 /// Subtracts `bytes` from the budget `left`. If the budget is too small, leaves it unchanged and
 /// returns false.
 pub fn take(left: &AtomicU64, bytes: usize) -> bool {
-    left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes as u64)).is_ok()
+    left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes as u64))
+        .is_ok()
 }
 
-/// A response body that is streamed to the guest. Enforces the size limit and the timeout between bytes, and records
-/// the start of the body.
+/// A response body that is streamed to the guest. Enforces the size limit and the timeout between
+/// bytes, and records the start of the body.
 pub struct ResponseBody {
     body: IncomingBody,
     /// The call's remaining download budget. Bytes.
@@ -118,7 +119,10 @@ impl ResponseBody {
     }
 
     /// Returns the next frame. Its data is charged to the download budget, and recorded.
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
+    fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
         loop {
             if self.is_over_budget {
                 return Poll::Ready(Some(Err(EgressError::DownloadSpent)));
@@ -166,7 +170,10 @@ impl Body for ResponseBody {
     type Data = Bytes;
     type Error = EgressError;
 
-    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
         let this = self.get_mut();
         let polled = this.poll_next(cx);
         if polled.is_pending() {
@@ -209,7 +216,8 @@ mod tests {
             BodyTimeouts { between_bytes: Duration::from_secs(10), until: None },
             Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap(),
         );
-        let mut read = || Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())).is_ready();
+        let mut read =
+            || Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())).is_ready();
         let target = || target_status.lock().target();
 
         assert_eq!(target(), Target::Unseen);

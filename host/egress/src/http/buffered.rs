@@ -16,8 +16,8 @@ use super::timeouts::{Timeouts, Waits};
 use crate::call::error::EgressError;
 use crate::call::state::CallEgress;
 
-/// The most bytes of a truncated body that are passed on. It only explains the status, and must fit in the guest's
-/// memory.
+/// The most bytes of a truncated body that are passed on. It only explains the status, and must fit
+/// in the guest's memory.
 const TRUNCATED_BYTES_MAX: usize = 64 << 10;
 
 impl CallEgress {
@@ -48,16 +48,21 @@ impl CallEgress {
             admitted.mark_as_buffered();
         }
         let method = admitted.method().clone();
-        let waits = Waits::new(Timeouts { total, ..Timeouts::default() }, self.deadline, self.call_deadline().at());
+        let waits = Waits::new(
+            Timeouts { total, ..Timeouts::default() },
+            self.deadline,
+            self.call_deadline().at(),
+        );
         let (mut head, response_body) = self.send(admitted, full(body), waits).await?.into_parts();
         // A receipt is a response whose status is enough, as described above.
         let may_truncate = is_receipt(&method, head.status);
-        // A body too large for the guest's memory would abort the call, and a delivered message would be sent again.
-        // So a body that may be truncated gets only a quarter of that memory.
+        // A body too large for the guest's memory would abort the call, and a delivered message
+        // would be sent again. So a body that may be truncated gets only a quarter of that memory.
         let guest_max = if may_truncate { self.memory_max / 4 } else { self.memory_max };
         let bytes_max = self.download_left.load(Ordering::Acquire).min(guest_max);
         let (mut bytes, read_error) =
-            read_body(response_body, usize::try_from(bytes_max).unwrap_or(usize::MAX), waits.until).await;
+            read_body(response_body, usize::try_from(bytes_max).unwrap_or(usize::MAX), waits.until)
+                .await;
         if let Some(error) = read_error {
             if !may_truncate {
                 return Err(self.noted(error));
@@ -96,7 +101,10 @@ async fn read_body(
 }
 
 /// Runs `wait`, and fails if the guest's timeout `until` passes first.
-async fn with_timeout<T>(until: Option<Instant>, wait: impl Future<Output = T>) -> Result<T, EgressError> {
+async fn with_timeout<T>(
+    until: Option<Instant>,
+    wait: impl Future<Output = T>,
+) -> Result<T, EgressError> {
     match until {
         Some(until) => timeout_at(until, wait).await.map_err(|_| EgressError::Timeout),
         None => Ok(wait.await),

@@ -1,7 +1,7 @@
 //! Keeps the connections of each client certificate apart from all others.
 //!
-//! A connection keeps the identity of its handshake. If it were shared, a request outside the grant's path prefix
-//! would arrive with the certificate.
+//! A connection keeps the identity of its handshake. If it were shared, a request outside the
+//! grant's path prefix would arrive with the certificate.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -34,12 +34,17 @@ impl CertificatePools {
         connector: &Connector,
     ) -> (Arc<Pool>, Connector) {
         let mut entries = self.0.lock();
-        if let Some(entry) = entries.get(name).filter(|entry| Arc::ptr_eq(&entry.certificate, &certificate)) {
+        if let Some(entry) =
+            entries.get(name).filter(|entry| Arc::ptr_eq(&entry.certificate, &certificate))
+        {
             return (entry.pool.clone(), entry.connector.clone());
         }
         let pool = pool.sibling();
         let connector = certificate.connector(connector);
-        entries.insert(name.into(), Entry { certificate, pool: pool.clone(), connector: connector.clone() });
+        entries.insert(
+            name.into(),
+            Entry { certificate, pool: pool.clone(), connector: connector.clone() },
+        );
         (pool, connector)
     }
 }

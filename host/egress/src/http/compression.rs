@@ -1,4 +1,5 @@
-//! Decodes a compressed body, to search or record it. The guest and the target get the bytes as they are.
+//! Decodes a compressed body, to search or record it. The guest and the target get the bytes as
+//! they are.
 
 use std::io::Read;
 
@@ -25,7 +26,9 @@ impl Compression {
         let decoder: Box<dyn Read + '_> = match (self, body) {
             (Compression::Gzip, _) => Box::new(MultiGzDecoder::new(body)),
             // In a zlib header, the low four bits of the first byte are 8.
-            (Compression::Deflate, [method, ..]) if method & 0x0f == 8 => Box::new(ZlibDecoder::new(body)),
+            (Compression::Deflate, [method, ..]) if method & 0x0f == 8 => {
+                Box::new(ZlibDecoder::new(body))
+            }
             // Some servers leave out zlib's header.
             (Compression::Deflate, _) => Box::new(DeflateDecoder::new(body)),
         };

@@ -68,19 +68,27 @@ impl Connection {
             .allow_spaces_after_header_name_in_responses(true)
             .ignore_invalid_headers_in_responses(true)
             .handshake(TokioIo::new(stream));
-        let (sender, io) = handshake.await.map_err(|error| EgressError::Protocol(error.to_string()))?;
-        Ok(Connection { sender, io: Some(Box::new(io)), progress, retires_at: retirement_time(), idle_max: None })
+        let (sender, io) =
+            handshake.await.map_err(|error| EgressError::Protocol(error.to_string()))?;
+        Ok(Connection {
+            sender,
+            io: Some(Box::new(io)),
+            progress,
+            retires_at: retirement_time(),
+            idle_max: None,
+        })
     }
 
-    /// Sends a request and waits for the head of its response. With `reconnect`, the request is sent once more if the
-    /// connection ends before the first byte of a response.
+    /// Sends a request and waits for the head of its response. With `reconnect`, the request is
+    /// sent once more if the connection ends before the first byte of a response.
     pub(crate) async fn send<'a>(
         &mut self,
         request: Request<RequestBody>,
         mut reconnect: Option<impl FnOnce() -> BoxFuture<'a, Result<Socket, EgressError>>>,
     ) -> Result<Response<Incoming>, SendError> {
         let may_resend = reconnect.is_some();
-        let mut pending_response = pin!(self.sender.try_send_request(self.progress.track(request, may_resend)));
+        let mut pending_response =
+            pin!(self.sender.try_send_request(self.progress.track(request, may_resend)));
         loop {
             // Wait for the result (`Break`), or for the news that the socket is dead and these
             // bytes must be sent again (`Continue`).
@@ -108,14 +116,19 @@ impl Connection {
                     };
                     // hyper returns the request only if it has written none of it.
                     return Err(match error.take_message() {
-                        Some(request) => SendError::Unwritten(Box::new(request.map(TrackedBody::into_inner)), cause),
+                        Some(request) => SendError::Unwritten(
+                            Box::new(request.map(TrackedBody::into_inner)),
+                            cause,
+                        ),
                         None => SendError::Failed(cause),
                     });
                 }
             };
             // The next round waits for the same response, which now arrives on the new socket.
             if let Some(reconnect) = reconnect.take() {
-                Box::pin(self.resend(request_bytes, reconnect())).await.map_err(SendError::Failed)?;
+                Box::pin(self.resend(request_bytes, reconnect()))
+                    .await
+                    .map_err(SendError::Failed)?;
             }
         }
     }
@@ -183,12 +196,14 @@ impl Drop for Connection {
     /// Sends TLS `close_notify` if that doesn't block. Otherwise targets would log an error.
     fn drop(&mut self) {
         if let Some(io) = self.io.take() {
-            let _ = Pin::new(&mut io.into_parts().io).poll_shutdown(&mut Context::from_waker(Waker::noop()));
+            let _ = Pin::new(&mut io.into_parts().io)
+                .poll_shutdown(&mut Context::from_waker(Waker::noop()));
         }
     }
 }
 
-/// Returns the end of a new connection's maximum age. Jitter keeps connections from ending together.
+/// Returns the end of a new connection's maximum age. Jitter keeps connections from ending
+/// together.
 fn retirement_time() -> Instant {
     Instant::now() + age_max(Jitter::new(fastrand::f64()))
 }
@@ -196,7 +211,8 @@ fn retirement_time() -> Instant {
 /// Reads `Keep-Alive: timeout=N` and subtracts a margin, so that a request isn't on its way just
 /// when the target closes the connection.
 fn keep_alive_timeout(headers: &HeaderMap) -> Option<Duration> {
-    let mut parameters = headers.get(KEEP_ALIVE)?.to_str().ok()?.split(',').filter_map(|pair| pair.split_once('='));
+    let mut parameters =
+        headers.get(KEEP_ALIVE)?.to_str().ok()?.split(',').filter_map(|pair| pair.split_once('='));
     let (_, seconds) = parameters.find(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;
     let timeout = Duration::from_secs(seconds.trim().parse::<u32>().ok()?.into());
     let margin = (timeout / 2).min(Duration::from_secs(1));
@@ -208,7 +224,11 @@ fn keep_alive_timeout(headers: &HeaderMap) -> Option<Duration> {
 pub(crate) fn to_origin_form<B>(request: &mut Request<B>, destination: &Destination) {
     let uri = std::mem::take(request.uri_mut());
     let is_default_port = destination.port == destination.scheme.default_port();
-    let host = if is_default_port { uri.host() } else { uri.authority().map(|authority| authority.as_str()) };
+    let host = if is_default_port {
+        uri.host()
+    } else {
+        uri.authority().map(|authority| authority.as_str())
+    };
     if let Some(host) = host.and_then(|host| HeaderValue::from_str(host).ok()) {
         request.headers_mut().entry(HOST).or_insert(host);
     }
@@ -234,7 +254,11 @@ mod tests {
         ] {
             let headers = HeaderMap::from_iter([(KEEP_ALIVE, HeaderValue::from_static(announced))]);
 
-            assert_eq!(keep_alive_timeout(&headers), expected_ms.map(Duration::from_millis), "{announced}");
+            assert_eq!(
+                keep_alive_timeout(&headers),
+                expected_ms.map(Duration::from_millis),
+                "{announced}"
+            );
         }
     }
 
@@ -252,7 +276,10 @@ mod tests {
 
             to_origin_form(&mut request, &destination);
 
-            assert_eq!((request.uri().to_string().as_str(), &request.headers()[HOST]), (line, &host.parse().unwrap()));
+            assert_eq!(
+                (request.uri().to_string().as_str(), &request.headers()[HOST]),
+                (line, &host.parse().unwrap())
+            );
         }
     }
 }

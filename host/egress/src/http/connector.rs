@@ -28,8 +28,9 @@ const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 /// The most addresses that are tried for one name.
 pub(crate) const ADDRESSES_MAX: usize = 32;
 
-/// Opens connections. To prevent DNS rebinding, it resolves the name once, checks every address and connects to a
-/// checked address, never to the name, unless the operator has delegated that check to the proxy.
+/// Opens connections. To prevent DNS rebinding, it resolves the name once, checks every address and
+/// connects to a checked address, never to the name, unless the operator has delegated that check
+/// to the proxy.
 #[derive(Clone)]
 pub struct Connector {
     pub guard: Arc<AddressGuard>,
@@ -41,36 +42,59 @@ pub struct Connector {
 impl Connector {
     /// Opens a connection. The DNS lookup, the TCP connection and the TLS handshake together may
     /// take `limit`.
-    pub(crate) async fn connect(&self, destination: &Destination, limit: Duration) -> Result<Socket, EgressError> {
+    pub(crate) async fn connect(
+        &self,
+        destination: &Destination,
+        limit: Duration,
+    ) -> Result<Socket, EgressError> {
         let until = Instant::now() + limit;
         let tcp = self.connect_tcp(destination, until).await?;
         // If this fails, it only costs some latency.
         tcp.set_nodelay(true).ok();
         Ok(match destination.scheme {
             Scheme::Http => Socket::Plain(tcp),
-            Scheme::Https => Socket::Tls(Box::new(self.handshake(&destination.host, tcp, until).await?)),
+            Scheme::Https => {
+                Socket::Tls(Box::new(self.handshake(&destination.host, tcp, until).await?))
+            }
         })
     }
 
     /// Opens a connection to the destination without TLS, and closes it.
-    pub async fn check_route(&self, destination: &Destination, limit: Duration) -> Result<(), EgressError> {
+    pub async fn check_route(
+        &self,
+        destination: &Destination,
+        limit: Duration,
+    ) -> Result<(), EgressError> {
         self.connect_tcp(destination, Instant::now() + limit).await.map(drop)
     }
 
     /// Opens a connection to the proxy, and closes it.
     pub async fn check_proxy(&self, proxy: &Proxy, limit: Duration) -> Result<(), EgressError> {
-        self.connect_to_proxy(proxy, Instant::now() + limit).await.map(drop).map_err(EgressError::from)
+        self.connect_to_proxy(proxy, Instant::now() + limit)
+            .await
+            .map(drop)
+            .map_err(EgressError::from)
     }
 
     /// Opens a TCP connection to the destination, directly or through the proxy.
-    async fn connect_tcp(&self, destination: &Destination, until: Instant) -> Result<TcpStream, EgressError> {
+    async fn connect_tcp(
+        &self,
+        destination: &Destination,
+        until: Instant,
+    ) -> Result<TcpStream, EgressError> {
         // A proxy that resolves names gets the name, and must check its addresses itself.
         if let Some(proxy) = self.proxies.for_name(destination) {
             return Ok(self
-                .connect_through_proxy(proxy, format!("{}:{}", destination.host, destination.port), until)
+                .connect_through_proxy(
+                    proxy,
+                    format!("{}:{}", destination.host, destination.port),
+                    until,
+                )
                 .await?);
         }
-        let addresses = self.allowed_addresses(destination, until.saturating_duration_since(Instant::now())).await?;
+        let addresses = self
+            .allowed_addresses(destination, until.saturating_duration_since(Instant::now()))
+            .await?;
         let open = |address| async move {
             match self.proxies.for_address(destination, address) {
                 Some(proxy) => self.connect_through_proxy(proxy, address.to_string(), until).await,
@@ -95,11 +119,15 @@ impl Connector {
             return Ok(tcp);
         }
         if !self.proxy_responds(proxy, until).await {
-            return Err(ConnectFailure::of_proxy(proxy, "closes connections without a response; check its log"));
+            return Err(ConnectFailure::of_proxy(
+                proxy,
+                "closes connections without a response; check its log",
+            ));
         }
         // The proxy may have recovered just now, so try once more before blaming the target.
         self.try_tunnel(proxy, &target, until).await?.ok_or_else(|| {
-            let why = format!("closed the connection instead of connecting to {target}; check its log");
+            let why =
+                format!("closed the connection instead of connecting to {target}; check its log");
             tunnel::target_failure(proxy, why)
         })
     }
@@ -127,9 +155,15 @@ impl Connector {
         };
         opened.unwrap_or_else(|_timeout| {
             if has_proxy_responded {
-                Err(tunnel::target_failure(proxy, format_args!("did not connect to {target} in time")))
+                Err(tunnel::target_failure(
+                    proxy,
+                    format_args!("did not connect to {target} in time"),
+                ))
             } else {
-                Err(ConnectFailure::of_proxy(proxy, "accepts connections but does not respond; check its log"))
+                Err(ConnectFailure::of_proxy(
+                    proxy,
+                    "accepts connections but does not respond; check its log",
+                ))
             }
         })
     }
@@ -141,7 +175,11 @@ impl Connector {
 
     /// Opens a TCP connection to the proxy. The operator has chosen the proxy, so its addresses
     /// need no grant.
-    async fn connect_to_proxy(&self, proxy: &Proxy, until: Instant) -> Result<TcpStream, ConnectFailure> {
+    async fn connect_to_proxy(
+        &self,
+        proxy: &Proxy,
+        until: Instant,
+    ) -> Result<TcpStream, ConnectFailure> {
         let unreachable_proxy = |error: EgressError| {
             let why = if let EgressError::Connect(why) = error { why } else { error.to_string() };
             ConnectFailure::of_proxy(proxy, format_args!("cannot be reached: {why}"))
@@ -150,7 +188,8 @@ impl Connector {
             .resolve(&proxy.host, until.saturating_duration_since(Instant::now()))
             .await
             .map_err(unreachable_proxy)?;
-        let addresses: Vec<_> = ips.into_iter().take(ADDRESSES_MAX).map(|ip| SocketAddr::new(ip, proxy.port)).collect();
+        let addresses: Vec<_> =
+            ips.into_iter().take(ADDRESSES_MAX).map(|ip| SocketAddr::new(ip, proxy.port)).collect();
         connect_first(&addresses, |address| connect_directly(address, until))
             .await
             .map_err(|failure| unreachable_proxy(failure.into()))
@@ -165,13 +204,18 @@ impl Connector {
         let ips = self.resolve(&destination.host, limit).await?;
         let found = ips.into_iter().map(|ip| SocketAddr::new(ip, destination.port)).collect();
         let usable = self.guard.usable(found, |address| self.guard.check_for(destination, address));
-        let mut usable = usable.map_err(|why| EgressError::Denied(format!("{destination}: {why}")))?;
+        let mut usable =
+            usable.map_err(|why| EgressError::Denied(format!("{destination}: {why}")))?;
         usable.truncate(ADDRESSES_MAX);
         Ok(usable)
     }
 
     /// Returns all addresses of a host, without checking them.
-    pub(crate) async fn resolve(&self, host: &Host, limit: Duration) -> Result<Vec<IpAddr>, EgressError> {
+    pub(crate) async fn resolve(
+        &self,
+        host: &Host,
+        limit: Duration,
+    ) -> Result<Vec<IpAddr>, EgressError> {
         match host {
             Host::Ip(ip) => Ok(vec![*ip]),
             Host::Name(name) => self.lookups.resolve(name, limit).await.map(interleave_families),
@@ -185,8 +229,9 @@ impl Connector {
         until: Instant,
     ) -> Result<TlsStream<TcpStream>, EgressError> {
         let name = match host {
-            Host::Name(name) => ServerName::try_from(name.clone())
-                .map_err(|_| EgressError::Tls(format!("{name:?} is not a valid name for a certificate")))?,
+            Host::Name(name) => ServerName::try_from(name.clone()).map_err(|_| {
+                EgressError::Tls(format!("{name:?} is not a valid name for a certificate"))
+            })?,
             Host::Ip(ip) => ServerName::from(*ip),
         };
         let handshake = TlsConnector::from(self.tls.clone()).connect(name, tcp);
@@ -213,7 +258,10 @@ fn interleave_families(ips: Vec<IpAddr>) -> Vec<IpAddr> {
 
 /// Returns the first connection that succeeds. The next address is tried as soon as the previous
 /// one fails or is slow, and both attempts continue ("Happy Eyeballs", RFC 8305).
-async fn connect_first<F>(addresses: &[SocketAddr], open: impl Fn(SocketAddr) -> F) -> Result<TcpStream, ConnectFailure>
+async fn connect_first<F>(
+    addresses: &[SocketAddr],
+    open: impl Fn(SocketAddr) -> F,
+) -> Result<TcpStream, ConnectFailure>
 where
     F: Future<Output = Result<TcpStream, ConnectFailure>>,
 {
@@ -238,10 +286,15 @@ where
     }
 }
 
-async fn connect_directly(address: SocketAddr, until: Instant) -> Result<TcpStream, ConnectFailure> {
+async fn connect_directly(
+    address: SocketAddr,
+    until: Instant,
+) -> Result<TcpStream, ConnectFailure> {
     let connected = timeout_at(until, TcpStream::connect(address)).await;
     let connected = connected.map_err(|_| ConnectFailure::Target(EgressError::ConnectTimeout))?;
-    connected.map_err(|error| ConnectFailure::Target(EgressError::Connect(format!("{address}: {error}"))))
+    connected.map_err(|error| {
+        ConnectFailure::Target(EgressError::Connect(format!("{address}: {error}")))
+    })
 }
 
 #[cfg(test)]
@@ -256,10 +309,15 @@ mod tests {
     const CLOSE: &str = "close";
     const SILENCE: &str = "silence";
 
-    /// Asks for a tunnel twice through a proxy that treats its connections as `script` says, and closes later ones.
-    async fn open_two_tunnels(script: &'static [&'static str], limit: Duration) -> [Result<(), EgressError>; 2] {
+    /// Asks for a tunnel twice through a proxy that treats its connections as `script` says, and
+    /// closes later ones.
+    async fn open_two_tunnels(
+        script: &'static [&'static str],
+        limit: Duration,
+    ) -> [Result<(), EgressError>; 2] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let proxy = Proxy::parse(&format!("shop:password@{}", listener.local_addr().unwrap())).unwrap();
+        let proxy =
+            Proxy::parse(&format!("shop:password@{}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(async move {
             let mut open = vec![];
             for step in script.iter().chain(std::iter::repeat(&CLOSE)) {
@@ -280,8 +338,9 @@ mod tests {
             proxies: Arc::default(),
         };
         let open = async || {
-            let opened =
-                connector.connect_through_proxy(&proxy, "target.invalid:443".into(), Instant::now() + limit).await;
+            let opened = connector
+                .connect_through_proxy(&proxy, "target.invalid:443".into(), Instant::now() + limit)
+                .await;
             opened.map(drop).map_err(EgressError::from)
         };
         [open().await, open().await]
@@ -311,7 +370,10 @@ mod tests {
     async fn a_rejected_password_is_not_sent_again_at_once() {
         let [first, second] = open_two_tunnels(&["407", "200"], Duration::from_secs(60)).await;
 
-        assert!(matches!(first, Err(EgressError::Unavailable(_))) && second == first, "{first:?} {second:?}");
+        assert!(
+            matches!(first, Err(EgressError::Unavailable(_))) && second == first,
+            "{first:?} {second:?}"
+        );
     }
 
     #[test]

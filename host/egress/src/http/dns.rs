@@ -26,18 +26,25 @@ const NAMES_MAX: usize = 128;
 
 /// Turns a name into addresses. Tests use this to replace the system's resolver.
 pub trait Resolve: Send + Sync {
-    fn resolve<'a>(&'a self, name: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send + 'a>>;
+    fn resolve<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send + 'a>>;
 }
 
 /// The machine's own resolver.
 pub struct SystemResolver;
 
 impl Resolve for SystemResolver {
-    fn resolve<'a>(&'a self, name: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send + 'a>> {
+    fn resolve<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send + 'a>> {
         Box::pin(async move {
             let name = name.to_owned();
             let (sender, found) = oneshot::channel();
-            // Tokio's blocking pool is bounded and shared, so one plugin's stuck lookups would delay those of others.
+            // Tokio's blocking pool is bounded and shared, so one plugin's stuck lookups would
+            // delay those of others.
             std::thread::Builder::new().name("dns".into()).spawn(move || {
                 sender.send((name.as_str(), 0).to_socket_addrs()).ok();
             })?;
@@ -57,11 +64,19 @@ pub struct Lookups {
 
 impl Lookups {
     pub fn new(resolver: Arc<dyn Resolve>) -> Arc<Self> {
-        Arc::new(Lookups { resolver, in_flight: Mutex::default(), slots: Arc::new(Semaphore::new(NAMES_MAX)) })
+        Arc::new(Lookups {
+            resolver,
+            in_flight: Mutex::default(),
+            slots: Arc::new(Semaphore::new(NAMES_MAX)),
+        })
     }
 
     /// Returns at least one address of `name`, within `limit`.
-    pub(crate) async fn resolve(self: &Arc<Self>, name: &str, limit: Duration) -> Result<Vec<IpAddr>, EgressError> {
+    pub(crate) async fn resolve(
+        self: &Arc<Self>,
+        name: &str,
+        limit: Duration,
+    ) -> Result<Vec<IpAddr>, EgressError> {
         let until = Instant::now() + limit;
         let failed = |why: &str| EgressError::Dns(format!("{name}: {why}"));
         let running = self.in_flight.lock().get(name).cloned();
@@ -69,7 +84,11 @@ impl Lookups {
             Some(lookup) => lookup,
             None => match timeout_at(until, self.slots.clone().acquire_owned()).await {
                 Ok(Ok(slot)) => self.start(name, slot),
-                _ => return Err(failed(&format!("this plugin is still waiting for {NAMES_MAX} other names"))),
+                _ => {
+                    return Err(failed(&format!(
+                        "this plugin is still waiting for {NAMES_MAX} other names"
+                    )));
+                }
             },
         };
         match timeout_at(until, lookup).await {
@@ -85,11 +104,17 @@ impl Lookups {
         let spawn = || {
             let lookups = self.clone();
             let name = name.to_owned();
-            // The task keeps the slot until the resolver returns, even if nobody waits any more. It also keeps the
-            // resolver's thread from inheriting the low priority of a long-running call.
+            // The task keeps the slot until the resolver returns, even if nobody waits any more. It
+            // also keeps the resolver's thread from inheriting the low priority of a long-running
+            // call.
             let task = tokio::spawn(async move {
                 let running = RunningLookup { lookups, name, _slot: slot };
-                running.lookups.resolver.resolve(&running.name).await.map_err(|error| error.to_string())
+                running
+                    .lookups
+                    .resolver
+                    .resolve(&running.name)
+                    .await
+                    .map_err(|error| error.to_string())
             });
             // Pass a panic on to the call, as if it had done the lookup itself.
             let found = task.map(|joined| {
@@ -136,7 +161,9 @@ mod tests {
         fn resolve<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<Vec<IpAddr>>> {
             self.0.fetch_add(1, Ordering::SeqCst);
             let seconds = name.split('.').next().unwrap().parse().unwrap();
-            tokio::time::sleep(Duration::from_secs(seconds)).map(|()| Ok(vec![Ipv4Addr::LOCALHOST.into()])).boxed()
+            tokio::time::sleep(Duration::from_secs(seconds))
+                .map(|()| Ok(vec![Ipv4Addr::LOCALHOST.into()]))
+                .boxed()
         }
     }
 

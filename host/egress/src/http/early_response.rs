@@ -32,20 +32,27 @@ pub(crate) async fn finish_upload(
     waits: Waits,
 ) -> Result<Response<IncomingBody>, EgressError> {
     let (head, body) = response.into_parts();
-    let mut ahead = ReadAhead { unread: Some(body), bytes: BytesMut::new(), error: None, download_left };
+    let mut ahead =
+        ReadAhead { unread: Some(body), bytes: BytesMut::new(), error: None, download_left };
     if head.status.is_success() {
-        ahead.drive(connection, waits.upload_until(), |_, connection| connection.is_uploading()).await;
+        ahead
+            .drive(connection, waits.upload_until(), |_, connection| connection.is_uploading())
+            .await;
         if connection.is_uploading() {
             // The time ran out, or the connection closed, before the upload was complete.
-            return Err(connection.progress().body_error().unwrap_or(EgressError::UploadCut(head.status.as_u16())));
+            return Err(connection
+                .progress()
+                .body_error()
+                .unwrap_or(EgressError::UploadCut(head.status.as_u16())));
         }
         // Read the response to its end too. Closing a socket that is still receiving resets it, and
         // the kernel would drop the end of the upload.
         ahead.drive(connection, waits.read_ahead_until(), |ahead, _| ahead.unread.is_some()).await;
     } else {
         // Keep the connection going only until the body of the response has arrived.
-        let should_continue =
-            |ahead: &ReadAhead, connection: &Connection| connection.is_uploading() && !ahead.has_ended();
+        let should_continue = |ahead: &ReadAhead, connection: &Connection| {
+            connection.is_uploading() && !ahead.has_ended()
+        };
         ahead.drive(connection, waits.read_ahead_until(), should_continue).await;
         if should_continue(&ahead, connection) {
             ahead.error = Some(EgressError::BetweenBytesTimeout);
@@ -77,7 +84,11 @@ impl ReadAhead {
         let driven = poll_fn(|cx| {
             connection.drive(cx);
             self.read(cx);
-            if continues(self, connection) && !connection.is_closed() { Poll::Pending } else { Poll::Ready(()) }
+            if continues(self, connection) && !connection.is_closed() {
+                Poll::Pending
+            } else {
+                Poll::Ready(())
+            }
         });
         timeout_at(until, driven).await.ok();
     }

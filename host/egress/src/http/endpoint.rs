@@ -38,7 +38,8 @@ pub(crate) struct ToEndpoint(pub(crate) Arc<Recipient>);
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct EndpointOptions {
-    /// Set if endpoints have grants of their own. The handler's private networks and addresses then don't apply to them.
+    /// Set if endpoints have grants of their own. The handler's private networks and addresses then
+    /// don't apply to them.
     pub private_networks: Option<Vec<IpNet>>,
     /// A signature to add besides the one of Standard Webhooks.
     pub signature: Option<SignatureFormat>,
@@ -47,7 +48,8 @@ pub struct EndpointOptions {
 impl Gateway {
     /// Returns a gateway that sends to endpoints with these options.
     pub fn with_endpoints(&self, options: EndpointOptions) -> Arc<Self> {
-        let endpoint_route = options.private_networks.and_then(|networks| self.route_to_endpoints(networks));
+        let endpoint_route =
+            options.private_networks.and_then(|networks| self.route_to_endpoints(networks));
         Arc::new(Gateway { endpoint_route, endpoint_signature: options.signature, ..self.clone() })
     }
 
@@ -58,7 +60,13 @@ impl Gateway {
         let manifest = ManifestName(format!("{}, under [grants.endpoints]", self.policy.manifest));
         let guard = AddressGuard {
             private_networks,
-            literals: self.policy.endpoint_hosts.iter().filter(|host| host.literal().is_some()).cloned().collect(),
+            literals: self
+                .policy
+                .endpoint_hosts
+                .iter()
+                .filter(|host| host.literal().is_some())
+                .cloned()
+                .collect(),
             manifest: manifest.clone(),
             ..AddressGuard::clone(&self.connector.guard)
         };
@@ -104,10 +112,17 @@ impl CallEgress {
         // The request counts as unanswered until a response arrives, also if it is refused below.
         *endpoint.contact.lock() = Contact::Unanswered;
         let admit = || -> Result<_, EgressError> {
-            let invalid =
-                || EgressError::Denied("the endpoint's URL is invalid; percent-encode special characters".into());
+            let invalid = || {
+                EgressError::Denied(
+                    "the endpoint's URL is invalid; percent-encode special characters".into(),
+                )
+            };
             let uri = parse(&endpoint.url).ok_or_else(invalid)?;
-            let policy = self.gateway.endpoint_route.as_ref().map_or(&self.gateway.policy, |route| &route.policy);
+            let policy = self
+                .gateway
+                .endpoint_route
+                .as_ref()
+                .map_or(&self.gateway.policy, |route| &route.policy);
             let destination = policy.admit_endpoint(method, &uri)?;
             add_headers(&mut headers, endpoint)?;
             Ok((destination, uri, policy::strip_reserved_headers(headers)?))
@@ -135,15 +150,18 @@ impl CallEgress {
         let (mut head, body) = request.into_parts();
         let body = buffer_body(body).await?;
         let id = self.claim.as_ref().map(|claim| claim.message.id.to_string()).unwrap_or_default();
-        let timestamp = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()).to_string();
+        let timestamp =
+            SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()).to_string();
         static STANDARD: LazyLock<SignatureFormat> = LazyLock::new(SignatureFormat::standard);
         // Sign in the standard format, and also in the manifest's own if it has one.
         for format in [&*STANDARD].into_iter().chain(&self.gateway.endpoint_signature) {
-            let headers = format
-                .sign(&endpoint.secrets, (&id, &timestamp), &body)
-                .map_err(|WrongKind| EgressError::Denied("the endpoint's secret is empty; rotate it".into()))?;
+            let headers =
+                format.sign(&endpoint.secrets, (&id, &timestamp), &body).map_err(|WrongKind| {
+                    EgressError::Denied("the endpoint's secret is empty; rotate it".into())
+                })?;
             for (name, value) in headers {
-                let value = HeaderValue::try_from(value).map_err(|error| EgressError::Malformed(error.to_string()))?;
+                let value = HeaderValue::try_from(value)
+                    .map_err(|error| EgressError::Malformed(error.to_string()))?;
                 head.headers.insert(name, value);
             }
         }
@@ -157,12 +175,17 @@ fn add_headers(headers: &mut HeaderMap, endpoint: &Recipient) -> Result<(), Egre
         return Err(EgressError::HeadersTooLarge);
     }
     for (name, value) in &endpoint.headers {
-        let parsed = name.parse::<HeaderName>().ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
+        let parsed =
+            name.parse::<HeaderName>().ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
         let (name, mut value) = parsed.ok_or_else(|| {
-            EgressError::Denied(format!("the endpoint's header {:?} has an invalid name or value", safe_text(name, 80)))
+            EgressError::Denied(format!(
+                "the endpoint's header {:?} has an invalid name or value",
+                safe_text(name, 80)
+            ))
         })?;
-        let is_protected = matches!(name.as_str(), "content-type" | "content-encoding" | "idempotency-key")
-            || name.as_str().starts_with("webhook-");
+        let is_protected =
+            matches!(name.as_str(), "content-type" | "content-encoding" | "idempotency-key")
+                || name.as_str().starts_with("webhook-");
         if !is_protected && !is_reserved_header(&name) {
             value.set_sensitive(true);
             headers.insert(name, value);

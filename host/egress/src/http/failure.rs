@@ -47,10 +47,12 @@ pub(crate) fn of_exchange(error: &hyper::Error, when: &str) -> EgressError {
                      renegotiation is not supported",
                     describe(tls)
                 )),
-                // With TLS 1.3, a target rejects a client only after the client has finished its handshake.
-                // So such an error arrives here, and not in `of_handshake`.
+                // With TLS 1.3, a target rejects a client only after the client has finished its
+                // handshake. So such an error arrives here, and not in `of_handshake`.
                 (Some(tls), _) => EgressError::Tls(describe(tls)),
-                (None, ErrorKind::InvalidData | ErrorKind::InvalidInput) => EgressError::Protocol(io_error.to_string()),
+                (None, ErrorKind::InvalidData | ErrorKind::InvalidInput) => {
+                    EgressError::Protocol(io_error.to_string())
+                }
                 (None, _) => EgressError::Closed(format!("{} {when}", describe_io(io_error))),
             };
         }
@@ -61,7 +63,9 @@ pub(crate) fn of_exchange(error: &hyper::Error, when: &str) -> EgressError {
     } else if error.is_parse_too_large() {
         EgressError::Protocol("the head of the response is too large".into())
     } else if error.is_parse() {
-        EgressError::Protocol(format!("{innermost}; check the port, and whether the target expects https://"))
+        EgressError::Protocol(format!(
+            "{innermost}; check the port, and whether the target expects https://"
+        ))
     } else {
         EgressError::Protocol(innermost.to_string())
     }
@@ -72,7 +76,8 @@ pub(super) fn of_write(error: &io::Error) -> EgressError {
     EgressError::Closed(format!("{} before it responded", describe_io(error)))
 }
 
-/// Returns whether the target has rejected the client's certificate. With TLS 1.3, the client only learns that after its request.
+/// Returns whether the target has rejected the client's certificate. With TLS 1.3, the client only
+/// learns that after its request.
 pub(super) fn is_rejected_certificate(error: &EgressError) -> bool {
     use AlertDescription::*;
     let alerts = [
@@ -92,8 +97,9 @@ pub(super) fn is_rejected_certificate(error: &EgressError) -> bool {
 fn follows_renegotiation(error: &rustls::Error) -> bool {
     matches!(
         error,
-        rustls::Error::AlertReceived(AlertDescription::HandshakeFailure | AlertDescription::NoRenegotiation)
-            | rustls::Error::InappropriateHandshakeMessage { .. }
+        rustls::Error::AlertReceived(
+            AlertDescription::HandshakeFailure | AlertDescription::NoRenegotiation
+        ) | rustls::Error::InappropriateHandshakeMessage { .. }
             | rustls::Error::PeerMisbehaved(rustls::PeerMisbehaved::TooManyRenegotiationRequests)
     )
 }
@@ -121,21 +127,25 @@ pub fn describe(error: &rustls::Error) -> String {
         rustls::Error::PeerIncompatible(_) => NO_COMMON_PROTOCOL.into(),
         rustls::Error::PeerMisbehaved(_)
         | rustls::Error::InappropriateMessage { .. }
-        | rustls::Error::InappropriateHandshakeMessage { .. } => "the target violated the TLS protocol".into(),
+        | rustls::Error::InappropriateHandshakeMessage { .. } => {
+            "the target violated the TLS protocol".into()
+        }
         other => other.to_string(),
     }
 }
 
 fn describe_alert(alert: AlertDescription) -> String {
     let why = match alert {
-        AlertDescription::CertificateRequired | AlertDescription::BadCertificate | AlertDescription::UnknownCA => {
-            "the target requires a client certificate"
-        }
+        AlertDescription::CertificateRequired
+        | AlertDescription::BadCertificate
+        | AlertDescription::UnknownCA => "the target requires a client certificate",
         AlertDescription::HandshakeFailure => {
             "the target refused the handshake; it may require a client certificate, lack a certificate for this name, \
              offer only outdated ciphers or have a P-521 key"
         }
-        AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity => NO_COMMON_PROTOCOL,
+        AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity => {
+            NO_COMMON_PROTOCOL
+        }
         AlertDescription::UnrecognisedName => "the target does not serve this name",
         AlertDescription::NoApplicationProtocol => {
             "the target does not offer HTTP/1.1; enable it there, or put a proxy in front of it"
@@ -149,7 +159,8 @@ fn describe_alert(alert: AlertDescription) -> String {
 }
 
 fn describe_certificate(error: &CertificateError) -> String {
-    let date = |time: &UnixTime| httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(time.as_secs()));
+    let date =
+        |time: &UnixTime| httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(time.as_secs()));
     match error {
         CertificateError::ExpiredContext { not_after, .. } => format!("it expired on {}", date(not_after)),
         CertificateError::NotValidYetContext { not_before, .. } => {
@@ -197,7 +208,8 @@ fn describe_names(presented: &[String]) -> String {
     };
     let names = presented.iter().take(NAMES_MAX).map(plain).collect::<Vec<_>>().join(", ");
     match presented.len() {
-        0 => "it has no subjectAltName, and the common name is not enough; reissue it with one".into(),
+        0 => "it has no subjectAltName, and the common name is not enough; reissue it with one"
+            .into(),
         1..=NAMES_MAX => format!("it is only valid for {names}"),
         count => format!("it is only valid for {names} and {} other names", count - NAMES_MAX),
     }

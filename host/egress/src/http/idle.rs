@@ -32,8 +32,19 @@ impl<C> IdleSet<C> {
     }
 
     /// Adds a connection. Returns the connection that was evicted to make room, if any.
-    pub(super) fn push(&mut self, owner: Owner, destination: Destination, now: Instant, connection: C) -> Option<C> {
-        self.owners.entry(owner).or_default().entry(destination).or_default().push_back((now, connection));
+    pub(super) fn push(
+        &mut self,
+        owner: Owner,
+        destination: Destination,
+        now: Instant,
+        connection: C,
+    ) -> Option<C> {
+        self.owners
+            .entry(owner)
+            .or_default()
+            .entry(destination)
+            .or_default()
+            .push_back((now, connection));
         self.len += 1;
         if self.len > self.capacity { self.evict() } else { None }
     }
@@ -67,7 +78,8 @@ impl<C> IdleSet<C> {
     fn evict(&mut self) -> Option<C> {
         // Among equal counts, the one with the oldest connection is evicted. An earlier time is a
         // greater age, hence `Reverse`.
-        let oldest_age = |queue: &VecDeque<(Instant, C)>| queue.front().map(|(since, _)| Reverse(*since));
+        let oldest_age =
+            |queue: &VecDeque<(Instant, C)>| queue.front().map(|(since, _)| Reverse(*since));
         let queues = self.owners.values_mut().max_by_key(|queues| {
             let count = queues.values().map(VecDeque::len).sum::<usize>();
             (count, queues.values().filter_map(oldest_age).max())

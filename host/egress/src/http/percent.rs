@@ -7,7 +7,11 @@ pub(crate) fn encoded(bytes: &[u8], unescaped: &[u8]) -> String {
     let encode = |byte| percent_encode(std::slice::from_ref(byte), NON_ALPHANUMERIC);
     let mut text = String::with_capacity(bytes.len());
     for byte in bytes {
-        if unescaped.contains(byte) { text.push(char::from(*byte)) } else { text.extend(encode(byte)) }
+        if unescaped.contains(byte) {
+            text.push(char::from(*byte))
+        } else {
+            text.extend(encode(byte))
+        }
     }
     text
 }

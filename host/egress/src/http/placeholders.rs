@@ -72,7 +72,8 @@ fn split<'a>(text: &'a str, open: &str, close: &str) -> Option<Vec<Piece<'a>>> {
 pub(super) fn contains_raw_or_encoded(text: &[u8], wanted: &str) -> bool {
     let contains = |text: &[u8]| memmem::find(text, wanted.as_bytes()).is_some();
     let has_escaped_brace = || memmem::find(text, ESCAPED_BRACE.as_bytes()).is_some();
-    contains(text) || (has_escaped_brace() && contains(&percent::decoded(&String::from_utf8_lossy(text))))
+    contains(text)
+        || (has_escaped_brace() && contains(&percent::decoded(&String::from_utf8_lossy(text))))
 }
 
 impl CallEgress {
@@ -101,11 +102,14 @@ impl CallEgress {
         self.split_at_placeholders(url).map_or(url.into(), |pieces| join_pieces(&pieces).into())
     }
 
-    /// Records the placeholders in a response or a checkpoint, which the plugin may copy into a request.
+    /// Records the placeholders in a response or a checkpoint, which the plugin may copy into a
+    /// request.
     pub fn note_received(&self, text: &[u8]) {
         let granted = &self.gateway.policy.secrets;
         if !granted.is_empty() && !self.uses_marker() && contains_raw_or_encoded(text, OPEN) {
-            let named = granted.keys().filter(|name| contains_raw_or_encoded(text, &plain_placeholder(name)));
+            let named = granted
+                .keys()
+                .filter(|name| contains_raw_or_encoded(text, &plain_placeholder(name)));
             self.received_placeholders.lock().extend(named.cloned());
         }
     }
@@ -113,13 +117,16 @@ impl CallEgress {
     /// Returns whether a message, a response or a checkpoint contained `{{secret:NAME}}`.
     pub(super) fn came_from_outside(&self, name: &str) -> bool {
         self.received_placeholders.lock().contains(name)
-            || self.any_message_value(|value| contains_raw_or_encoded(value.as_bytes(), &plain_placeholder(name)))
+            || self.any_message_value(|value| {
+                contains_raw_or_encoded(value.as_bytes(), &plain_placeholder(name))
+            })
     }
 
     /// Returns whether the topic or any value of the call's messages `matches`.
     pub(super) fn any_message_value(&self, matches: impl Fn(&str) -> bool) -> bool {
         let has_match = |message: &Message| {
-            matches(&message.topic) || blame::message_values(message).iter().any(|value| matches(value))
+            matches(&message.topic)
+                || blame::message_values(message).iter().any(|value| matches(value))
         };
         self.messages().any(has_match)
     }
@@ -139,7 +146,9 @@ impl CallEgress {
         // a secret.
         let is_test_case = matches!(self.gateway.transport, Transport::Mock(_));
         if self.received_placeholders.lock().contains(name) && !is_test_case {
-            return Err(EgressError::Denied("a response or a checkpoint cannot supply a secret's placeholder".into()));
+            return Err(EgressError::Denied(
+                "a response or a checkpoint cannot supply a secret's placeholder".into(),
+            ));
         }
         let placeholder = plain_placeholder(name);
         // A payload that merely mentions the placeholder must not keep the plugin from
@@ -147,7 +156,9 @@ impl CallEgress {
         // it looks copied: a value of the message has the placeholder, and is in the header too.
         if let Some((header_name, header_value)) = header
             && is_credential_name(header_name.as_str())
-            && !self.any_message_value(|value| value.contains(&placeholder) && header_value.contains(value))
+            && !self.any_message_value(|value| {
+                value.contains(&placeholder) && header_value.contains(value)
+            })
         {
             return Ok(());
         }
@@ -156,8 +167,11 @@ impl CallEgress {
             return Ok(());
         }
         // A message may contain the placeholder whole, or in parts.
-        if self.message_supplies_placeholder(&placeholder) || self.message_could_spell(&placeholder) {
-            return Err(EgressError::Denied("a message cannot supply a secret's placeholder".into()));
+        if self.message_supplies_placeholder(&placeholder) || self.message_could_spell(&placeholder)
+        {
+            return Err(EgressError::Denied(
+                "a message cannot supply a secret's placeholder".into(),
+            ));
         }
         Ok(())
     }

@@ -48,7 +48,8 @@ impl Pools {
     fn sweep(&self) -> bool {
         let now = Instant::now();
         let mut idle = self.idle.lock();
-        idle.connections.retain(|_, since, connection| now < connection.expires(since) && connection.is_idle());
+        idle.connections
+            .retain(|_, since, connection| now < connection.expires(since) && connection.is_idle());
         idle.has_sweeper = !idle.connections.is_empty();
         idle.has_sweeper
     }
@@ -63,8 +64,8 @@ async fn sweep_until_empty(pools: Weak<Pools>) {
     }
 }
 
-/// One plugin version's share of the [`Pools`]. Versions share no connections, since a reused connection skips the
-/// checks that opened it.
+/// One plugin version's share of the [`Pools`]. Versions share no connections, since a reused
+/// connection skips the checks that opened it.
 pub(crate) struct Pool {
     pools: Arc<Pools>,
     owner: Owner,
@@ -81,14 +82,19 @@ impl Pool {
         Pool::new(self.pools.clone())
     }
 
-    /// Takes the connection that was used last and has not expired. Its target may have closed it since.
-    /// Unsuitable connections that it finds first are closed.
-    pub(crate) fn take(&self, destination: &Destination, is_resendable: bool) -> Option<Connection> {
+    /// Takes the connection that was used last and has not expired. Its target may have closed it
+    /// since. Unsuitable connections that it finds first are closed.
+    pub(crate) fn take(
+        &self,
+        destination: &Destination,
+        is_resendable: bool,
+    ) -> Option<Connection> {
         let now = Instant::now();
         loop {
-            let (idle_since, connection) = self.pools.idle.lock().connections.pop(self.owner, destination)?;
-            // The longer a connection is idle, the more likely it is dead. Only a request that can be
-            // resent may take that risk.
+            let (idle_since, connection) =
+                self.pools.idle.lock().connections.pop(self.owner, destination)?;
+            // The longer a connection is idle, the more likely it is dead. Only a request that can
+            // be resent may take that risk.
             let is_safe_to_use = is_resendable || now < idle_since + IDLE_MAX_WITHOUT_RESEND;
             if now < connection.expires(idle_since) && is_safe_to_use {
                 return Some(connection);
@@ -96,8 +102,8 @@ impl Pool {
         }
     }
 
-    /// Closes the idle connections to a destination after one of them was found dead. A failover or a gateway that lost
-    /// its state kills all of them.
+    /// Closes the idle connections to a destination after one of them was found dead. A failover or
+    /// a gateway that lost its state kills all of them.
     pub(crate) fn clear(&self, destination: &Destination) {
         self.pools.idle.lock().connections.remove_destination(self.owner, destination);
     }

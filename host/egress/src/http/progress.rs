@@ -77,7 +77,11 @@ enum Upload {
 
 impl Progress {
     /// Resets the progress for the next request, and wraps its body.
-    pub(crate) fn track(&self, request: Request<RequestBody>, may_resend: bool) -> Request<TrackedBody> {
+    pub(crate) fn track(
+        &self,
+        request: Request<RequestBody>,
+        may_resend: bool,
+    ) -> Request<TrackedBody> {
         let sends_no_body = match request.body().size_hint().exact() {
             Some(length) => length == 0,
             // hyper never reads a body of unknown length for these methods.
@@ -99,7 +103,8 @@ impl Progress {
         state.written_bytes = state.written_bytes.saturating_add(bytes.len());
         // From now on, whatever the target sends is the response to this request.
         state.response.get_or_insert_default();
-        let is_resendable = state.resend == Resend::Possible && state.written_bytes <= REQUEST_BYTES_MAX;
+        let is_resendable =
+            state.resend == Resend::Possible && state.written_bytes <= REQUEST_BYTES_MAX;
         if is_resendable {
             state.copy.extend_from_slice(bytes);
         } else {
@@ -217,7 +222,10 @@ impl Body for TrackedBody {
     type Data = Bytes;
     type Error = EgressError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         self.progress.0.lock().upload = match &frame {
             Some(Err(error)) => Upload::Failed(error.clone()),

@@ -18,20 +18,22 @@ const CUT_HEADER: HeaderName = HeaderName::from_static("outboxd-cut");
 /// The length of `HTTP/1.1 200` and the byte that ends the status.
 const STATUS_BYTES: usize = 13;
 
-/// Returns whether a response may be passed on without the rest of its body. This excludes successful reads: the guest
-/// needs their body, could mistake part of it for the whole, and can safely retry.
+/// Returns whether a response may be passed on without the rest of its body. This excludes
+/// successful reads: the guest needs their body, could mistake part of it for the whole, and can
+/// safely retry.
 pub fn is_receipt(method: &Method, status: StatusCode) -> bool {
     !(method.is_safe() && status.is_success())
 }
 
-/// Marks a response as incomplete, so that a plugin does not mistake a missing body for an empty one.
+/// Marks a response as incomplete, so that a plugin does not mistake a missing body for an empty
+/// one.
 pub(crate) fn mark_truncated(headers: &mut HeaderMap, error: &EgressError) {
     let why = HeaderValue::from_str(&error.to_string());
     headers.insert(CUT_HEADER, why.unwrap_or(HeaderValue::from_static("it broke off")));
 }
 
-/// Finds the final status in the bytes of a response, however they are split and even if the rest of the head is
-/// invalid.
+/// Finds the final status in the bytes of a response, however they are split and even if the rest
+/// of the head is invalid.
 #[derive(Debug, Default)]
 pub(crate) struct RawStatus {
     /// The first bytes of the current head.
@@ -77,9 +79,8 @@ impl RawStatus {
     /// Parses the status of the current head, which may be an interim one.
     fn current(&self) -> Option<StatusCode> {
         match self.start[..self.length].strip_prefix(b"HTTP/1.")? {
-            [b'0' | b'1', b' ', digits @ .., b' ' | b'\r' | b'\n'] | [b'0' | b'1', b' ', digits @ ..] => {
-                StatusCode::from_bytes(digits).ok()
-            }
+            [b'0' | b'1', b' ', digits @ .., b' ' | b'\r' | b'\n']
+            | [b'0' | b'1', b' ', digits @ ..] => StatusCode::from_bytes(digits).ok(),
             _ => None,
         }
     }
@@ -96,7 +97,10 @@ mod tests {
             ("HTTP/1.0 503", Some(503)),
             ("\r\nHTTP/1.1 204\r\n\r\n", Some(204)),
             ("HTTP/1.1 500 Oops\r\n\r\nHTTP/1.1 200 OK\r\n", Some(500)),
-            ("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Hints\r\nlink: </a>\r\n\r\nHTTP/1.1 201 ", Some(201)),
+            (
+                "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Hints\r\nlink: </a>\r\n\r\nHTTP/1.1 201 ",
+                Some(201),
+            ),
             ("HTTP/1.1 100\n\nHTTP/1.1 202\n", Some(202)),
             ("HTTP/1.1 100 Continue\r\nHTTP/1.1 200 OK\r\n", None),
             ("HTTP/1.1 100 Continue\r\n\r\n", None),
@@ -112,7 +116,11 @@ mod tests {
 
                 response.as_bytes().chunks(size).for_each(|bytes| raw.scan(bytes));
 
-                assert_eq!(raw.status().map(|status| status.as_u16()), expected, "{response:?} by {size}");
+                assert_eq!(
+                    raw.status().map(|status| status.as_u16()),
+                    expected,
+                    "{response:?} by {size}"
+                );
             }
         }
     }

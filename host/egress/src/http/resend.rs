@@ -1,11 +1,12 @@
 //! Decides which requests are sent again when a reused connection turns out to be dead.
 //!
-//! A target, a load balancer or a NAT gateway can drop an idle connection without telling us. The target may also have
-//! crashed after it processed the request, and the two cases look the same. So only requests that are safe to repeat
-//! are resent, and the others avoid connections that have been idle.
+//! A target, a load balancer or a NAT gateway can drop an idle connection without telling us. The
+//! target may also have crashed after it processed the request, and the two cases look the same. So
+//! only requests that are safe to repeat are resent, and the others avoid connections that have
+//! been idle.
 //!
-//! The resend happens below hyper: `progress.rs` keeps a copy of the written bytes, and `stream.rs` continues on a new
-//! socket.
+//! The resend happens below hyper: `progress.rs` keeps a copy of the written bytes, and `stream.rs`
+//! continues on a new socket.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ use http_body::Body;
 pub(super) const REQUEST_BYTES_MAX: usize = 32 << 10;
 /// The size of the largest body that can be resent, which leaves room for the head.
 const BODY_BYTES_MAX: u64 = 24 << 10;
-/// A reused connection counts as dead if TCP gets no acknowledgement of a resendable request for this long.
+/// A reused connection counts as dead if TCP gets no acknowledgement of a resendable request for
+/// this long.
 pub(super) const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 /// A request that cannot be resent only uses a connection that has been idle for less than this.
 pub(super) const IDLE_MAX_WITHOUT_RESEND: Duration = Duration::from_secs(1);
@@ -46,9 +48,17 @@ mod tests {
             ("PATCH", "accept", 100, false),
             ("POST", "idempotency-key", REQUEST_BYTES_MAX, false),
         ] {
-            let request = Request::builder().method(method).header(header, "x").body("x".repeat(bytes)).unwrap();
+            let request = Request::builder()
+                .method(method)
+                .header(header, "x")
+                .body("x".repeat(bytes))
+                .unwrap();
 
-            assert_eq!(is_resendable(&request), expected, "{method} with {header} and {bytes} bytes");
+            assert_eq!(
+                is_resendable(&request),
+                expected,
+                "{method} with {header} and {bytes} bytes"
+            );
         }
     }
 }

@@ -62,7 +62,9 @@ impl SendResult {
                 tracked_send.end_with_response(response)
             }
             SendResult::Unwritten(..) => tracked_send.end(|| Arrival::No),
-            SendResult::Failed(error) if failure::is_rejected_certificate(error) => tracked_send.end(|| Arrival::No),
+            SendResult::Failed(error) if failure::is_rejected_certificate(error) => {
+                tracked_send.end(|| Arrival::No)
+            }
             SendResult::Failed(error) => tracked_send.end(|| arrival_without_response(error)),
         }
     }
@@ -79,7 +81,8 @@ impl CallEgress {
         // The body is checked for secret placeholders. But a body for a customer endpoint may
         // contain `{{secret:NAME}}` as the customer's own data. So it is only checked if the call's
         // placeholders use a random marker instead, which no data can contain.
-        let may_be_customer_data = request.extensions().get::<ToEndpoint>().is_some() && self.marker.lock().is_none();
+        let may_be_customer_data =
+            request.extensions().get::<ToEndpoint>().is_some() && self.marker.lock().is_none();
         if self.may_have_placeholders() && !may_be_customer_data {
             request = Box::pin(self.check_body(request)).await?;
         }
@@ -89,7 +92,9 @@ impl CallEgress {
         }
         let pool = match &self.gateway.transport {
             Transport::Network(pool) => pool,
-            Transport::Mock(script) => return Box::pin(self.send_to_mock(script, destination, request)).await,
+            Transport::Mock(script) => {
+                return Box::pin(self.send_to_mock(script, destination, request)).await;
+            }
         };
         if let Some(ToEndpoint(endpoint)) = request.extensions_mut().remove::<ToEndpoint>() {
             request = Box::pin(self.sign_for_endpoint(&endpoint, request)).await?;
@@ -98,15 +103,22 @@ impl CallEgress {
                 Some(route) => (&route.pool, &route.connector),
                 None => (pool, &self.gateway.connector),
             };
-            return Box::pin(self.send_on_network(pool, connector, destination, request, waits)).await;
+            return Box::pin(self.send_on_network(pool, connector, destination, request, waits))
+                .await;
         }
         let credential = request.extensions_mut().remove::<ChosenCredential>();
         if let Some(signer) = request.extensions_mut().remove::<AwsSigner>() {
             request = Box::pin(aws::sign_request(request, &signer)).await?;
         }
         match credential {
-            Some(credential) => Box::pin(self.send_authenticated(pool, destination, request, credential, waits)).await,
-            None => self.send_on_network(pool, &self.gateway.connector, destination, request, waits).await,
+            Some(credential) => {
+                Box::pin(self.send_authenticated(pool, destination, request, credential, waits))
+                    .await
+            }
+            None => {
+                self.send_on_network(pool, &self.gateway.connector, destination, request, waits)
+                    .await
+            }
         }
     }
 
@@ -116,9 +128,11 @@ impl CallEgress {
         destination: &Destination,
         request: Request<RequestBody>,
     ) -> Result<Response<IncomingBody>, EgressError> {
-        let credential = request.extensions().get::<ChosenCredential>().map(|chosen| chosen.grant.name.clone());
+        let credential =
+            request.extensions().get::<ChosenCredential>().map(|chosen| chosen.grant.name.clone());
         let tracked_send = self.begin_request(&request, destination)?;
-        let sent = script.respond(request, credential, self.gateway.endpoint_signature.as_ref()).await;
+        let sent =
+            script.respond(request, credential, self.gateway.endpoint_signature.as_ref()).await;
         match &sent {
             Ok(response) => tracked_send.end_with_response(response),
             Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => {
@@ -140,8 +154,12 @@ impl CallEgress {
     ) -> Result<Response<IncomingBody>, EgressError> {
         to_origin_form(&mut request, destination);
         announce_empty_body(&mut request);
-        // Without this header a target may compress its response (RFC 9110, 12.5.3), and not every plugin decompresses.
-        request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("identity"));
+        // Without this header a target may compress its response (RFC 9110, 12.5.3), and not every
+        // plugin decompresses.
+        request
+            .headers_mut()
+            .entry(ACCEPT_ENCODING)
+            .or_insert(HeaderValue::from_static("identity"));
         let is_write = !request.method().is_safe();
         let is_resendable = resend::is_resendable(&request);
         let connect = || connector.connect(destination, waits.connect).boxed();
@@ -167,7 +185,13 @@ impl CallEgress {
             // below if the request is sent again because none of it was written.
             self.effect_count.fetch_add(u32::from(is_write), Ordering::Relaxed);
             let may_resend = is_reused && is_resendable;
-            let sent = send_on_connection(&mut connection, request, may_resend.then_some(&reconnect), waits).await;
+            let sent = send_on_connection(
+                &mut connection,
+                request,
+                may_resend.then_some(&reconnect),
+                waits,
+            )
+            .await;
             sent.record_arrival(tracked_send);
             let (mut response, is_reusable) = match sent {
                 SendResult::Response(response) => (response, true),
@@ -193,8 +217,13 @@ impl CallEgress {
             // The target may have responded before it had the whole body.
             if connection.progress().may_be_early() {
                 let download_left = self.download_left.clone();
-                response =
-                    Box::pin(early_response::finish_upload(&mut connection, response, download_left, waits)).await?;
+                response = Box::pin(early_response::finish_upload(
+                    &mut connection,
+                    response,
+                    download_left,
+                    waits,
+                ))
+                .await?;
             }
             if is_reusable && !connection.is_uploading() {
                 // The pool keeps the connection running while the guest reads the body, and may
@@ -212,7 +241,10 @@ impl CallEgress {
 /// Adds `content-length: 0` to a write without a body. hyper sends no length then, and some servers
 /// respond 411 to such a POST (RFC 9110, 8.6).
 fn announce_empty_body(request: &mut Request<RequestBody>) {
-    if request.body().is_end_stream() && !request.method().is_safe() && request.method() != Method::DELETE {
+    if request.body().is_end_stream()
+        && !request.method().is_safe()
+        && request.method() != Method::DELETE
+    {
         request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
 }
@@ -234,19 +266,27 @@ async fn send_on_connection<'a>(
     // If a sufficient status has arrived, stop waiting for the remaining head at `receipt_until`,
     // so that the guest still has time to use it. Otherwise wait for the full timeout.
     let head = match timeout_at(until.min(waits.receipt_until), &mut pending_head).await {
-        Err(_) if sufficient_status().is_none() && waits.receipt_until < until => timeout_at(until, pending_head).await,
+        Err(_) if sufficient_status().is_none() && waits.receipt_until < until => {
+            timeout_at(until, pending_head).await
+        }
         head => head,
     };
     let error = match head {
-        // The host asks for no upgrade, and a handler that checks `status < 300` would take 101 for a success.
+        // The host asks for no upgrade, and a handler that checks `status < 300` would take 101 for
+        // a success.
         Ok(Ok(response)) if response.status().is_informational() => {
-            return SendResult::Failed(EgressError::Protocol("the target switched protocols (status 101)".into()));
+            return SendResult::Failed(EgressError::Protocol(
+                "the target switched protocols (status 101)".into(),
+            ));
         }
         Ok(Ok(response)) => {
-            let broken = |error: hyper::Error| failure::of_exchange(&error, "in the middle of its response");
+            let broken =
+                |error: hyper::Error| failure::of_exchange(&error, "in the middle of its response");
             return SendResult::Response(response.map(|body| body.map_err(broken).boxed_unsync()));
         }
-        Ok(Err(SendError::Unwritten(request, error))) => return SendResult::Unwritten(request, error),
+        Ok(Err(SendError::Unwritten(request, error))) => {
+            return SendResult::Unwritten(request, error);
+        }
         Ok(Err(SendError::Failed(error))) => error,
         Err(_) => EgressError::FirstByteTimeout,
     };

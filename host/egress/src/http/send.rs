@@ -72,9 +72,14 @@ impl AdmittedRequest {
 }
 
 impl CallEgress {
-    /// Checks a request's URL and headers against the grant and the budget, without using the network. Secrets are
-    /// filled in last.
-    pub fn admit(&self, method: Method, url: Url, headers: HeaderMap) -> Result<AdmittedRequest, EgressError> {
+    /// Checks a request's URL and headers against the grant and the budget, without using the
+    /// network. Secrets are filled in last.
+    pub fn admit(
+        &self,
+        method: Method,
+        url: Url,
+        headers: HeaderMap,
+    ) -> Result<AdmittedRequest, EgressError> {
         self.watch_headers(&headers);
         // With `retry.at_most_once`, a handler can report that its latest write was throttled and
         // had no effect. Once a new request starts, it can no longer say that of an earlier one.
@@ -101,7 +106,8 @@ impl CallEgress {
         };
         match admitted {
             Ok((destination, mut request, in_flight)) => {
-                let user_agent = HeaderValue::from_static(concat!("outboxd/", env!("CARGO_PKG_VERSION")));
+                let user_agent =
+                    HeaderValue::from_static(concat!("outboxd/", env!("CARGO_PKG_VERSION")));
                 request.headers_mut().entry(USER_AGENT).or_insert(user_agent);
                 if let Transport::Mock(_) = self.gateway.transport {
                     request.extensions_mut().insert(RequestLine(record.history_line()));
@@ -121,7 +127,8 @@ impl CallEgress {
     fn watch_headers(&self, headers: &HeaderMap) {
         let has_credentials = !self.gateway.policy.credentials.is_empty();
         let is_aws_signature = |value: &HeaderValue| value.as_bytes().starts_with(b"AWS4-");
-        let has_dummy_signature = has_credentials && headers.get(AUTHORIZATION).is_some_and(is_aws_signature);
+        let has_dummy_signature =
+            has_credentials && headers.get(AUTHORIZATION).is_some_and(is_aws_signature);
         if !has_dummy_signature {
             return self.redactor.watch_headers(headers);
         }
@@ -143,12 +150,16 @@ impl CallEgress {
             let host = if url.secrets.is_empty() { url.uri.host().unwrap_or_default() } else { "" };
             self.noted_about(error, Asked::Host(host))
         })?;
-        let (headers, in_flight) =
-            self.admit_headers(&destination, url.uri.path(), headers).map_err(|error| self.noted(error))?;
-        let credential =
-            self.choose_credential(&destination, url.uri.path(), &headers).map_err(|error| self.noted(error))?;
-        // An AWS credential takes precedence over the AWS keys that a placeholder in the headers names.
-        let is_aws_credential = credential.as_ref().is_some_and(|credential| credential.scope.is_some());
+        let (headers, in_flight) = self
+            .admit_headers(&destination, url.uri.path(), headers)
+            .map_err(|error| self.noted(error))?;
+        let credential = self
+            .choose_credential(&destination, url.uri.path(), &headers)
+            .map_err(|error| self.noted(error))?;
+        // An AWS credential takes precedence over the AWS keys that a placeholder in the headers
+        // names.
+        let is_aws_credential =
+            credential.as_ref().is_some_and(|credential| credential.scope.is_some());
         let signer = if is_aws_credential {
             None
         } else {
@@ -176,13 +187,16 @@ impl CallEgress {
         url: Url,
         headers: HeaderMap,
     ) -> Result<(Destination, Request<()>, OwnedSemaphorePermit), EgressError> {
-        // No placeholder is filled in for a customer. `{{secret:NAME}}` may be part of the customer's own data,
-        // so it passes. A placeholder with the call's random marker can only be the plugin's mistake.
+        // No placeholder is filled in for a customer. `{{secret:NAME}}` may be part of the
+        // customer's own data, so it passes. A placeholder with the call's random marker can only
+        // be the plugin's mistake.
         let uses_marker = self.marker.lock().is_some();
         if uses_marker {
             let mut values = headers.values().map(HeaderValue::as_bytes);
             if values.any(|value| self.check_unfilled(value, Place::UrlOrHeader).is_err()) {
-                return Err(self.noted(EgressError::Denied("a secret is never sent to a customer endpoint".into())));
+                return Err(self.noted(EgressError::Denied(
+                    "a secret is never sent to a customer endpoint".into(),
+                )));
             }
         }
         let (destination, uri, headers) = self.rewrite_for_endpoint(&method, &url, headers)?;
@@ -217,16 +231,20 @@ impl CallEgress {
         // A credential overwrites `authorization`, so its value needs no check for stray
         // placeholders.
         let is_replaced = |name: &HeaderName| {
-            name == AUTHORIZATION && credentials::choose(&self.gateway.policy.credentials, destination, path).is_some()
+            name == AUTHORIZATION
+                && credentials::choose(&self.gateway.policy.credentials, destination, path)
+                    .is_some()
         };
         for (name, value) in headers.iter_mut() {
-            // A call that can't use placeholders may still have written `{{secret:NAME}}` by mistake,
-            // so only its headers without a brace can skip the checks.
+            // A call that can't use placeholders may still have written `{{secret:NAME}}` by
+            // mistake, so only its headers without a brace can skip the checks.
             if !may_have_placeholders && !value.as_bytes().contains(&b'{') {
                 continue;
             }
             let text = String::from_utf8_lossy(value.as_bytes());
-            let is_basic = text.get(.."basic ".len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case("basic "));
+            let is_basic = text
+                .get(.."basic ".len())
+                .is_some_and(|scheme| scheme.eq_ignore_ascii_case("basic "));
             let place = if is_basic { Place::BasicHeader } else { Place::UrlOrHeader };
             self.check_unfilled(name.as_str().as_bytes(), Place::UrlOrHeader)?;
             if text.contains('{') && is_credential_name(name.as_str()) {
@@ -234,7 +252,9 @@ impl CallEgress {
             }
             match self.split_at_placeholders(&text) {
                 Some(_) if str::from_utf8(value.as_bytes()).is_err() => {
-                    return Err(EgressError::Denied("a header with a secret's placeholder must be valid UTF-8".into()));
+                    return Err(EgressError::Denied(
+                        "a header with a secret's placeholder must be valid UTF-8".into(),
+                    ));
                 }
                 Some(pieces) => {
                     self.check_pieces(&pieces, place)?;
@@ -264,7 +284,9 @@ impl CallEgress {
                     let secret = self.secret(name)?;
                     match self.gateway.transport {
                         // A mock target never sees a secret.
-                        Transport::Mock(_) => filled.push_str(&placeholders::plain_placeholder(name)),
+                        Transport::Mock(_) => {
+                            filled.push_str(&placeholders::plain_placeholder(name))
+                        }
                         Transport::Network(_) => {
                             self.redactor.watch_secret(&secret);
                             filled.push_str(secret.expose_secret());
@@ -274,7 +296,9 @@ impl CallEgress {
             }
         }
         let mut filled = HeaderValue::from_bytes(filled.as_bytes()).map_err(|_| {
-            EgressError::Denied("a secret with line breaks or control characters cannot be sent in a header".into())
+            EgressError::Denied(
+                "a secret with line breaks or control characters cannot be sent in a header".into(),
+            )
         })?;
         filled.set_sensitive(true);
         Ok(filled)
@@ -293,7 +317,8 @@ impl CallEgress {
         let endpoint = request.extensions().get::<ToEndpoint>().cloned();
 
         // Record what the call depends on, and wait if the destination is paced.
-        let (target, credential) = self.dependencies(&destination, request.uri().path(), endpoint.as_ref());
+        let (target, credential) =
+            self.dependencies(&destination, request.uri().path(), endpoint.as_ref());
         if let Some(credential) = credential {
             self.contacts.lock().add(credential);
         }
@@ -313,7 +338,9 @@ impl CallEgress {
 
         // Report the result to whatever tracks the credential, the endpoint, pacing and health.
         let is_credential_suspect = match &sent {
-            Ok(response) => matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
+            Ok(response) => {
+                matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+            }
             // For example, the relay could not get a token.
             Err(error) => matches!(error, EgressError::Unavailable(_)),
         };
@@ -327,7 +354,8 @@ impl CallEgress {
                 if let Some(ToEndpoint(endpoint)) = &endpoint {
                     *endpoint.contact.lock() = Contact::Status(status);
                 }
-                let (signal, reply) = HealthSignal::of(response.status(), response.headers(), SystemTime::now());
+                let (signal, reply) =
+                    HealthSignal::of(response.status(), response.headers(), SystemTime::now());
                 self.report_to_pacing(pacing_id, reply);
                 let is_rejected_as_invalid = is_write && matches!(status, 400 | 413 | 415 | 422);
                 self.rejected_count.fetch_add(is_rejected_as_invalid.into(), Ordering::Relaxed);
@@ -338,7 +366,10 @@ impl CallEgress {
                 // `note_about` checks whether the outbox message supplied the host, and so is to
                 // blame. It gets the name, not the resolved address that SSRF protection refused.
                 let host = destination.host.to_string();
-                self.note_about(error, if endpoint.is_some() { Asked::Endpoint } else { Asked::Host(&host) });
+                self.note_about(
+                    error,
+                    if endpoint.is_some() { Asked::Endpoint } else { Asked::Host(&host) },
+                );
                 // `note_about` has recorded any failure of the target, and `Unseen` adds nothing.
                 // So a request that outboxd itself refused doesn't overwrite an earlier result.
                 pending.end(Target::Unseen);
@@ -360,7 +391,9 @@ impl CallEgress {
         let waits = waits.for_body(is_receipt(&method, response.status()));
         let download_left = self.download_left.clone();
         let target_status = self.target_status.clone();
-        Ok(response.map(|body| ResponseBody::new(body, download_left, record, target_status, waits, in_flight)))
+        Ok(response.map(|body| {
+            ResponseBody::new(body, download_left, record, target_status, waits, in_flight)
+        }))
     }
 
     /// Returns the target of a request, and its credential if it has one.

@@ -88,7 +88,13 @@ impl SignatureFormat {
         let dot = || Piece::Text(".".into());
         let header = |name, piece| (HeaderName::from_static(name), SignatureTemplate(vec![piece]));
         SignatureFormat {
-            signed: SignatureTemplate(vec![Piece::Id, dot(), Piece::Timestamp, dot(), Piece::Subject]),
+            signed: SignatureTemplate(vec![
+                Piece::Id,
+                dot(),
+                Piece::Timestamp,
+                dot(),
+                Piece::Subject,
+            ]),
             decodes_secret: true,
             is_hex: false,
             prefix: "v1,".into(),
@@ -147,9 +153,11 @@ mod tests {
     const SIGNATURE: &str = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
 
     fn signed(secrets: &[&str]) -> Result<String, WrongKind> {
-        let secrets: Vec<SecretString> = secrets.iter().map(|secret| SecretString::from(*secret)).collect();
+        let secrets: Vec<SecretString> =
+            secrets.iter().map(|secret| SecretString::from(*secret)).collect();
         let message = ("msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330");
-        let mut headers = SignatureFormat::standard().sign(&secrets, message, br#"{"test": 2432232314}"#)?;
+        let mut headers =
+            SignatureFormat::standard().sign(&secrets, message, br#"{"test": 2432232314}"#)?;
         Ok(String::from_utf8(headers.remove(2).1).unwrap())
     }
 

@@ -66,7 +66,8 @@ impl Stream {
     fn set_ack_timeout(&mut self, is_wanted: bool) {
         if self.has_ack_timeout != is_wanted {
             self.has_ack_timeout = is_wanted;
-            platform::set_ack_timeout(self.socket.tcp().as_fd(), is_wanted.then_some(ACK_TIMEOUT)).ok();
+            platform::set_ack_timeout(self.socket.tcp().as_fd(), is_wanted.then_some(ACK_TIMEOUT))
+                .ok();
         }
     }
 
@@ -86,11 +87,18 @@ impl Stream {
 }
 
 fn is_reset(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted)
+    matches!(
+        error.kind(),
+        ErrorKind::BrokenPipe | ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted
+    )
 }
 
 impl AsyncRead for Stream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let filled_before = buffer.filled().len();
         let read = ready!(ready!(this.poll_socket()).poll_read(cx, buffer));
@@ -111,14 +119,19 @@ impl AsyncRead for Stream {
             Err(error) => error.kind() == ErrorKind::UnexpectedEof,
         };
         // A target that accepted the request and closed its own side must still get the body.
-        this.defers_eof =
-            is_eof && this.progress.is_uploading() && this.progress.status().is_some_and(|status| status.is_success());
+        this.defers_eof = is_eof
+            && this.progress.is_uploading()
+            && this.progress.status().is_some_and(|status| status.is_success());
         if this.defers_eof { Poll::Pending } else { Poll::Ready(read) }
     }
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let written = ready!(ready!(this.poll_socket()).poll_write(cx, bytes));
         let written = this.ignore_reset(written, bytes.len())?;
@@ -146,8 +159,8 @@ impl AsyncWrite for Stream {
 }
 
 impl Drop for Stream {
-    /// Resets the connection of an abandoned upload. The kernel would otherwise keep the socket and megabytes of unsent
-    /// data for as long as the target does not read.
+    /// Resets the connection of an abandoned upload. The kernel would otherwise keep the socket and
+    /// megabytes of unsent data for as long as the target does not read.
     fn drop(&mut self) {
         if self.progress.is_uploading() {
             self.socket.tcp().set_zero_linger().ok();

@@ -87,7 +87,10 @@ impl Waits {
 
     /// Returns the timeouts of a response's body. `is_receipt` means that its status is enough.
     pub(crate) fn for_body(&self, is_receipt: bool) -> BodyTimeouts {
-        BodyTimeouts { between_bytes: self.between_bytes, until: is_receipt.then_some(self.receipt_until) }
+        BodyTimeouts {
+            between_bytes: self.between_bytes,
+            until: is_receipt.then_some(self.receipt_until),
+        }
     }
 
     /// Limits `time` to the guest's timeout for the whole request.
@@ -109,7 +112,11 @@ mod tests {
     fn a_slow_target_has_as_long_as_the_call_may_take() {
         let seconds = Duration::from_secs;
         let first_byte = |deadline_s, requested: Option<u64>| {
-            waits(deadline_s, Timeouts { first_byte: requested.map(seconds), ..Timeouts::default() }).first_byte
+            waits(
+                deadline_s,
+                Timeouts { first_byte: requested.map(seconds), ..Timeouts::default() },
+            )
+            .first_byte
         };
 
         assert_eq!(first_byte(15, None), seconds(13));
@@ -125,7 +132,10 @@ mod tests {
         let seconds = Duration::from_secs;
         let connect = |total| waits(60, Timeouts { total, ..Timeouts::default() }).connect;
 
-        assert_eq!([None, Some(seconds(30)), Some(seconds(90))].map(connect), [40, 30, 50].map(seconds));
+        assert_eq!(
+            [None, Some(seconds(30)), Some(seconds(90))].map(connect),
+            [40, 30, 50].map(seconds)
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -50,7 +50,10 @@ impl RootsBase {
 /// Certificates are still verified, although rustls calls any custom verifier `dangerous`. Ours
 /// reloads the `extra_ca` files when they change, and lets a target present one of those
 /// certificates as its own. The deprecated item is the `ring` crypto provider.
-#[expect(deprecated, reason = "it lacks post-quantum keys, and the other provider compiles C for minutes")]
+#[expect(
+    deprecated,
+    reason = "it lacks post-quantum keys, and the other provider compiles C for minutes"
+)]
 pub fn client_config(roots: &TlsRoots) -> Result<Arc<ClientConfig>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let algorithms = provider.signature_verification_algorithms;

@@ -62,14 +62,19 @@ impl CallEgress {
             Place::BasicHeader => ("inside a Basic header", use_credential("a `basic`")),
             Place::Form => (
                 "inside a form body",
-                format!("for a token request, {}; otherwise {use_read_secret}", use_credential("an `oauth2`")),
+                format!(
+                    "for a token request, {}; otherwise {use_read_secret}",
+                    use_credential("an `oauth2`")
+                ),
             ),
             Place::UrlOrHeader => ("once it is encoded", use_read_secret),
             Place::Body => ("inside a body", use_read_secret),
             Place::Stored => ("in a later call", "store the secret's name instead".into()),
             Place::BrokerMessage => ("inside a broker message", use_read_secret),
         };
-        Err(EgressError::Denied(format!("the placeholder of secret {name:?} cannot be filled in {place}; {fix}")))
+        Err(EgressError::Denied(format!(
+            "the placeholder of secret {name:?} cannot be filled in {place}; {fix}"
+        )))
     }
 
     /// Fails if a checkpoint or a follow-up contains a placeholder with the call's marker.
@@ -79,7 +84,8 @@ impl CallEgress {
             return Ok(());
         }
         // No request was denied, so that word is removed from the error.
-        self.check_unfilled(text, Place::Stored).map_err(|error| error.to_string().replace("denied: ", ""))
+        self.check_unfilled(text, Place::Stored)
+            .map_err(|error| error.to_string().replace("denied: ", ""))
     }
 
     /// Fails if a call that uses a marker has `{{secret:NAME}}` in a credential header, unless that
@@ -91,7 +97,9 @@ impl CallEgress {
             return Ok(());
         }
         let mut granted = self.gateway.policy.secrets.keys();
-        match granted.find(|name| value.contains(&plain_placeholder(name)) && !self.came_from_outside(name)) {
+        match granted
+            .find(|name| value.contains(&plain_placeholder(name)) && !self.came_from_outside(name))
+        {
             Some(name) => Err(EgressError::Denied(format!(
                 "the placeholder of secret {name:?} must come from secret() or setting()"
             ))),
@@ -100,7 +108,11 @@ impl CallEgress {
     }
 
     /// Checks the parts of a URL or a header between the placeholders that will be filled in.
-    pub(super) fn check_pieces(&self, pieces: &[Piece<'_>], place: Place) -> Result<(), EgressError> {
+    pub(super) fn check_pieces(
+        &self,
+        pieces: &[Piece<'_>],
+        place: Place,
+    ) -> Result<(), EgressError> {
         pieces.iter().try_for_each(|piece| match piece {
             Piece::Text(text) => self.check_unfilled(text.as_bytes(), place),
             Piece::Secret(_) => Ok(()),
@@ -109,8 +121,12 @@ impl CallEgress {
 
     /// Checks a request's body. A streamed form or JSON body is buffered first, so that nothing is
     /// sent if the check fails. Other streamed bodies pass unchecked.
-    pub(super) async fn check_body(&self, request: Request<RequestBody>) -> Result<Request<RequestBody>, EgressError> {
-        let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    pub(super) async fn check_body(
+        &self,
+        request: Request<RequestBody>,
+    ) -> Result<Request<RequestBody>, EgressError> {
+        let content_type =
+            request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let content_type = content_type.unwrap_or_default().to_ascii_lowercase();
         let is_form = content_type.starts_with("application/x-www-form-urlencoded");
         let is_json = content_type.starts_with("application/json");
@@ -125,7 +141,10 @@ impl CallEgress {
             let (content, is_valid) = compression.decode(&body, INFLATED_BYTES_MAX);
             inflated = is_valid.then_some(content);
         }
-        self.check_unfilled(inflated.as_deref().unwrap_or(&body), if is_form { Place::Form } else { Place::Body })?;
+        self.check_unfilled(
+            inflated.as_deref().unwrap_or(&body),
+            if is_form { Place::Form } else { Place::Body },
+        )?;
         Ok(Request::from_parts(head, full(body)))
     }
 
@@ -140,17 +159,21 @@ impl CallEgress {
 
     /// Returns the name of the first secret whose placeholder is in the text.
     fn find_unfilled_secret(&self, text: &[u8]) -> Option<String> {
-        /// The start of `{{secret:NAME}}` in each encoding. One search for all of them rules out most texts.
+        /// The start of `{{secret:NAME}}` in each encoding. One search for all of them rules out
+        /// most texts.
         static OPENINGS: LazyLock<AhoCorasick> = LazyLock::new(|| {
-            AhoCorasick::new([OPEN.into(), ESCAPED_BRACE.into()].into_iter().chain(base64_forms(OPEN)))
-                .expect("few and short")
+            AhoCorasick::new(
+                [OPEN.into(), ESCAPED_BRACE.into()].into_iter().chain(base64_forms(OPEN)),
+            )
+            .expect("few and short")
         });
         if !self.may_have_placeholders() {
             return None;
         }
         let contains = |form: &String| memmem::find(text, form.as_bytes()).is_some();
-        let is_in_text =
-            |wanted: &str| contains_raw_or_encoded(text, wanted) || base64_forms(wanted).iter().any(contains);
+        let is_in_text = |wanted: &str| {
+            contains_raw_or_encoded(text, wanted) || base64_forms(wanted).iter().any(contains)
+        };
         let mut granted = self.gateway.policy.secrets.keys();
         if let Some(marker) = self.marker.lock().as_deref() {
             if !is_in_text(marker) {
@@ -179,7 +202,8 @@ impl CallEgress {
 fn base64_forms(text: &str) -> Vec<String> {
     let shifted = (0..3).map(|offset| &text.as_bytes()[offset..]);
     let groups = shifted.map(|bytes| &bytes[..bytes.len() / 3 * 3]);
-    let mut forms: Vec<String> = groups.flat_map(|groups| [STANDARD.encode(groups), URL_SAFE.encode(groups)]).collect();
+    let mut forms: Vec<String> =
+        groups.flat_map(|groups| [STANDARD.encode(groups), URL_SAFE.encode(groups)]).collect();
     forms.dedup();
     forms
 }
@@ -193,7 +217,10 @@ mod tests {
         for before in ["", "a", "ab", "abc"] {
             let encoded = STANDARD.encode(format!("{before}{{{{secret:KEY}}}}!"));
 
-            assert!(base64_forms("{{secret:KEY}}").iter().any(|form| encoded.contains(form)), "{before}");
+            assert!(
+                base64_forms("{{secret:KEY}}").iter().any(|form| encoded.contains(form)),
+                "{before}"
+            );
         }
     }
 }

@@ -18,8 +18,8 @@ use super::body::take;
 use crate::call::error::EgressError;
 use crate::call::state::CallEgress;
 
-/// How many bytes of a guest's body are read and discarded after the target has responded or the request was refused.
-/// Guests in several languages fail if their body is closed early.
+/// How many bytes of a guest's body are read and discarded after the target has responded or the
+/// request was refused. Guests in several languages fail if their body is closed early.
 const DRAIN_BYTES_MAX: u64 = 8 << 20;
 
 /// Reads the guest's body, charges it to the upload budget, and sends its chunks to `sender`. Once
@@ -43,7 +43,8 @@ pub async fn pump<B>(
     let mut drained = 0u64;
     while let Some(frame) = body.frame().await {
         let Ok(frame) = frame else {
-            // The guest dropped its body without ending it, or ended it at another length than it announced.
+            // The guest dropped its body without ending it, or ended it at another length than it
+            // announced.
             return fail(EgressError::BodyLength).await;
         };
         // Trailers are not forwarded, and neither are empty frames.
@@ -90,7 +91,10 @@ impl Body for UploadBody {
     type Data = Bytes;
     type Error = EgressError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, EgressError>>> {
         let polled = self.chunks.poll_recv(cx);
         let is_short = self.length_left.is_some_and(|left| left > 0);
         Poll::Ready(match std::task::ready!(polled) {
@@ -106,7 +110,8 @@ impl Body for UploadBody {
             },
             Some(Err(error)) => Some(Err(error)),
             None if self.length_left == Some(0) => None,
-            // The call ended before the body did. The target must not treat the partial body as complete.
+            // The call ended before the body did. The target must not treat the partial body as
+            // complete.
             None => Some(Err(EgressError::BodyLength)),
         })
     }

@@ -48,7 +48,8 @@ impl CallEgress {
             return Ok(url);
         }
         let uri = parse(written).ok_or_else(|| {
-            let error = EgressError::Denied(format!("{:?} is not a valid URL", safe_text(written, 200)));
+            let error =
+                EgressError::Denied(format!("{:?} is not a valid URL", safe_text(written, 200)));
             // Passing the URL lets the host blame the message if the URL came from it.
             self.noted_about(error, Asked::Url(written))
         })?;
@@ -98,9 +99,12 @@ impl CallEgress {
         // The error quotes `written`, because `filled` contains the secret.
         let uri = parse(&filled).ok_or_else(|| {
             let quoted = safe_text(written, 200);
-            EgressError::Denied(format!("{quoted:?} is not a valid URL once its secrets are filled in"))
+            EgressError::Denied(format!(
+                "{quoted:?} is not a valid URL once its secrets are filled in"
+            ))
         })?;
-        let destination = Destination::of(&uri).map_err(|why| EgressError::Denied(self.redactor.redact(&why)))?;
+        let destination =
+            Destination::of(&uri).map_err(|why| EgressError::Denied(self.redactor.redact(&why)))?;
         secrets.iter().try_for_each(|name| self.check_secret_grant(name, &destination))?;
         Ok(Url { written: written.into(), uri, secrets })
     }
@@ -114,8 +118,10 @@ impl CallEgress {
         if let Transport::Mock(_) = self.gateway.transport {
             // A mock target is shown the URL with its placeholders, so any value will do that makes
             // the URL valid and granted.
-            let granted_host = self.gateway.policy.secrets.get(name).and_then(|hosts| hosts.first());
-            let dummy = if part == UrlPart::Start { granted_host.map(HostPattern::example) } else { None };
+            let granted_host =
+                self.gateway.policy.secrets.get(name).and_then(|hosts| hosts.first());
+            let dummy =
+                if part == UrlPart::Start { granted_host.map(HostPattern::example) } else { None };
             return Ok(dummy.unwrap_or_else(|| "secret".into()).into());
         }
         self.redactor.watch_secret(&secret);
@@ -124,7 +130,8 @@ impl CallEgress {
 }
 
 impl UrlPart {
-    /// Returns the URL component that follows `text`. A secret is not allowed inside the host, which it could change.
+    /// Returns the URL component that follows `text`. A secret is not allowed inside the host,
+    /// which it could change.
     fn after(text: &str) -> Option<UrlPart> {
         if text.is_empty() {
             return Some(UrlPart::Start);
@@ -139,8 +146,8 @@ impl UrlPart {
         }
     }
 
-    /// Encodes a secret for its position. A whole URL is unchanged. Elsewhere, characters that would end the component
-    /// are percent-encoded.
+    /// Encodes a secret for its position. A whole URL is unchanged. Elsewhere, characters that
+    /// would end the component are percent-encoded.
     fn encoded(self, secret: &str) -> String {
         let unescaped: &[u8] = match self {
             UrlPart::Start => return secret.into(),

@@ -1,8 +1,9 @@
 //! Verifies the certificates of targets. It differs from rustls's verifier in two ways:
 //!
 //! - The `extra_ca` files are read again when they change, so a rotated CA needs no restart.
-//! - A target may present a certificate that is itself in `extra_ca` even if it is marked as a CA. `openssl req -x509`
-//!   creates such certificates, and curl accepts them. The name and the dates are still checked.
+//! - A target may present a certificate that is itself in `extra_ca` even if it is marked as a CA.
+//!   `openssl req -x509` creates such certificates, and curl accepts them. The name and the dates
+//!   are still checked.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
@@ -53,7 +54,8 @@ impl Trusted {
     fn add(&mut self, path: &Path) -> Result<(), String> {
         let before = self.extra.len();
         let pem = File::open(path).and_then(|file| input::file(file, SETTINGS_BYTES_MAX));
-        for certificate in CertificateDer::pem_slice_iter(&pem.map_err(|error| error.to_string())?) {
+        for certificate in CertificateDer::pem_slice_iter(&pem.map_err(|error| error.to_string())?)
+        {
             let certificate = certificate.map_err(|_| "it is not valid PEM")?;
             self.roots.add(certificate.clone()).map_err(|_| "a certificate in it is malformed")?;
             self.extra.push(certificate);
@@ -68,7 +70,8 @@ impl Verifier {
         extra_ca: Vec<PathBuf>,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Result<Verifier, String> {
-        let current = Mutex::new((file_versions(&extra_ca), Arc::new(Trusted::read(&base, &extra_ca)?)));
+        let current =
+            Mutex::new((file_versions(&extra_ca), Arc::new(Trusted::read(&base, &extra_ca)?)));
         Ok(Verifier { base, extra_ca, algorithms, current })
     }
 
@@ -90,7 +93,8 @@ impl Verifier {
 }
 
 fn file_versions(paths: &[PathBuf]) -> Vec<FileVersion> {
-    let version = |file: std::fs::Metadata| (file.ino(), file.len(), file.ctime(), file.ctime_nsec());
+    let version =
+        |file: std::fs::Metadata| (file.ino(), file.len(), file.ctime(), file.ctime_nsec());
     paths.iter().map(|path| path.metadata().ok().map(version)).collect()
 }
 
@@ -114,7 +118,13 @@ impl ServerCertVerifier for Verifier {
         let certificate = ParsedCertificate::try_from(end_entity)?;
         let trusted = self.trusted();
         let algorithms = self.algorithms.all;
-        match verify_server_cert_signed_by_trust_anchor(&certificate, &trusted.roots, intermediates, now, algorithms) {
+        match verify_server_cert_signed_by_trust_anchor(
+            &certificate,
+            &trusted.roots,
+            intermediates,
+            now,
+            algorithms,
+        ) {
             // Accept a CA's certificate if it is itself in `extra_ca`. An expired one doesn't get
             // here, because webpki checks the dates before it returns this error.
             Err(Error::InvalidCertificate(why))

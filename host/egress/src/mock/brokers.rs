@@ -32,7 +32,10 @@ enum ScriptedError {
 
 impl BrokerScript {
     /// Creates brokers that return `confirms` in order. Any further message is confirmed.
-    pub fn new(protocols: &BTreeMap<String, Protocol>, confirms: &[ScriptedConfirm]) -> BrokerScript {
+    pub fn new(
+        protocols: &BTreeMap<String, Protocol>,
+        confirms: &[ScriptedConfirm],
+    ) -> BrokerScript {
         let confirms = Mutex::new(confirms.to_vec().into());
         BrokerScript { protocols: protocols.clone(), confirms, sent: Mutex::default() }
     }

@@ -22,7 +22,8 @@ use crate::call::error::EgressError;
 use crate::http::body::{IncomingBody, RequestBody};
 use crate::http::signature::SignatureFormat;
 
-/// The URL of a request as the guest wrote it, with secret placeholders. Test cases compare against this form.
+/// The URL of a request as the guest wrote it, with secret placeholders. Test cases compare against
+/// this form.
 #[derive(Clone)]
 pub(crate) struct WrittenUrl(pub(crate) String);
 
@@ -105,9 +106,14 @@ impl Script {
         }
     }
 
-    /// Creates targets that give each request the first unused response to the same request line, or else 200.
+    /// Creates targets that give each request the first unused response to the same request line,
+    /// or else 200.
     #[doc(hidden)]
-    pub fn replaying(recorded: Vec<(String, ScriptedReply)>, brokers: BrokerScript, replay: Option<Replay>) -> Script {
+    pub fn replaying(
+        recorded: Vec<(String, ScriptedReply)>,
+        brokers: BrokerScript,
+        replay: Option<Replay>,
+    ) -> Script {
         Script { recorded: Some(recorded), replay, ..Script::new(&[], brokers) }
     }
 
@@ -129,13 +135,16 @@ impl Script {
         let without_values = |line: &str| masked_request_line(&with_same_masks(line));
         // A path may contain a timestamp. Only a comparison ignores digits, because it then checks
         // that nothing else differs.
-        let without_digits = |line: &str| without_values(line).replace(|char: char| char.is_ascii_digit(), "0");
+        let without_digits =
+            |line: &str| without_values(line).replace(|char: char| char.is_ascii_digit(), "0");
         let is_comparison = self.replay.is_some();
 
         let mut used = self.used.lock();
         let find_unused = |normalize: &dyn Fn(&str) -> String| {
             let wanted = normalize(line);
-            (0..recorded.len()).find(|index| !used.contains(&Some(*index)) && normalize(&recorded[*index].0) == wanted)
+            (0..recorded.len()).find(|index| {
+                !used.contains(&Some(*index)) && normalize(&recorded[*index].0) == wanted
+            })
         };
         let mut index = find_unused(&with_same_masks).or_else(|| find_unused(&without_values));
         if index.is_none() && is_comparison {
@@ -165,10 +174,19 @@ impl Script {
     /// Returns the `real` signature, or a repeatable substitute of the same length in a comparison.
     /// The substitute depends on the name of the key, because the key itself may be absent and some
     /// algorithms are randomized.
-    pub(crate) fn signature(&self, real: Vec<u8>, name: &str, algorithm: &str, data: &[u8]) -> Vec<u8> {
+    pub(crate) fn signature(
+        &self,
+        real: Vec<u8>,
+        name: &str,
+        algorithm: &str,
+        data: &[u8],
+    ) -> Vec<u8> {
         let Some(Replay { salt, .. }) = self.replay else { return real };
         self.signing_keys.lock().insert(name.into());
-        let digest = Sha256::new().chain_update([salt, name, algorithm, ""].join("\n")).chain_update(data).finalize();
+        let digest = Sha256::new()
+            .chain_update([salt, name, algorithm, ""].join("\n"))
+            .chain_update(data)
+            .finalize();
         digest.iter().copied().cycle().take(real.len()).collect()
     }
 
@@ -182,23 +200,35 @@ impl Script {
     ) -> Result<Response<IncomingBody>, EgressError> {
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
-        let text = |name: &HeaderName, value: &[u8]| (name.to_string(), String::from_utf8_lossy(value).into_owned());
-        let mut headers = Vec::from_iter(head.headers.iter().map(|(name, value)| text(name, value.as_bytes())));
+        let text = |name: &HeaderName, value: &[u8]| {
+            (name.to_string(), String::from_utf8_lossy(value).into_owned())
+        };
+        let mut headers =
+            Vec::from_iter(head.headers.iter().map(|(name, value)| text(name, value.as_bytes())));
         let request = SentRequest {
             method: head.method.to_string(),
-            url: head.extensions.get::<WrittenUrl>().map_or_else(|| head.uri.to_string(), |url| url.0.clone()),
+            url: head
+                .extensions
+                .get::<WrittenUrl>()
+                .map_or_else(|| head.uri.to_string(), |url| url.0.clone()),
             headers: headers.iter().cloned().collect(),
             body,
         };
         let is_for_endpoint = head.uri == ENDPOINT_URL;
         if is_for_endpoint && let Some(format) = endpoint_signature {
             // Sign with a dummy ID and timestamp, and with two dummy secrets, as during a rotation.
-            let signed = format.sign(&["whsec_bmV3".into(), "whsec_b2xk".into()], ("ID", "0"), &request.body);
+            let signed = format.sign(
+                &["whsec_bmV3".into(), "whsec_b2xk".into()],
+                ("ID", "0"),
+                &request.body,
+            );
             headers.extend(signed.iter().flatten().map(|(name, value)| text(name, value)));
         }
         self.received.lock().push(Received { request, headers, credential });
-        let reply = self.next_reply(head.extensions.get::<RequestLine>().map_or("", |line| &line.0));
-        let no_response_left = || EgressError::Connect("the test case has no mock response left".into());
+        let reply =
+            self.next_reply(head.extensions.get::<RequestLine>().map_or("", |line| &line.0));
+        let no_response_left =
+            || EgressError::Connect("the test case has no mock response left".into());
         reply.ok_or_else(no_response_left)?.to_response()
     }
 }
@@ -211,9 +241,9 @@ impl ScriptedReply {
         }
         match self.error.as_deref() {
             None | Some("dns" | "connect" | "tls" | "timeout") => Ok(()),
-            Some(error) => {
-                Err(format!("a reply's error {error:?} is not one of \"dns\", \"connect\", \"tls\", \"timeout\""))
-            }
+            Some(error) => Err(format!(
+                "a reply's error {error:?} is not one of \"dns\", \"connect\", \"tls\", \"timeout\""
+            )),
         }
     }
 
@@ -228,11 +258,14 @@ impl ScriptedReply {
         let text = self.body.as_ref().map(ExactJson::text).unwrap_or_default();
         let body = Full::new(Bytes::from(text)).map_err(|never| match never {}).boxed_unsync();
         let mut response = Response::new(body);
-        *response.status_mut() = StatusCode::from_u16(self.status.unwrap_or(200)).unwrap_or(StatusCode::OK);
+        *response.status_mut() =
+            StatusCode::from_u16(self.status.unwrap_or(200)).unwrap_or(StatusCode::OK);
         for (name, value) in &self.headers {
             let header = name.parse::<HeaderName>().ok().zip(HeaderValue::from_str(value).ok());
             let Some((name, value)) = header else {
-                return Err(EgressError::Protocol("a header of the test case's mock response is not valid".into()));
+                return Err(EgressError::Protocol(
+                    "a header of the test case's mock response is not valid".into(),
+                ));
             };
             response.headers_mut().append(name, value);
         }

@@ -1,4 +1,5 @@
-//! The components that are embedded in the binary. A manifest with `component = "builtin:print"` needs no `.wasm` file.
+//! The components that are embedded in the binary. A manifest with `component = "builtin:print"`
+//! needs no `.wasm` file.
 
 use bytes::Bytes;
 use outboxd_base::toml_reader::plain_table;
@@ -13,8 +14,9 @@ static COMPONENTS: [(&str, &[u8]); 6] = [
     ("builtin:webhook", include_bytes!("../../../../plugins/builtin/webhook.wasm")),
 ];
 
-/// Returns the built-in component that the manifest names, or `None` if the manifest has no `component` key. If the
-/// manifest is invalid, the component is empty, and [`check`] or the manifest parser reports the error.
+/// Returns the built-in component that the manifest names, or `None` if the manifest has no
+/// `component` key. If the manifest is invalid, the component is empty, and [`check`] or the
+/// manifest parser reports the error.
 pub fn component_of(manifest: &str) -> Option<Bytes> {
     let Some(table) = plain_table(manifest) else {
         // The manifest is not valid TOML, so look for the key as text. Otherwise, a syntax error
@@ -32,13 +34,17 @@ pub fn component_of(manifest: &str) -> Option<Bytes> {
 /// connections.
 pub fn reuses_instances_by_default(manifest: &str) -> bool {
     plain_table(manifest).is_some_and(|table| {
-        let is_stateless = table.get("component").is_some_and(|name| name.as_str() != Some("builtin:redis"));
-        is_stateless && table.get("instances").and_then(|instances| instances.get("reuse")).is_none()
+        let is_stateless =
+            table.get("component").is_some_and(|name| name.as_str() != Some("builtin:redis"));
+        is_stateless
+            && table.get("instances").and_then(|instances| instances.get("reuse")).is_none()
     })
 }
 
 fn is_component_line(line: &str) -> bool {
-    line.trim_start().strip_prefix("component").is_some_and(|rest| rest.trim_start().starts_with('='))
+    line.trim_start()
+        .strip_prefix("component")
+        .is_some_and(|rest| rest.trim_start().starts_with('='))
 }
 
 /// Checks the value of `component` in a manifest.
@@ -61,7 +67,11 @@ mod tests {
     #[test]
     fn only_a_stateless_built_in_plugin_reuses_instances_unless_its_manifest_decides() {
         assert!(reuses_instances_by_default("component = 'builtin:webhook'"));
-        for manifest in ["", "component = 'builtin:redis'", "component = 'builtin:webhook'\ninstances.reuse = 1"] {
+        for manifest in [
+            "",
+            "component = 'builtin:redis'",
+            "component = 'builtin:webhook'\ninstances.reuse = 1",
+        ] {
             assert!(!reuses_instances_by_default(manifest), "{manifest}");
         }
     }
@@ -74,7 +84,10 @@ mod tests {
 
         assert!(content.component.starts_with(b"\0asm"));
         assert_eq!(content.digest, Content::new("".into(), Some(PRINT.into())).digest);
-        assert_ne!(content.digest, Content::new("".into(), Some(PRINT.replace("hello", "orders"))).digest);
+        assert_ne!(
+            content.digest,
+            Content::new("".into(), Some(PRINT.replace("hello", "orders"))).digest
+        );
         assert_eq!(component_of("topics = [\"hello\"]"), None);
         assert_eq!(component_of("[settings]\ncomponent = \"builtin:print\""), None);
     }
@@ -87,7 +100,10 @@ mod tests {
             let component = component_of(&format!("component = \"builtin:{name}\"")).unwrap();
             let names = String::from_utf8_lossy(&component);
 
-            assert!(names.contains("wasi:config/store") && !names.contains("wasi:io/streams"), "{name}");
+            assert!(
+                names.contains("wasi:config/store") && !names.contains("wasi:io/streams"),
+                "{name}"
+            );
         }
     }
 

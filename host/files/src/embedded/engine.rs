@@ -10,4 +10,5 @@ use crate::executable::Executable;
 const BYTES: &[u8] = include_bytes!("../../../../plugins/engine/engine.wasm");
 
 /// The engine's component.
-pub static ENGINE: LazyLock<Executable> = LazyLock::new(|| Executable::new(Bytes::from_static(BYTES)));
+pub static ENGINE: LazyLock<Executable> =
+    LazyLock::new(|| Executable::new(Bytes::from_static(BYTES)));

@@ -10,7 +10,8 @@ use super::Manifest;
 const BYTES_DEFAULT: u64 = 1 << 20;
 const BYTES_MAX: u64 = 64 << 20;
 const WAIT_DEFAULT: Duration = Duration::from_millis(10);
-/// A shutdown waits for the batches that are being collected, so this stays well below the default grace period.
+/// A shutdown waits for the batches that are being collected, so this stays well below the default
+/// grace period.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The default is low, because each call holds a whole batch, and a crash redelivers the batches of
 /// all calls.
@@ -27,7 +28,10 @@ pub(super) fn add(reader: &Reader, manifest: &mut Manifest) {
     }
     let bytes_max = BYTES_MAX.min(manifest.limits.memory / 2);
     if bytes.is_some_and(|bytes| !(1..=bytes_max).contains(&bytes)) {
-        let why = format!("must be between 1B and {} KiB (half of limits.memory, at most 64 MiB)", bytes_max >> 10);
+        let why = format!(
+            "must be between 1B and {} KiB (half of limits.memory, at most 64 MiB)",
+            bytes_max >> 10
+        );
         batch.error("bytes", why);
     }
     if wait.is_some_and(|wait| wait > WAIT_MAX) {
@@ -37,10 +41,14 @@ pub(super) fn add(reader: &Reader, manifest: &mut Manifest) {
     // With a schedule, `grants.publish` may be meant for its ticks instead.
     let publishes_follow_ups = !manifest.publish.is_empty() && manifest.schedules.is_empty();
     if publishes_follow_ups {
-        batch.error("count", "a batch call cannot publish follow-ups; remove [batch] or grants.publish");
+        batch.error(
+            "count",
+            "a batch call cannot publish follow-ups; remove [batch] or grants.publish",
+        );
     }
     let bytes = bytes.unwrap_or(BYTES_DEFAULT).min(bytes_max) as usize;
-    manifest.batch = Some(BatchLimits { count: count as usize, bytes, wait: wait.unwrap_or(WAIT_DEFAULT) });
+    manifest.batch =
+        Some(BatchLimits { count: count as usize, bytes, wait: wait.unwrap_or(WAIT_DEFAULT) });
     manifest.concurrency.get_or_insert(CONCURRENCY_DEFAULT);
 }
 
@@ -53,7 +61,10 @@ mod tests {
     fn a_count_turns_batches_on() {
         let manifest = parse("[batch]\ncount = 500").unwrap();
 
-        assert_eq!(manifest.batch, Some(BatchLimits { count: 500, bytes: 1 << 20, wait: WAIT_DEFAULT }));
+        assert_eq!(
+            manifest.batch,
+            Some(BatchLimits { count: 500, bytes: 1 << 20, wait: WAIT_DEFAULT })
+        );
         assert_eq!(manifest.concurrency, Some(4));
         assert_eq!(parse("[batch]").unwrap().batch, None);
     }

@@ -30,9 +30,15 @@ pub(super) fn grants(
             if let Err(why) = check_allowed(&name, origin, allowlist) {
                 table.error(&name, why);
             } else if !hosts.iter().any(|host| host.covers(&origin.host)) {
-                table.error(&name, format!("{} is not in grants.hosts; add it there too", origin.host));
+                table.error(
+                    &name,
+                    format!("{} is not in grants.hosts; add it there too", origin.host),
+                );
             } else if let Some(conflict) = conflict {
-                let why = format!("{origin} already has the credential {:?}; a request gets only one", conflict.name);
+                let why = format!(
+                    "{origin} already has the credential {:?}; a request gets only one",
+                    conflict.name
+                );
                 table.error(&name, why);
             }
         }
@@ -45,22 +51,34 @@ pub(super) fn grants(
 /// `services` and `region` for AWS.
 fn grant(table: &Reader, name: &str) -> CredentialGrant {
     if !table.is_table(name) {
-        return CredentialGrant { name: name.into(), origins: origins(table, name), ..CredentialGrant::default() };
+        return CredentialGrant {
+            name: name.into(),
+            origins: origins(table, name),
+            ..CredentialGrant::default()
+        };
     }
     let entry = table.section(name);
     if !entry.has("hosts") {
-        entry.error("hosts", r#"is required; write one such as ["https://sqs.eu-west-1.amazonaws.com"]"#);
+        entry.error(
+            "hosts",
+            r#"is required; write one such as ["https://sqs.eu-west-1.amazonaws.com"]"#,
+        );
     }
     let services = entry.strings("services").unwrap_or_default();
     let region = entry.string("region");
     if let Some(service) = services.iter().find(|service| !is_aws_name(service)) {
-        entry.error("services", format!("{service:?} is not an AWS service such as \"s3\"; list each by its name"));
+        entry.error(
+            "services",
+            format!("{service:?} is not an AWS service such as \"s3\"; list each by its name"),
+        );
     }
     match &region {
         Some(region) if !is_aws_name(region) => {
             entry.error("region", format!("{region:?} is not a region such as \"eu-west-1\""));
         }
-        Some(_) if services.len() != 1 => entry.error("region", "requires exactly one entry in services"),
+        Some(_) if services.len() != 1 => {
+            entry.error("region", "requires exactly one entry in services")
+        }
         _ => {}
     }
     CredentialGrant { name: name.into(), origins: origins(&entry, "hosts"), services, region }
@@ -71,9 +89,13 @@ fn origins(reader: &Reader, key: &str) -> Vec<Origin> {
     reader.strings(key).unwrap_or_default().iter().filter_map(parse).collect()
 }
 
-/// A credential that the allowlist does not name may be granted for any exact origin. A wildcard needs the operator's
-/// consent, because anybody may be able to register a name that it matches.
-fn check_allowed(name: &str, origin: &Origin, allowlist: &CredentialAllowlist) -> Result<(), String> {
+/// A credential that the allowlist does not name may be granted for any exact origin. A wildcard
+/// needs the operator's consent, because anybody may be able to register a name that it matches.
+fn check_allowed(
+    name: &str,
+    origin: &Origin,
+    allowlist: &CredentialAllowlist,
+) -> Result<(), String> {
     const WHERE_TO_ALLOW: &str = "[sandbox.credentials] of outboxd.toml and restart the relay";
     match allowlist.get(name) {
         Some(allowed) if allowed.iter().any(|allowed| allowed.covers(origin)) => Ok(()),
@@ -92,9 +114,14 @@ mod tests {
     use super::*;
 
     fn errors(grant: &str) -> String {
-        let sandbox = Reader::parse("outboxd.toml", "credentials.fenced = ['https://*.a.test/v1']").unwrap();
+        let sandbox =
+            Reader::parse("outboxd.toml", "credentials.fenced = ['https://*.a.test/v1']").unwrap();
         let reader = Reader::parse("shop.toml", &format!("[credentials]\n{grant}")).unwrap();
-        grants(&reader, &[HostPattern::parse("https://*.test:*").unwrap()], &credential_allowlist(&sandbox));
+        grants(
+            &reader,
+            &[HostPattern::parse("https://*.test:*").unwrap()],
+            &credential_allowlist(&sandbox),
+        );
         reader.finish().err().unwrap_or_default().iter().map(ToString::to_string).collect()
     }
 
@@ -102,7 +129,12 @@ mod tests {
     fn exact_origins_and_those_in_the_allowlist_may_be_granted() {
         let aws = "aws = { hosts = ['https://s3.test'], services = ['s3'], region = 'eu-west-1' }";
 
-        assert_eq!(errors(&format!("crm = ['https://b.test/v2']\nfenced = ['https://*.a.test/v1/x']\n{aws}")), "");
+        assert_eq!(
+            errors(&format!(
+                "crm = ['https://b.test/v2']\nfenced = ['https://*.a.test/v1/x']\n{aws}"
+            )),
+            ""
+        );
     }
 
     #[test]

@@ -14,7 +14,9 @@ pub(super) fn read(reader: &Reader) -> Option<String> {
             // Validate the topic by checking a sample message, as for a follow-up of any size.
             Draft { topic: topic.clone(), payload: "{}".into(), ..Draft::default() }.check(u64::MAX)
         }
-        Ok(_) => Err(format!("{topic:?} cannot be published to; name one topic, such as \"orders.dead\"")),
+        Ok(_) => Err(format!(
+            "{topic:?} cannot be published to; name one topic, such as \"orders.dead\""
+        )),
         Err(why) => Err(why),
     };
     if let Err(why) = checked {
@@ -37,7 +39,10 @@ mod tests {
         assert_eq!(dead_letter_topic(&manifest("orders.dead")).as_deref(), Some("orders.dead"));
         assert_eq!(dead_letter_topic(""), None);
         for topic in ["", "orders.*", "hooks/@endpoints", &"x".repeat(256)] {
-            assert!(parse(&manifest(topic)).unwrap_err()[0].contains("dead_letter_topic"), "{topic}");
+            assert!(
+                parse(&manifest(topic)).unwrap_err()[0].contains("dead_letter_topic"),
+                "{topic}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Parses `[grants.endpoints]` and `[endpoints.signature]`, which say where and how requests to customers are sent.
+//! Parses `[grants.endpoints]` and `[endpoints.signature]`, which say where and how requests to
+//! customers are sent.
 
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::endpoint_rules::RESERVED_HEADERS;
@@ -8,9 +9,12 @@ use super::grants::networks;
 
 pub(super) fn read(reader: &Reader) -> EndpointOptions {
     let mut options = EndpointOptions::default();
-    options.private_networks =
-        reader.section("grants").table("endpoints").map(|table| networks(&table, "private_networks"));
-    options.signature = reader.table("endpoints").and_then(|endpoints| signature(&endpoints.table("signature")?));
+    options.private_networks = reader
+        .section("grants")
+        .table("endpoints")
+        .map(|table| networks(&table, "private_networks"));
+    options.signature =
+        reader.table("endpoints").and_then(|endpoints| signature(&endpoints.table("signature")?));
     options
 }
 
@@ -37,21 +41,34 @@ fn signature(reader: &Reader) -> Option<SignatureFormat> {
 /// A template may contain `{id}`, `{timestamp}` and one more placeholder, which is its *subject*.
 /// The subject is `{body}` here, and `{signature}` in a header's template.
 fn signed_template(reader: &Reader) -> Result<SignatureTemplate, String> {
-    let template = SignatureTemplate::parse(&reader.string("signed").unwrap_or("{body}".into()), "body")?;
+    let template =
+        SignatureTemplate::parse(&reader.string("signed").unwrap_or("{body}".into()), "body")?;
     let has_body = template.has_subject();
-    if has_body { Ok(template) } else { Err("must contain {body}, as in \"{timestamp}.{body}\"".into()) }
+    if has_body {
+        Ok(template)
+    } else {
+        Err("must contain {body}, as in \"{timestamp}.{body}\"".into())
+    }
 }
 
 /// Reads `headers`, the templates of the headers that carry the signature.
 fn header_templates(reader: &Reader) -> Result<Vec<(HeaderName, SignatureTemplate)>, String> {
-    let is_reserved =
-        |name: &str| name.starts_with("webhook-") || name.starts_with("proxy-") || RESERVED_HEADERS.contains(&name);
+    let is_reserved = |name: &str| {
+        name.starts_with("webhook-")
+            || name.starts_with("proxy-")
+            || RESERVED_HEADERS.contains(&name)
+    };
     let mut headers = vec![];
     for (name, value) in reader.map("headers").unwrap_or_default() {
-        let Some(header) = name.parse::<HeaderName>().ok().filter(|header| !is_reserved(header.as_str())) else {
-            return Err(format!("{name:?} is not a valid name, or is a header that outboxd sets itself"));
+        let Some(header) =
+            name.parse::<HeaderName>().ok().filter(|header| !is_reserved(header.as_str()))
+        else {
+            return Err(format!(
+                "{name:?} is not a valid name, or is a header that outboxd sets itself"
+            ));
         };
-        let template = SignatureTemplate::parse(&checked_ascii(reader, "headers", value), "signature")?;
+        let template =
+            SignatureTemplate::parse(&checked_ascii(reader, "headers", value), "signature")?;
         headers.push((header, template));
     }
     let has_signature = headers.iter().any(|(_, template)| template.has_subject());
@@ -87,7 +104,9 @@ mod tests {
             (format!("{HEADER}prefix = \"a\\n\""), "printable ASCII"),
             (format!("{HEADER}encoding = 'hexa'"), "encoding"),
         ] {
-            let errors = parse(&format!("endpoints.tenant = '{{key}}'\n[endpoints.signature]\n{text}")).unwrap_err();
+            let errors =
+                parse(&format!("endpoints.tenant = '{{key}}'\n[endpoints.signature]\n{text}"))
+                    .unwrap_err();
 
             assert!(errors.len() == 1 && errors[0].contains(expected), "{errors:?}");
         }

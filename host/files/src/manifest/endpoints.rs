@@ -1,9 +1,12 @@
-//! Parses a manifest's `endpoints`, which makes a plugin deliver to the endpoints in the outbox's database.
+//! Parses a manifest's `endpoints`, which makes a plugin deliver to the endpoints in the outbox's
+//! database.
 
 use std::time::Duration;
 
 use outboxd_base::toml_reader::Reader;
-use outboxd_core::{ENDPOINT_URL, EndpointPolicy, OnDead, Order, TenantSource, TopicPattern, endpoint_topic};
+use outboxd_core::{
+    ENDPOINT_URL, EndpointPolicy, OnDead, Order, TenantSource, TopicPattern, endpoint_topic,
+};
 use outboxd_egress::HostPattern;
 
 use super::{Ceiling, Manifest, grants};
@@ -16,24 +19,37 @@ const PER_ENDPOINT_DEFAULT: u32 = 4;
 
 pub(super) fn policy(reader: &Reader) -> Option<EndpointPolicy> {
     let table = reader.table("endpoints")?;
-    let disable_after = table.duration_or_never("disable_after").unwrap_or(Some(DISABLE_AFTER_DEFAULT));
+    let disable_after =
+        table.duration_or_never("disable_after").unwrap_or(Some(DISABLE_AFTER_DEFAULT));
     let tenant = table.string("tenant").and_then(|text| TenantSource::parse(&text));
     if tenant.is_none() {
-        table.error("tenant", r#"must say where a message names its tenant: "{header.NAME}" or "{key}""#);
+        table.error(
+            "tenant",
+            r#"must say where a message names its tenant: "{header.NAME}" or "{key}""#,
+        );
     }
     Some(EndpointPolicy { tenant: tenant?, disable_after })
 }
 
-/// Adds what `endpoints` implies: the topic of the copies, a limit per endpoint, the allowed hosts and the setting `url`.
-pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &str, sandbox: &Ceiling) {
+/// Adds what `endpoints` implies: the topic of the copies, a limit per endpoint, the allowed hosts
+/// and the setting `url`.
+pub(super) fn apply_defaults(
+    manifest: &mut Manifest,
+    reader: &Reader,
+    name: &str,
+    sandbox: &Ceiling,
+) {
     // The hosts of `[grants.endpoints]`, if the manifest has that table.
-    let endpoint_hosts =
-        reader.section("grants").table("endpoints").map(|grant| grants::http_targets(&grant, sandbox).0);
+    let endpoint_hosts = reader
+        .section("grants")
+        .table("endpoints")
+        .map(|grant| grants::http_targets(&grant, sandbox).0);
     if manifest.endpoints.is_none() {
         if endpoint_hosts.is_some() && !reader.has("endpoints") {
-            reader
-                .section("grants")
-                .error("endpoints", "has no effect without `endpoints`; add that, or use grants.hosts");
+            reader.section("grants").error(
+                "endpoints",
+                "has no effect without `endpoints`; add that, or use grants.hosts",
+            );
         }
         return;
     }
@@ -58,9 +74,12 @@ pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &st
     }
     // Endpoints may be on the hosts of `[grants.endpoints]`, or else on those of `grants.hosts`. If
     // that list is empty, they may be on any public HTTPS host.
-    manifest.grants.endpoint_hosts = endpoint_hosts.unwrap_or_else(|| manifest.grants.hosts.clone());
+    manifest.grants.endpoint_hosts =
+        endpoint_hosts.unwrap_or_else(|| manifest.grants.hosts.clone());
     if manifest.grants.endpoint_hosts.is_empty() {
-        let public = HostPattern::parse("https://*:*").ok().filter(|public| sandbox.check_host(public).is_ok());
+        let public = HostPattern::parse("https://*:*")
+            .ok()
+            .filter(|public| sandbox.check_host(public).is_ok());
         if public.is_none() {
             reader.error("endpoints", "[sandbox] hosts of outboxd.toml does not allow \"https://*:*\", so list the endpoints' hosts in grants.endpoints.hosts");
         }
@@ -77,9 +96,15 @@ pub(super) fn apply_defaults(manifest: &mut Manifest, reader: &Reader, name: &st
 fn check_webhook_settings(manifest: &Manifest, reader: &Reader) {
     for (key, value) in &manifest.settings {
         if key == "url" || key == "secret" {
-            reader.error("settings", format!("each endpoint has its own {key}; remove {key:?} or `endpoints`"));
+            reader.error(
+                "settings",
+                format!("each endpoint has its own {key}; remove {key:?} or `endpoints`"),
+            );
         } else if value.contains("{{secret:") {
-            reader.error("settings", format!("{key:?} names a secret, but none is sent to endpoints; remove it"));
+            reader.error(
+                "settings",
+                format!("{key:?} names a secret, but none is sent to endpoints; remove it"),
+            );
         }
     }
 }
@@ -93,7 +118,8 @@ mod tests {
 
     #[test]
     fn endpoints_need_no_other_key() {
-        let manifest = parse(&format!("{HOOKS}endpoints = {{ tenant = \"{{header.tenant}}\" }}")).unwrap();
+        let manifest =
+            parse(&format!("{HOOKS}endpoints = {{ tenant = \"{{header.tenant}}\" }}")).unwrap();
 
         assert_eq!(manifest.endpoints.unwrap().disable_after, Some(DISABLE_AFTER_DEFAULT));
         assert_eq!(manifest.topics.last(), Some(&TopicPattern::Exact("shop/@endpoints".into())));
@@ -113,9 +139,15 @@ mod tests {
             ),
             ("endpoints = {}", "endpoints.tenant: must say where"),
             ("endpoints.tenant = \"tenant\"", "endpoints.tenant: must say where"),
-            ("endpoints.tenant = \"{key}\"\nsettings.url = \"https://a.example\"", "has its own url"),
+            (
+                "endpoints.tenant = \"{key}\"\nsettings.url = \"https://a.example\"",
+                "has its own url",
+            ),
             ("endpoints.tenant = \"{key}\"\nsettings.secret = \"KEY\"", "has its own secret"),
-            ("endpoints.tenant = \"{key}\"\nsettings.\"header.a\" = \"{{secret:KEY}}\"", "none is sent to endpoints"),
+            (
+                "endpoints.tenant = \"{key}\"\nsettings.\"header.a\" = \"{{secret:KEY}}\"",
+                "none is sent to endpoints",
+            ),
         ] {
             let errors = parse(&format!("{HOOKS}{text}")).unwrap_err();
 

@@ -52,5 +52,7 @@ impl ManifestExtras {
 /// Returns the manifest key that requires the insert privilege, if there is one. `text` is the
 /// manifest's TOML, which has the keys that `manifest` lacks.
 pub fn inserting_key(manifest: &super::Manifest, text: &str) -> Option<&'static str> {
-    manifest.inserts_by().or(ManifestExtras::of(text).dead_letter_topic.map(|_| "[retry] dead_letter_topic"))
+    manifest
+        .inserts_by()
+        .or(ManifestExtras::of(text).dead_letter_topic.map(|_| "[retry] dead_letter_topic"))
 }

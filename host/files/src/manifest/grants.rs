@@ -9,13 +9,15 @@ use ipnet::IpNet;
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::TopicPattern;
 use outboxd_egress::{
-    AddressGuard, CredentialGrant, EgressPolicy, HostPattern, ManifestName, TcpPeer, embedded_ipv4, is_public,
+    AddressGuard, CredentialGrant, EgressPolicy, HostPattern, ManifestName, TcpPeer, embedded_ipv4,
+    is_public,
 };
 
 use super::credentials::{self, CredentialAllowlist};
 use crate::limits::MEMORY_BYTES_MAX;
 
-/// The manifest's `[grants]`: the destinations and secrets that one plugin may use. Empty by default.
+/// The manifest's `[grants]`: the destinations and secrets that one plugin may use. Empty by
+/// default.
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
     pub hosts: Vec<HostPattern>,
@@ -94,7 +96,8 @@ impl Ceiling {
         }
         // An IPv6 address can embed a private IPv4 address, so check those too.
         let addresses = pattern.literal().map(embedded_ipv4).unwrap_or_default();
-        match addresses.into_iter().find(|ip| !is_public(*ip) && !self.is_in_private_networks(*ip)) {
+        match addresses.into_iter().find(|ip| !is_public(*ip) && !self.is_in_private_networks(*ip))
+        {
             Some(ip) => Err(format!(
                 "{ip} is not a public address; to allow it, add \"{}\" to [sandbox] private_networks in outboxd.toml and restart the relay",
                 IpNet::from(ip)
@@ -118,7 +121,9 @@ impl Ceiling {
         if self.tcp.contains(peer) {
             return Ok(());
         }
-        Err(format!("{peer} is not allowed by [sandbox] tcp of outboxd.toml; to allow it, add \"{peer}\" there"))
+        Err(format!(
+            "{peer} is not allowed by [sandbox] tcp of outboxd.toml; to allow it, add \"{peer}\" there"
+        ))
     }
 
     fn is_in_private_networks(&self, ip: IpAddr) -> bool {
@@ -130,7 +135,11 @@ impl Grants {
     /// Lists the destinations at brokers, as in `events/orders.*`.
     pub fn broker_destinations(&self) -> Vec<String> {
         let brokers = self.brokers.iter();
-        brokers.flat_map(|(name, patterns)| patterns.iter().map(move |pattern| format!("{name}/{pattern}"))).collect()
+        brokers
+            .flat_map(|(name, patterns)| {
+                patterns.iter().map(move |pattern| format!("{name}/{pattern}"))
+            })
+            .collect()
     }
 
     /// Returns the egress rules that can be checked before DNS resolution.
@@ -141,13 +150,23 @@ impl Grants {
         let credentials = self.credentials.clone();
         let brokers = self.brokers.clone();
         let endpoint_hosts = self.endpoint_hosts.clone();
-        EgressPolicy { hosts, endpoint_hosts, secrets, credentials, tcp, brokers, manifest: self.manifest.clone() }
+        EgressPolicy {
+            hosts,
+            endpoint_hosts,
+            secrets,
+            credentials,
+            tcp,
+            brokers,
+            manifest: self.manifest.clone(),
+        }
     }
 
-    /// Returns the SSRF check for resolved addresses. An address that is granted literally needs no `private_networks`
-    /// entry. `refused` are the relay's own listener and its database, which no grant can allow.
+    /// Returns the SSRF check for resolved addresses. An address that is granted literally needs no
+    /// `private_networks` entry. `refused` are the relay's own listener and its database, which no
+    /// grant can allow.
     pub fn guard(&self, refused: &[std::net::SocketAddr]) -> AddressGuard {
-        let literals = self.hosts.iter().filter(|pattern| pattern.literal().is_some()).cloned().collect();
+        let literals =
+            self.hosts.iter().filter(|pattern| pattern.literal().is_some()).cloned().collect();
         AddressGuard {
             private_networks: self.private_networks.clone(),
             refused: refused.to_vec(),
@@ -173,7 +192,10 @@ pub(super) fn grants(reader: &Reader, sandbox: &Ceiling) -> Grants {
     let manifest = ManifestName(reader.file().into());
     let grantable_networks = sandbox.private_networks.clone();
     let brokers = reader.lists("brokers").unwrap_or_default();
-    let brokers = brokers.into_iter().map(|(name, texts)| (name, destinations(reader, "brokers", &texts))).collect();
+    let brokers = brokers
+        .into_iter()
+        .map(|(name, texts)| (name, destinations(reader, "brokers", &texts)))
+        .collect();
     let credentials = credentials::grants(reader, &hosts, &sandbox.credentials);
     Grants {
         hosts,
@@ -189,14 +211,20 @@ pub(super) fn grants(reader: &Reader, sandbox: &Ceiling) -> Grants {
 }
 
 /// Reads `secrets`: the hosts that each secret may be sent to, which must be among `granted_hosts`.
-fn secret_hosts(reader: &Reader, granted_hosts: &[HostPattern]) -> BTreeMap<String, Vec<HostPattern>> {
+fn secret_hosts(
+    reader: &Reader,
+    granted_hosts: &[HostPattern],
+) -> BTreeMap<String, Vec<HostPattern>> {
     let mut secrets = BTreeMap::new();
     for (name, texts) in reader.lists("secrets").unwrap_or_default() {
         let patterns = host_patterns(reader, "secrets", texts);
         for pattern in &patterns {
             // A bare `*` is not a valid grant, so it covers nothing.
             if !granted_hosts.iter().any(|host| !host.is_everything() && host.covers(pattern)) {
-                reader.error("secrets", format!("{name:?} is bound to {pattern}, which is not in grants.hosts"));
+                reader.error(
+                    "secrets",
+                    format!("{name:?} is bound to {pattern}, which is not in grants.hosts"),
+                );
             }
         }
         secrets.insert(name, patterns);
@@ -228,8 +256,14 @@ fn host_patterns(reader: &Reader, key: &str, texts: Vec<String>) -> Vec<HostPatt
 
 /// Parses a list of destinations at a broker, such as `orders` and `orders.*`.
 pub fn destinations(reader: &Reader, key: &str, texts: &[String]) -> Vec<TopicPattern> {
-    let report = |text| reader.error(key, format!("{text:?} is not a destination such as \"orders\" or \"orders.*\""));
-    texts.iter().filter_map(|text| TopicPattern::parse(text).map_err(|_| report(text)).ok()).collect()
+    let report = |text| {
+        reader
+            .error(key, format!("{text:?} is not a destination such as \"orders\" or \"orders.*\""))
+    };
+    texts
+        .iter()
+        .filter_map(|text| TopicPattern::parse(text).map_err(|_| report(text)).ok())
+        .collect()
 }
 
 /// Reads `tcp`, a list of peers such as `redis.internal:6379` and `10.0.0.7:4222`.
@@ -241,9 +275,15 @@ pub fn peers(reader: &Reader) -> Vec<TcpPeer> {
 /// Reads a list of networks, such as `10.0.0.0/8` and `fd00::/8`, or of single addresses.
 pub fn networks(reader: &Reader, key: &str) -> Vec<IpNet> {
     let parse = |text: &String| {
-        let network = text.parse::<IpNet>().ok().or_else(|| text.parse::<std::net::IpAddr>().ok().map(IpNet::from));
+        let network = text
+            .parse::<IpNet>()
+            .ok()
+            .or_else(|| text.parse::<std::net::IpAddr>().ok().map(IpNet::from));
         if network.is_none() {
-            reader.error(key, format!("{text:?} is not a network such as \"10.0.0.0/8\" or \"127.0.0.1\""));
+            reader.error(
+                key,
+                format!("{text:?} is not a network such as \"10.0.0.0/8\" or \"127.0.0.1\""),
+            );
         }
         // Clear the bits after the prefix, so that `10.1.2.3/8` becomes `10.0.0.0/8`.
         network.map(|network| network.trunc())

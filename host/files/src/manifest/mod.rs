@@ -24,7 +24,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outboxd_base::schedule::Schedule;
-use outboxd_core::{Backoff, BatchLimits, EndpointPolicy, Order, Rate, RetryPolicy, Subscription, TopicPattern};
+use outboxd_core::{
+    Backoff, BatchLimits, EndpointPolicy, Order, Rate, RetryPolicy, Subscription, TopicPattern,
+};
 
 pub use self::compat::{dead_letter_topic, endpoint_options, read_secrets};
 pub use self::credentials::credential_allowlist;
@@ -43,8 +45,8 @@ pub enum Profile {
     /// All of WASI 0.2, with an empty environment and no files. Language runtimes need it to load.
     #[default]
     Std,
-    /// Only the plugin interface, clocks, random numbers and stdio. Files, sockets, environment and exit cannot be
-    /// imported.
+    /// Only the plugin interface, clocks, random numbers and stdio. Files, sockets, environment and
+    /// exit cannot be imported.
     Minimal,
 }
 
@@ -68,11 +70,13 @@ pub struct Manifest {
     pub retry: RetryPolicy,
     /// How messages with the same key are ordered or limited.
     pub order: Order,
-    /// The minimum interval between the starts of a key's calls, from `limits.per_key_rate`. Default zero.
+    /// The minimum interval between the starts of a key's calls, from `limits.per_key_rate`.
+    /// Default zero.
     pub spacing: Duration,
     /// `limits.rate`: the plugin's rate limit on each relay. Default: none.
     pub rate: Option<Rate>,
-    /// How many messages one instance handles. Default 1, which gives each message a fresh instance.
+    /// How many messages one instance handles. Default 1, which gives each message a fresh
+    /// instance.
     pub reuse: u32,
     pub rollout: Rollout,
     /// `[batch]`. Default: one message per call.
@@ -104,7 +108,8 @@ impl Manifest {
         }
     }
 
-    /// Returns the topic for a test message that has none: the first exact topic, or else the plugin's name.
+    /// Returns the topic for a test message that has none: the first exact topic, or else the
+    /// plugin's name.
     pub fn default_topic<'a>(&'a self, name: &'a str) -> &'a str {
         let exact = self.topics.iter().find_map(|topic| match topic {
             TopicPattern::Exact(topic) => Some(topic.as_str()),
@@ -152,7 +157,9 @@ impl Manifest {
             grants.secrets.entry(name).or_default();
         }
         if profile == Profile::Minimal && !grants.tcp.is_empty() {
-            reader.section("grants").error("tcp", "the profile \"minimal\" has no sockets; leave `profile` out");
+            reader
+                .section("grants")
+                .error("tcp", "the profile \"minimal\" has no sockets; leave `profile` out");
         }
         let (topics, subscriptions) = topics::handled(reader, plugin_name);
         let publish = topics::granted(&reader.section("grants"));
@@ -168,13 +175,19 @@ impl Manifest {
             schedules,
             profile,
             grants,
-            concurrency: reader.section("limits").integer("concurrency", 1..=1000).map(|number| number as usize),
+            concurrency: reader
+                .section("limits")
+                .integer("concurrency", 1..=1000)
+                .map(|number| number as usize),
             limits: read_limits(&reader.section("limits"), sandbox),
             retry: read_retry(&reader.section("retry"), default_retry),
             order: order::order(reader, &reader.section("limits")),
             spacing: order::per_key_interval(&reader.section("limits")),
             rate: order::rate(&reader.section("limits")),
-            reuse: reader.section("instances").integer("reuse", 1..=1_000_000).map_or(1, |number| number as u32),
+            reuse: reader
+                .section("instances")
+                .integer("reuse", 1..=1_000_000)
+                .map_or(1, |number| number as u32),
             rollout: Rollout::read(&reader.section("rollout")),
             batch: None,
             settings: settings::read(reader),
@@ -208,9 +221,12 @@ const EMAIL_DEADLINE_DEFAULT: Duration = Duration::from_secs(300);
 /// their destinations are sender addresses, with an `@`. A plugin with other targets doesn't
 /// qualify, because the longer deadline would also lengthen its HTTP timeouts.
 fn sends_only_email(reader: &Reader, grants: &Grants) -> bool {
-    let destinations: Vec<String> = grants.brokers.values().flatten().map(ToString::to_string).collect();
-    let are_senders = !destinations.is_empty() && destinations.iter().all(|destination| destination.contains('@'));
-    let has_other_targets = !grants.hosts.is_empty() || !grants.tcp.is_empty() || reader.has("endpoints");
+    let destinations: Vec<String> =
+        grants.brokers.values().flatten().map(ToString::to_string).collect();
+    let are_senders = !destinations.is_empty()
+        && destinations.iter().all(|destination| destination.contains('@'));
+    let has_other_targets =
+        !grants.hosts.is_empty() || !grants.tcp.is_empty() || reader.has("endpoints");
     let is_smtp_plugin = reader.string("component").as_deref() == Some("builtin:smtp");
     is_smtp_plugin || (are_senders && !has_other_targets)
 }
@@ -226,14 +242,18 @@ fn read_limits(reader: &Reader, sandbox: &Ceiling) -> Limits {
         let max = sandbox.memory.min(MEMORY_BYTES_MAX);
         let min = 64 << 10;
         if !(min..=max).contains(&memory) {
-            reader.error("memory", format!("must be between 64KiB and [sandbox] memory, {} MiB", max >> 20));
+            reader.error(
+                "memory",
+                format!("must be between 64KiB and [sandbox] memory, {} MiB", max >> 20),
+            );
         }
         limits.memory = memory.min(max);
     }
     limits.cpu = bounded_time(reader, "cpu", sandbox.cpu, limits.cpu);
     limits.deadline = bounded_time(reader, "deadline", sandbox.deadline, limits.deadline);
-    let count_up_to =
-        |key: &str, max: u64, default: u32| reader.integer(key, 0..=max).map_or(default, |number| number as u32);
+    let count_up_to = |key: &str, max: u64, default: u32| {
+        reader.integer(key, 0..=max).map_or(default, |number| number as u32)
+    };
     limits.requests = count_up_to("requests", 10_000, limits.requests);
     limits.requests_at_once = count_up_to("requests_at_once", 64, limits.requests_at_once);
     limits.log_lines = count_up_to("log_lines", 100_000, limits.log_lines);
@@ -272,8 +292,9 @@ fn read_retry(reader: &Reader, default: &RetryPolicy) -> RetryPolicy {
     if backoff.base > backoff.max {
         reader.error("base", "must not be longer than retry.max");
     }
-    let max_attempts =
-        reader.integer("max_attempts", 1..=1_000_000).map_or(default.max_attempts, |number| number as u32);
+    let max_attempts = reader
+        .integer("max_attempts", 1..=1_000_000)
+        .map_or(default.max_attempts, |number| number as u32);
     RetryPolicy { max_attempts, backoff, ..default.clone() }
 }
 
@@ -364,8 +385,8 @@ mod tests {
 
     #[test]
     fn a_host_that_the_sandbox_refuses_is_the_only_error_about_its_secrets_and_credentials() {
-        let grants =
-            ["hosts", "secrets.KEY", "credentials.crm"].map(|key| format!("grants.{key} = ['https://10.9.8.7']"));
+        let grants = ["hosts", "secrets.KEY", "credentials.crm"]
+            .map(|key| format!("grants.{key} = ['https://10.9.8.7']"));
 
         let errors = parse(&grants.join("\n")).unwrap_err();
 
@@ -376,10 +397,19 @@ mod tests {
     fn a_variable_in_a_setting_gives_an_error_or_a_warning() {
         for value in ["{ env = 'URL' }", "{ file = 'url' }"] {
             let errors = parse(&format!("settings.url = {value}")).unwrap_err();
-            assert!(errors.len() == 1 && errors[0].contains("[plugin.NAME] of outboxd.toml"), "{errors:#?}");
+            assert!(
+                errors.len() == 1 && errors[0].contains("[plugin.NAME] of outboxd.toml"),
+                "{errors:#?}"
+            );
         }
-        for (value, count) in [("${URL}/a", 1), ("${URL:-a}", 1), ("$SHOP_URL", 1), ("${total}", 0), ("$5 or $US", 0)] {
-            assert_eq!(parse(&format!("settings.url = '{value}'")).unwrap().warnings().len(), count, "{value}");
+        for (value, count) in
+            [("${URL}/a", 1), ("${URL:-a}", 1), ("$SHOP_URL", 1), ("${total}", 0), ("$5 or $US", 0)]
+        {
+            assert_eq!(
+                parse(&format!("settings.url = '{value}'")).unwrap().warnings().len(),
+                count,
+                "{value}"
+            );
         }
     }
 
@@ -391,8 +421,9 @@ mod tests {
         )
         .unwrap_err();
 
-        let found =
-            |line: &str, expected: &str| errors.iter().any(|error| error.starts_with(line) && error.contains(expected));
+        let found = |line: &str, expected: &str| {
+            errors.iter().any(|error| error.starts_with(line) && error.contains(expected))
+        };
         assert!(found("shop.toml:1: topics", "overlap"), "{errors:#?}");
         assert!(found("shop.toml:3: grants.hosts", "bare"), "{errors:#?}");
         assert!(found("shop.toml:3: grants.hosts", "no scheme"), "{errors:#?}");
@@ -407,12 +438,19 @@ mod tests {
     fn a_literal_private_address_only_needs_to_be_allowed_by_the_sandbox() {
         let text = "[grants]\nhosts = [\"http://127.0.0.1:9000\"]\n";
         let errors = parse(text).unwrap_err();
-        assert!(errors[0].contains("add \"127.0.0.1/32\" to [sandbox] private_networks"), "{errors:?}");
+        assert!(
+            errors[0].contains("add \"127.0.0.1/32\" to [sandbox] private_networks"),
+            "{errors:?}"
+        );
 
-        let sandbox = Ceiling { private_networks: vec!["127.0.0.0/8".parse().unwrap()], ..Ceiling::default() };
+        let sandbox = Ceiling {
+            private_networks: vec!["127.0.0.0/8".parse().unwrap()],
+            ..Ceiling::default()
+        };
         let manifest = parse_with(&sandbox, text).unwrap();
 
-        let destination = outboxd_egress::Destination::of(&"http://127.0.0.1:9000".parse().unwrap()).unwrap();
+        let destination =
+            outboxd_egress::Destination::of(&"http://127.0.0.1:9000".parse().unwrap()).unwrap();
         let guard = manifest.grants.guard(&[]);
         assert!(guard.check_for(&destination, "127.0.0.1:9000".parse().unwrap()).is_ok());
         assert!(guard.check("127.0.0.1:9000".parse().unwrap()).is_err());
@@ -420,7 +458,10 @@ mod tests {
 
     #[test]
     fn raw_tcp_can_only_be_granted_to_peers_that_the_sandbox_lists() {
-        let sandbox = Ceiling { tcp: vec![TcpPeer::parse("redis.internal:6379").unwrap()], ..Ceiling::default() };
+        let sandbox = Ceiling {
+            tcp: vec![TcpPeer::parse("redis.internal:6379").unwrap()],
+            ..Ceiling::default()
+        };
         let granted = |peer: &str| parse_with(&sandbox, &format!("[grants]\ntcp = [\"{peer}\"]"));
 
         assert_eq!(granted("redis.internal:6379").unwrap().grants.tcp, sandbox.tcp);
@@ -432,7 +473,10 @@ mod tests {
             ("*.internal:6379", "not a valid host name"),
         ] {
             let errors = granted(peer).unwrap_err();
-            assert!(errors[0].starts_with("shop.toml:2: grants.tcp") && errors[0].contains(expected), "{errors:?}");
+            assert!(
+                errors[0].starts_with("shop.toml:2: grants.tcp") && errors[0].contains(expected),
+                "{errors:?}"
+            );
         }
         let minimal = "profile = \"minimal\"\n[grants]\ntcp = [\"redis.internal:6379\"]";
         assert!(parse_with(&sandbox, minimal).unwrap_err()[0].contains("no sockets"));

@@ -5,7 +5,8 @@ use std::time::Duration;
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::{OnDead, Order, Rate};
 
-/// The highest per-key concurrency. It is bounded because the key's row lists every message in flight.
+/// The highest per-key concurrency. It is bounded because the key's row lists every message in
+/// flight.
 const PER_KEY_MAX: u64 = 100;
 
 /// The shortest interval between a key's calls, since the tables store milliseconds.
@@ -36,13 +37,22 @@ pub(super) fn order(reader: &Reader, limits: &Reader) -> Order {
     let ordered = reader.bool("ordered").unwrap_or(false);
     let has_rate_limit = limits.has("per_key_rate");
     if per_key.is_some() && ordered {
-        limits.error("per_key", "an ordered topic delivers each key's messages one at a time; remove this key");
+        limits.error(
+            "per_key",
+            "an ordered topic delivers each key's messages one at a time; remove this key",
+        );
     } else if per_key.is_some_and(|per_key| per_key > 1) && has_rate_limit {
-        limits.error("per_key", "with per_key_rate, each key's calls run one at a time; remove this key");
+        limits.error(
+            "per_key",
+            "with per_key_rate, each key's calls run one at a time; remove this key",
+        );
     }
     if !ordered {
         if on_dead.is_some() {
-            reader.error("on_dead", "applies only to ordered topics; set ordered = true, or remove this key");
+            reader.error(
+                "on_dead",
+                "applies only to ordered topics; set ordered = true, or remove this key",
+            );
         }
         return match per_key {
             Some(per_key) => Order::Limited { per_key },
@@ -64,21 +74,31 @@ mod tests {
 
     #[test]
     fn per_key_limits_are_read_and_contradictions_are_reported() {
-        let limited =
-            |text: &str| parse(&format!("[limits]\n{text}\n")).map(|manifest| (manifest.order, manifest.spacing));
+        let limited = |text: &str| {
+            parse(&format!("[limits]\n{text}\n")).map(|manifest| (manifest.order, manifest.spacing))
+        };
         let milliseconds = Duration::from_millis;
 
         assert_eq!(limited("per_key = 2"), Ok((Order::Limited { per_key: 2 }, Duration::ZERO)));
-        assert_eq!(limited("per_key_rate = \"5/s\""), Ok((Order::Limited { per_key: 1 }, milliseconds(200))));
+        assert_eq!(
+            limited("per_key_rate = \"5/s\""),
+            Ok((Order::Limited { per_key: 1 }, milliseconds(200)))
+        );
         let ordered = parse("ordered = true\n[limits]\nper_key_rate = \"30/m\"").unwrap();
-        assert_eq!((ordered.order, ordered.spacing), (Order::ByKey { on_dead: OnDead::Block }, milliseconds(2000)));
+        assert_eq!(
+            (ordered.order, ordered.spacing),
+            (Order::ByKey { on_dead: OnDead::Block }, milliseconds(2000))
+        );
 
         for (text, expected) in [
             (
                 "ordered = true\n[limits]\nper_key = 2",
                 "limits.per_key: an ordered topic delivers each key's messages one at a time",
             ),
-            ("[limits]\nper_key = 2\nper_key_rate = \"5/s\"", "limits.per_key: with per_key_rate, each key's calls"),
+            (
+                "[limits]\nper_key = 2\nper_key_rate = \"5/s\"",
+                "limits.per_key: with per_key_rate, each key's calls",
+            ),
             (
                 "ordered = true\n[limits]\nper_key = 2\nper_key_rate = \"5/s\"",
                 "limits.per_key: an ordered topic delivers each key's messages one at a time",
@@ -95,19 +115,36 @@ mod tests {
     fn rates_beyond_their_range_are_refused() {
         let read = |key: &str, value: &str| parse(&format!("[limits]\n{key} = {value}\n"));
 
-        for (key, max, above_max) in [("rate", "100000/s", "100001/s"), ("per_key_rate", "1000/s", "1001/s")] {
+        for (key, max, above_max) in
+            [("rate", "100000/s", "100001/s"), ("per_key_rate", "1000/s", "1001/s")]
+        {
             for within in ["1/h", "60/h", "0.5/s", "30/m", max] {
                 assert!(read(key, &format!("{within:?}")).is_ok(), "{key} = {within:?}");
             }
             for beyond in ["0.9/h", "1e-9/s", above_max, "1e300/s"] {
                 let errors = read(key, &format!("{beyond:?}")).unwrap_err();
                 let expected_error = format!("limits.{key}: must be between 1/h and {max}");
-                assert!(errors.len() == 1 && errors[0].contains(&expected_error), "{key} = {beyond:?}: {errors:?}");
+                assert!(
+                    errors.len() == 1 && errors[0].contains(&expected_error),
+                    "{key} = {beyond:?}: {errors:?}"
+                );
             }
-            for invalid in ["\"0/s\"", "\"-1/s\"", "\"inf/s\"", "\"NaN/s\"", "\"5\"", "\"5/d\"", "\"/s\"", "\"\"", "5"]
-            {
+            for invalid in [
+                "\"0/s\"",
+                "\"-1/s\"",
+                "\"inf/s\"",
+                "\"NaN/s\"",
+                "\"5\"",
+                "\"5/d\"",
+                "\"/s\"",
+                "\"\"",
+                "5",
+            ] {
                 let errors = read(key, invalid).unwrap_err();
-                assert!(errors.len() == 1 && errors[0].contains("a rate such as"), "{key} = {invalid}: {errors:?}");
+                assert!(
+                    errors.len() == 1 && errors[0].contains("a rate such as"),
+                    "{key} = {invalid}: {errors:?}"
+                );
             }
         }
     }
@@ -119,6 +156,9 @@ mod tests {
 
         let errors = parse("on_dead = \"skip\"").unwrap_err();
 
-        assert!(errors[0].starts_with("shop.toml:1: on_dead") && errors[0].contains("ordered = true"), "{errors:?}");
+        assert!(
+            errors[0].starts_with("shop.toml:1: on_dead") && errors[0].contains("ordered = true"),
+            "{errors:?}"
+        );
     }
 }

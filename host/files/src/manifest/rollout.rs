@@ -5,8 +5,8 @@ use outboxd_base::toml_reader::Reader;
 /// How a new version replaces the running one.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rollout {
-    /// The share of messages that the canary gets, from 0 to 1. Default 0, which replaces the running version
-    /// immediately.
+    /// The share of messages that the canary gets, from 0 to 1. Default 0, which replaces the
+    /// running version immediately.
     pub canary: f64,
     /// The canary is promoted after this many calls. Default 100.
     pub calls: u64,

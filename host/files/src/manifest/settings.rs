@@ -23,7 +23,10 @@ const MISPLACED: [&str; 11] = [
 pub(super) fn read(reader: &Reader) -> BTreeMap<String, String> {
     if let Some((name, source)) = reader.reference_in("settings") {
         reader.skip("settings");
-        reader.error("settings", format!("a manifest cannot read variables or files; {}", advice(&name, source, "…")));
+        reader.error(
+            "settings",
+            format!("a manifest cannot read variables or files; {}", advice(&name, source, "…")),
+        );
         return BTreeMap::new();
     }
     reader.map("settings").unwrap_or_default()
@@ -35,17 +38,24 @@ pub(super) fn warnings(settings: &BTreeMap<String, String>) -> Vec<String> {
     });
     let unexpanded = settings.iter().filter_map(|(name, value)| {
         let variable = variable_in(value)?;
-        Some(format!("has ${variable} in a setting, where it is not expanded; {}", advice(name, "env", variable)))
+        Some(format!(
+            "has ${variable} in a setting, where it is not expanded; {}",
+            advice(name, "env", variable)
+        ))
     });
     misplaced.chain(unexpanded).collect()
 }
 
 /// Explains how to fill a setting from a variable or a file. `source` is `env` or `file`.
 fn advice(name: &str, source: &str, value: &str) -> String {
-    format!("write settings.{} = {{ {source} = {value:?} }} under [plugin.NAME] of outboxd.toml", name.escape_debug())
+    format!(
+        "write settings.{} = {{ {source} = {value:?} }} under [plugin.NAME] of outboxd.toml",
+        name.escape_debug()
+    )
 }
 
-/// Finds `${NAME}`, or a leading `$NAME`. Only capitals count, since a template writes a price as `${total}`.
+/// Finds `${NAME}`, or a leading `$NAME`. Only capitals count, since a template writes a price as
+/// `${total}`.
 fn variable_in(value: &str) -> Option<&str> {
     let braced = value.split("${").skip(1).filter_map(|rest| rest.split(['}', ':']).next());
     let bare = value.strip_prefix('$').and_then(|rest| rest.split('/').next());

@@ -12,7 +12,10 @@ pub(super) fn handled(reader: &Reader, name: &str) -> (Vec<TopicPattern>, Vec<Su
     let [topics, subscribe] = ["topics", "subscribe"].map(|key| {
         let names = reader.strings(key)?;
         if names.is_empty() {
-            reader.error(key, "must not be empty; remove it to handle the topic named after the file");
+            reader.error(
+                key,
+                "must not be empty; remove it to handle the topic named after the file",
+            );
         }
         Some(patterns(reader, key, names))
     });
@@ -25,8 +28,10 @@ pub(super) fn handled(reader: &Reader, name: &str) -> (Vec<TopicPattern>, Vec<Su
     for subscription in &subscriptions {
         if let Some(topic) = owned.iter().find(|topic| subscription.overlaps(topic)) {
             let rule = "a topic has an owner or subscribers, never both";
-            reader
-                .error("subscribe", format!("\"{subscription}\" overlaps \"{topic}\", which this plugin owns; {rule}"));
+            reader.error(
+                "subscribe",
+                format!("\"{subscription}\" overlaps \"{topic}\", which this plugin owns; {rule}"),
+            );
         }
     }
     (owned, subscriptions)
@@ -41,14 +46,19 @@ pub(super) fn granted(grants: &Reader) -> Vec<TopicPattern> {
 pub(super) fn patterns(reader: &Reader, key: &str, names: Vec<String>) -> Vec<TopicPattern> {
     let mut topics: Vec<TopicPattern> = vec![];
     if names.len() > TOPICS_MAX {
-        reader.error(key, format!("lists {} topics; the limit is {TOPICS_MAX}, use \"prefix.*\"", names.len()));
+        reader.error(
+            key,
+            format!("lists {} topics; the limit is {TOPICS_MAX}, use \"prefix.*\"", names.len()),
+        );
         return topics;
     }
     for name in names {
         match TopicPattern::parse(&name) {
             Err(why) => reader.error(key, why),
             Ok(topic) => match topics.iter().find(|other| other.overlaps(&topic)) {
-                Some(other) => reader.error(key, format!("\"{topic}\" and \"{other}\" overlap; keep one")),
+                Some(other) => {
+                    reader.error(key, format!("\"{topic}\" and \"{other}\" overlap; keep one"))
+                }
                 None => topics.push(topic),
             },
         }

@@ -32,9 +32,13 @@ pub struct Candidate {
 impl Candidate {
     /// Loads the messages, and skips IDs that don't exist. A delivered copy counts as expired if
     /// its original has expired.
-    pub async fn load(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<Candidate>, StoreError> {
+    pub async fn load(
+        store: &dyn OutboxAdmin,
+        ids: &[MessageId],
+    ) -> Result<Vec<Candidate>, StoreError> {
         let facts = store.replays()?.replay_facts(ids).await?;
-        let mut facts: HashMap<String, ReplayFacts> = facts.into_iter().map(|row| (row.id.to_string(), row)).collect();
+        let mut facts: HashMap<String, ReplayFacts> =
+            facts.into_iter().map(|row| (row.id.to_string(), row)).collect();
         let candidate = |Listed { summary, last, .. }: Listed| {
             let ReplayFacts { id, seq, headers, is_expired } = facts.remove(&summary.id)?;
             Some(Candidate {
@@ -54,12 +58,14 @@ impl Candidate {
         };
         // `Extent::CAUSES` loads the start of each error and no payload. The store lists the newest
         // message first, so reverse the order.
-        let mut messages =
-            Vec::from_iter(store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate));
+        let mut messages = Vec::from_iter(
+            store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate),
+        );
         let originals = messages.iter().filter_map(Candidate::delivered_original).collect();
         let expired_originals = expired(store, originals).await?;
         for message in &mut messages {
-            message.is_expired |= message.delivered_original().is_some_and(|id| expired_originals.contains(&id));
+            message.is_expired |=
+                message.delivered_original().is_some_and(|id| expired_originals.contains(&id));
         }
         Ok(messages)
     }
@@ -97,13 +103,19 @@ impl Candidate {
         match plugins.iter().find(|plugin| plugin.owns(&self.topic)) {
             // An owner copies its messages only if it has endpoints, which `tenant` configures.
             Some(owner) => owner.tenant.is_some(),
-            None => self.was_copied || plugins.iter().any(|plugin| plugin.subscribes_to(&self.topic)),
+            None => {
+                self.was_copied || plugins.iter().any(|plugin| plugin.subscribes_to(&self.topic))
+            }
         }
     }
 }
 
 /// Returns the messages among `ids` that have expired, or were cancelled or replaced.
-pub async fn expired(store: &dyn OutboxAdmin, ids: Vec<MessageId>) -> Result<HashSet<MessageId>, StoreError> {
-    let facts = if ids.is_empty() { Vec::new() } else { store.replays()?.replay_facts(&ids).await? };
+pub async fn expired(
+    store: &dyn OutboxAdmin,
+    ids: Vec<MessageId>,
+) -> Result<HashSet<MessageId>, StoreError> {
+    let facts =
+        if ids.is_empty() { Vec::new() } else { store.replays()?.replay_facts(&ids).await? };
     Ok(facts.iter().filter(|row| row.is_expired).map(|row| row.id).collect())
 }

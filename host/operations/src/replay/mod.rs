@@ -67,7 +67,8 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Checks a request against the plugins and the endpoints. Relative times count back from `at_ms`.
+    /// Checks a request against the plugins and the endpoints. Relative times count back from
+    /// `at_ms`.
     pub async fn new(
         store: &dyn OutboxAdmin,
         mut request: Request,
@@ -91,11 +92,17 @@ impl Replay {
             );
         }
         let recipient = match (&request.subscriber, &request.endpoint) {
-            (Some(_), Some(_)) => return invalid("name either a subscriber or an endpoint, not both"),
-            (_, None) if request.tenant.is_some() => {
-                return invalid("tenant requires an endpoint; to select a tenant's messages, use the filter tenant");
+            (Some(_), Some(_)) => {
+                return invalid("name either a subscriber or an endpoint, not both");
             }
-            (None, None) if request.missed => return invalid("missed requires a subscriber or an endpoint"),
+            (_, None) if request.tenant.is_some() => {
+                return invalid(
+                    "tenant requires an endpoint; to select a tenant's messages, use the filter tenant",
+                );
+            }
+            (None, None) if request.missed => {
+                return invalid("missed requires a subscriber or an endpoint");
+            }
             (None, None) => None,
             (Some(name), None) => Some(Recipient::subscriber(name, &plugins, request.missed)?),
             (None, Some(id)) => {
@@ -106,8 +113,11 @@ impl Replay {
             }
         };
         // A replay to one recipient also resends its dead letters and waiting retries.
-        let states: &[State] =
-            if recipient.is_some() { &[State::Delivered, State::Dead, State::Pending] } else { &[State::Delivered] };
+        let states: &[State] = if recipient.is_some() {
+            &[State::Delivered, State::Dead, State::Pending]
+        } else {
+            &[State::Delivered]
+        };
         let Some(mut query) = query.within(states) else {
             return invalid(
                 "replay applies to delivered messages; use redrive for dead letters, or retry-now for pending ones",
@@ -136,7 +146,8 @@ impl Replay {
             if has_one_term && let Some(id) = self.query.id.as_ref().and_then(IdPart::whole) {
                 self.request.ids.push(row_id(store, id).await?);
             }
-            self.request.ids = replace_events_with_copies(store, &self.request.ids, &[State::Delivered]).await?;
+            self.request.ids =
+                replace_events_with_copies(store, &self.request.ids, &[State::Delivered]).await?;
         }
         Ok(self)
     }
@@ -152,7 +163,8 @@ impl Replay {
         counted(count, "message") + &to.unwrap_or_default()
     }
 
-    /// Replays the selection in batches, and writes the audit log. `progress` gets the total after each batch.
+    /// Replays the selection in batches, and writes the audit log. `progress` gets the total after
+    /// each batch.
     pub async fn carry_out(
         &self,
         store: &dyn OutboxAdmin,
@@ -178,25 +190,37 @@ impl Replay {
             let mut copies = Vec::new();
             // Check the expiry again, because a message may have been cancelled since it was
             // selected.
-            let ids_to_check = Vec::from_iter(steps.iter().flat_map(|step| step.skip_if_expired.iter().copied()));
-            let expired =
-                candidate::expired(store, ids_to_check).await.map_err(|error| ChangeError { changed, error })?;
-            let unexpired = steps.iter().filter(|step| !step.skip_if_expired.iter().any(|id| expired.contains(id)));
+            let ids_to_check =
+                Vec::from_iter(steps.iter().flat_map(|step| step.skip_if_expired.iter().copied()));
+            let expired = candidate::expired(store, ids_to_check)
+                .await
+                .map_err(|error| ChangeError { changed, error })?;
+            let unexpired = steps
+                .iter()
+                .filter(|step| !step.skip_if_expired.iter().any(|id| expired.contains(id)));
             for (index, step) in unexpired.enumerate() {
                 // Each message becomes due one `spacing` later than the one before it.
                 let messages_before = changed + index as u64;
                 let after = times(self.request.spacing, messages_before);
                 match step.change.clone() {
-                    RowChange::Requeue(message) => requeued.push(outboxd_store::Requeue { after, ..message }),
+                    RowChange::Requeue(message) => {
+                        requeued.push(outboxd_store::Requeue { after, ..message })
+                    }
                     RowChange::Copy(copy) => copies.push(outboxd_store::NewCopy { after, ..copy }),
                 }
             }
             if !requeued.is_empty() {
-                changed += replays.requeue(&requeued).await.map_err(|error| ChangeError { changed, error })?;
+                changed += replays
+                    .requeue(&requeued)
+                    .await
+                    .map_err(|error| ChangeError { changed, error })?;
             }
             // Don't run an empty insert: without fan-out, the role may lack the insert privilege.
             if !copies.is_empty() {
-                changed += replays.insert_copies(&copies).await.map_err(|error| ChangeError { changed, error })?;
+                changed += replays
+                    .insert_copies(&copies)
+                    .await
+                    .map_err(|error| ChangeError { changed, error })?;
             }
             progress(changed);
         }
@@ -205,7 +229,9 @@ impl Replay {
             && changed > 0
             && selection.counts().dead > 0
         {
-            endpoints::close_circuit_breaker(store, endpoint).await.map_err(|error| ChangeError { changed, error })?;
+            endpoints::close_circuit_breaker(store, endpoint)
+                .await
+                .map_err(|error| ChangeError { changed, error })?;
         }
         Ok(Done { changed, more: selection.more })
     }
@@ -219,7 +245,9 @@ impl Replay {
             ids => ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
         };
         match &self.recipient {
-            Some(recipient) => format!("{} {recipient}: {messages}", if *missed { "missed by" } else { "to" }),
+            Some(recipient) => {
+                format!("{} {recipient}: {messages}", if *missed { "missed by" } else { "to" })
+            }
             None => messages,
         }
     }
@@ -228,12 +256,19 @@ impl Replay {
 /// Says how far back a replay reaches, given the result of `oldest_delivery`.
 pub fn describe_reach(oldest_ms: Option<i64>) -> String {
     match oldest_ms {
-        Some(ms) => format!("replay reaches back to {}, the oldest delivery that retention has kept", moment(ms)),
-        None => "the outbox has no delivered messages; replay reaches back only as far as retention".into(),
+        Some(ms) => format!(
+            "replay reaches back to {}, the oldest delivery that retention has kept",
+            moment(ms)
+        ),
+        None => {
+            "the outbox has no delivered messages; replay reaches back only as far as retention"
+                .into()
+        }
     }
 }
 
-/// Returns when the oldest message that can be replayed was delivered. Milliseconds since the epoch.
+/// Returns when the oldest message that can be replayed was delivered. Milliseconds since the
+/// epoch.
 pub async fn oldest_delivery(store: &dyn OutboxAdmin) -> Result<Option<i64>, StoreError> {
     store.replays()?.oldest_delivery().await
 }

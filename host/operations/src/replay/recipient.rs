@@ -9,7 +9,9 @@ use std::fmt;
 use std::time::Duration;
 
 use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, TENANT_HEADER};
-use outboxd_core::{EndpointCopy, Lineage, MessageId, Original, Routing, TenantSource, endpoint_wants};
+use outboxd_core::{
+    EndpointCopy, Lineage, MessageId, Original, Routing, TenantSource, endpoint_wants,
+};
 use outboxd_store::{Endpoint, EndpointState, NewCopy, Search};
 use sha2::{Digest as _, Sha256};
 
@@ -26,7 +28,11 @@ pub enum Recipient {
 impl Recipient {
     /// Finds the subscriber `name`. `missed` says that the replay sends only what it has not
     /// received.
-    pub fn subscriber(name: &str, plugins: &[Routing], missed: bool) -> Result<Recipient, OperationError> {
+    pub fn subscriber(
+        name: &str,
+        plugins: &[Routing],
+        missed: bool,
+    ) -> Result<Recipient, OperationError> {
         let subscribers = || plugins.iter().filter(|plugin| !plugin.subscriptions.is_empty());
         let Some(plugin) = subscribers().find(|plugin| plugin.plugin == name) else {
             let names: Vec<&str> = subscribers().map(|plugin| plugin.plugin.as_str()).collect();
@@ -34,21 +40,29 @@ impl Recipient {
                 [] => "no valid manifest in the plugin directory has \"subscribe\"".into(),
                 names => format!("the subscribers are {}", names.join(", ")),
             };
-            return Err(OperationError::Invalid(format!("there is no subscriber {name:?}; {known}")));
+            return Err(OperationError::Invalid(format!(
+                "there is no subscriber {name:?}; {known}"
+            )));
         };
         // If a copy that this subscriber has already received were replayed, it would be copied for
         // its endpoints again, so each endpoint would have two rows for one message.
         let has_endpoints = plugin.tenant.is_some();
         if has_endpoints && !missed {
             let advice = "name one endpoint instead, or replay only what the subscriber missed";
-            return Err(OperationError::Invalid(format!("subscriber {name:?} delivers to endpoints; {advice}")));
+            return Err(OperationError::Invalid(format!(
+                "subscriber {name:?} delivers to endpoints; {advice}"
+            )));
         }
         Ok(Recipient::Subscriber(plugin.clone()))
     }
 
     /// Checks that the endpoint can be replayed to. `makes_copies` is false if only its existing
     /// copies are selected, which needs no manifest.
-    pub fn endpoint(endpoint: Endpoint, plugins: &[Routing], makes_copies: bool) -> Result<Recipient, OperationError> {
+    pub fn endpoint(
+        endpoint: Endpoint,
+        plugins: &[Routing],
+        makes_copies: bool,
+    ) -> Result<Recipient, OperationError> {
         if endpoint.state == EndpointState::Disabled {
             return Err(OperationError::Invalid(format!(
                 "endpoint {:?} of tenant {:?} is disabled; enable it before you replay to it",
@@ -58,8 +72,7 @@ impl Recipient {
         let plugins_with_endpoints: Vec<Routing> =
             plugins.iter().filter(|plugin| plugin.tenant.is_some()).cloned().collect();
         if makes_copies && plugins_with_endpoints.is_empty() {
-            let why =
-                "no valid manifest in the plugin directory has \"endpoints\", so the tenant's messages are unknown";
+            let why = "no valid manifest in the plugin directory has \"endpoints\", so the tenant's messages are unknown";
             return Err(OperationError::Invalid(why.into()));
         }
         Ok(Recipient::Endpoint(Box::new(endpoint), plugins_with_endpoints))
@@ -98,26 +111,33 @@ impl Recipient {
     pub fn copies_of(&self, message: &Candidate, types: &PluginTypes) -> Vec<NewCopy> {
         let id = message.id.to_string();
         let topic = message.topic.as_str();
-        let new_copy = |topic: String, key: Option<String>, headers: Vec<(String, String)>| NewCopy {
-            id: id_of_copy(message, &topic, key.as_deref()),
-            original: message.id,
-            topic,
-            key,
-            headers,
-            after: Duration::ZERO,
-        };
+        let new_copy =
+            |topic: String, key: Option<String>, headers: Vec<(String, String)>| NewCopy {
+                id: id_of_copy(message, &topic, key.as_deref()),
+                original: message.id,
+                topic,
+                key,
+                headers,
+                after: Duration::ZERO,
+            };
         match self {
             Recipient::Subscriber(plugin)
-                if plugin.subscribes_to(topic) && !types.filters_out(plugin, topic, &message.headers) =>
+                if plugin.subscribes_to(topic)
+                    && !types.filters_out(plugin, topic, &message.headers) =>
             {
-                vec![new_copy(plugin.topic_of_copy(topic), None, vec![Lineage::header_of_copies(message.id)])]
+                vec![new_copy(
+                    plugin.topic_of_copy(topic),
+                    None,
+                    vec![Lineage::header_of_copies(message.id)],
+                )]
             }
             Recipient::Endpoint(endpoint, plugins) if may_be_copied_for(endpoint, message) => {
                 let key = message.key.as_deref();
                 // The message must name the endpoint's tenant, reach the plugin by its topic and
                 // event type, and match the endpoint's own patterns.
                 let delivers_to_endpoint = |plugin: &&Routing| {
-                    let tenant = plugin.tenant.as_ref().and_then(|source| source.of(key, &message.headers));
+                    let tenant =
+                        plugin.tenant.as_ref().and_then(|source| source.of(key, &message.headers));
                     let type_or_topic = types.name_for_endpoints(plugin, topic, &message.headers);
                     tenant == Some(endpoint.tenant.as_str())
                         && (plugin.subscribes_to(topic) || plugin.owns(topic))
@@ -126,7 +146,8 @@ impl Recipient {
                 };
                 let copy_for = |plugin: &Routing| {
                     let original = Original { id: &id, topic, key };
-                    let endpoint_copy = EndpointCopy::new(&plugin.plugin, &endpoint.id, &endpoint.tenant, original);
+                    let endpoint_copy =
+                        EndpointCopy::new(&plugin.plugin, &endpoint.id, &endpoint.tenant, original);
                     new_copy(
                         endpoint_copy.topic,
                         Some(endpoint_copy.endpoint),
@@ -163,7 +184,9 @@ impl Recipient {
                 Some(TenantSource::Header(name)) if is_always_string => {
                     search.headers.entry(name.clone()).or_insert_with(|| endpoint.tenant.clone());
                 }
-                Some(TenantSource::Key) if search.keys.is_empty() => search.keys = vec![endpoint.tenant.clone()],
+                Some(TenantSource::Key) if search.keys.is_empty() => {
+                    search.keys = vec![endpoint.tenant.clone()]
+                }
                 _ => {}
             }
             search
@@ -187,14 +210,19 @@ fn may_be_copied_for(endpoint: &Endpoint, message: &Candidate) -> bool {
 fn id_of_copy(original: &Candidate, topic: &str, key: Option<&str>) -> MessageId {
     let digest = Sha256::digest(format!("{}\0{topic}\0{}", original.id, key.unwrap_or_default()));
     let bits: [u8; 10] = std::array::from_fn(|index| digest[index]);
-    MessageId(uuid::Builder::from_unix_timestamp_millis(original.delivered_at_ms.unsigned_abs(), &bits).into_uuid())
+    MessageId(
+        uuid::Builder::from_unix_timestamp_millis(original.delivered_at_ms.unsigned_abs(), &bits)
+            .into_uuid(),
+    )
 }
 
 impl fmt::Display for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Recipient::Subscriber(plugin) => write!(f, "subscriber {:?}", plugin.plugin),
-            Recipient::Endpoint(endpoint, _) => write!(f, "endpoint {:?} of tenant {:?}", endpoint.id, endpoint.tenant),
+            Recipient::Endpoint(endpoint, _) => {
+                write!(f, "endpoint {:?} of tenant {:?}", endpoint.id, endpoint.tenant)
+            }
         }
     }
 }

@@ -69,7 +69,8 @@ pub(super) enum RowChange {
 impl Step {
     fn new(change: RowChange, message: &Candidate) -> Step {
         // Cancelling a delivered message expires only the original, so a copy checks that too.
-        let skip_if_expired = [message.id].into_iter().chain(message.delivered_original()).collect();
+        let skip_if_expired =
+            [message.id].into_iter().chain(message.delivered_original()).collect();
         Step { change, seq: message.seq, is_expired: message.is_expired, skip_if_expired }
     }
 
@@ -93,9 +94,11 @@ pub struct Counts {
     pub new: u64,
     /// Messages that are sent although they have expired.
     pub expired: u64,
-    /// Messages that match, but are skipped because they have expired. `include_expired` sends them.
+    /// Messages that match, but are skipped because they have expired. `include_expired` sends
+    /// them.
     pub expired_skipped: u64,
-    /// Fanned-out messages and their copies that match, but are skipped because no subscriber or endpoint is named.
+    /// Fanned-out messages and their copies that match, but are skipped because no subscriber or
+    /// endpoint is named.
     pub fanned_out: u64,
 }
 
@@ -103,21 +106,28 @@ impl Counts {
     /// Breaks the total down by kind, as in `3 delivered before, 2 failed`. Returns `None` if all
     /// messages were delivered before.
     pub fn describe_kinds(&self) -> Option<String> {
-        let kinds = [(self.delivered, "delivered before"), (self.dead, "failed"), (self.new, "never sent")];
-        let kinds = kinds.iter().filter(|(count, _)| *count > 0).map(|(count, kind)| format!("{count} {kind}"));
+        let kinds =
+            [(self.delivered, "delivered before"), (self.dead, "failed"), (self.new, "never sent")];
+        let kinds = kinds
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, kind)| format!("{count} {kind}"));
         (self.dead + self.new > 0).then(|| kinds.collect::<Vec<_>>().join(", "))
     }
 
     pub fn describe_expired(&self) -> Option<String> {
-        (self.expired > 0).then(|| format!("{} will be sent anyway", counted(self.expired, "expired message")))
+        (self.expired > 0)
+            .then(|| format!("{} will be sent anyway", counted(self.expired, "expired message")))
     }
 
     pub fn describe_expired_skipped(&self) -> Option<String> {
-        (self.expired_skipped > 0).then(|| format!("skipping {}", counted(self.expired_skipped, "expired message")))
+        (self.expired_skipped > 0)
+            .then(|| format!("skipping {}", counted(self.expired_skipped, "expired message")))
     }
 
     pub fn describe_fanned_out(&self) -> Option<String> {
-        (self.fanned_out > 0).then(|| format!("skipping {}", counted(self.fanned_out, "fanned-out message")))
+        (self.fanned_out > 0)
+            .then(|| format!("skipping {}", counted(self.fanned_out, "fanned-out message")))
     }
 }
 
@@ -127,11 +137,16 @@ impl Selection {
     }
 
     pub fn counts(&self) -> Counts {
-        let mut counts =
-            Counts { fanned_out: self.fanned_out.count, expired_skipped: self.expired_skipped, ..Counts::default() };
+        let mut counts = Counts {
+            fanned_out: self.fanned_out.count,
+            expired_skipped: self.expired_skipped,
+            ..Counts::default()
+        };
         for step in &self.steps {
             match &step.change {
-                RowChange::Requeue(Requeue { state: State::Dead | State::Pending, .. }) => counts.dead += 1,
+                RowChange::Requeue(Requeue { state: State::Dead | State::Pending, .. }) => {
+                    counts.dead += 1
+                }
                 RowChange::Requeue(_) => counts.delivered += 1,
                 RowChange::Copy(_) => counts.new += 1,
             }
@@ -194,7 +209,8 @@ struct Findings {
 impl Findings {
     fn plan_copy(&mut self, copy: NewCopy, original: &Candidate) {
         let lowest_id = lowest_id_of_copy(original);
-        self.lowest_copy_id = Some(self.lowest_copy_id.map_or(lowest_id, |known| known.min(lowest_id)));
+        self.lowest_copy_id =
+            Some(self.lowest_copy_id.map_or(lowest_id, |known| known.min(lowest_id)));
         self.original_topics.insert(original.topic.clone());
         let original_and_topic = (original.id, copy.topic.clone());
         self.planned_copies.insert(original_and_topic, Step::new(RowChange::Copy(copy), original));
@@ -210,14 +226,19 @@ fn lowest_id_of_copy(original: &Candidate) -> Uuid {
 
 impl Replay {
     /// Finds at most `limit` messages to replay.
-    pub async fn select(&self, store: &dyn OutboxAdmin, limit: usize) -> Result<Selection, StoreError> {
+    pub async fn select(
+        &self,
+        store: &dyn OutboxAdmin,
+        limit: usize,
+    ) -> Result<Selection, StoreError> {
         let mut found = Findings::default();
         self.classify_all(store, &self.request.ids, &mut found).await?;
         // `missed` asks only for what the recipient has not received. Planned copies then don't
         // count toward the limit, because it may turn out to have received any number of them.
         let counts_planned_copies = !self.request.missed;
         let is_full = |found: &Findings| {
-            found.steps.len() > limit || (counts_planned_copies && found.planned_copies.len() > limit)
+            found.steps.len() > limit
+                || (counts_planned_copies && found.planned_copies.len() > limit)
         };
         for filter in self.filters() {
             let mut scan = Scan::new(store, &filter, None).await?;
@@ -268,7 +289,11 @@ impl Replay {
         };
         // The searches ignore `in_doubt`, because a copy in doubt can also be found through its
         // original, which is not in doubt. `requeue` applies that filter.
-        let filter = Filter { query: self.query.clone(), recipients: self.copy_filter.clone(), in_doubt: false };
+        let filter = Filter {
+            query: self.query.clone(),
+            recipients: self.copy_filter.clone(),
+            in_doubt: false,
+        };
         searches.into_iter().map(|search| filter.with(search)).collect()
     }
 
@@ -279,7 +304,10 @@ impl Replay {
         found: &mut Findings,
     ) -> Result<(), StoreError> {
         for ids in ids.chunks(BATCH as usize) {
-            Candidate::load(store, ids).await?.iter().for_each(|message| self.classify(message, found));
+            Candidate::load(store, ids)
+                .await?
+                .iter()
+                .for_each(|message| self.classify(message, found));
         }
         Ok(())
     }
@@ -349,8 +377,11 @@ impl Replay {
     ) -> Result<(), StoreError> {
         let Some(first) = found.lowest_copy_id else { return Ok(()) };
         let topics =
-            BTreeSet::from_iter(found.planned_copies.keys().map(|(_, topic)| topic.clone())).into_iter().collect();
-        let search = Search { ids: first..=Uuid::max(), topics, oldest_first: true, ..Search::default() };
+            BTreeSet::from_iter(found.planned_copies.keys().map(|(_, topic)| topic.clone()))
+                .into_iter()
+                .collect();
+        let search =
+            Search { ids: first..=Uuid::max(), topics, oldest_first: true, ..Search::default() };
         let mut scan = Scan::new(store, &recipient.narrow_to_copies(search).into(), None).await?;
         while !found.planned_copies.is_empty()
             && let Some(ids) = scan.next(COUNT_MAX).await?
@@ -378,14 +409,19 @@ impl Replay {
         let search = &self.query.search;
         let is_replayable = match message.state {
             State::Delivered => !self.request.missed,
-            State::Dead => !message.is_discarded || self.has_ids() || search.reasons.contains(&Reason::Discarded),
+            State::Dead => {
+                !message.is_discarded
+                    || self.has_ids()
+                    || search.reasons.contains(&Reason::Discarded)
+            }
             // This is a waiting retry, unless it has had no attempt or has lost a lease.
             State::Pending => message.has_result,
             _ => false,
         };
         let is_state_requested = search.takes(message.state);
         // A message in doubt may have arrived, so it is sent only if the operator asks for it.
-        let is_skipped_as_in_doubt = message.is_in_doubt && !self.in_doubt && !self.is_named_by_own_id(message.id);
+        let is_skipped_as_in_doubt =
+            message.is_in_doubt && !self.in_doubt && !self.is_named_by_own_id(message.id);
         if message.is_discarded && !is_replayable {
             // A redriven message keeps its reason, so only a dead one counts as discarded.
             if message.state == State::Dead {
@@ -404,15 +440,17 @@ impl Replay {
             let id = message.id;
             let state = message.state;
             let frees_dedup_key = message.original().is_some();
-            let change = RowChange::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
+            let change =
+                RowChange::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
             self.add(Step::new(change, message), found);
         }
     }
 
     /// Adds a step, or counts it as skipped if its message has expired.
     fn add(&self, mut step: Step, found: &mut Findings) {
-        let includes_expired =
-            self.request.include_expired || self.has_ids() || self.query.search.reasons.contains(&Reason::Expired);
+        let includes_expired = self.request.include_expired
+            || self.has_ids()
+            || self.query.search.reasons.contains(&Reason::Expired);
         if includes_expired {
             step.skip_if_expired.clear();
         }
@@ -432,10 +470,12 @@ impl Replay {
 
     /// Whether the operator has named a message by its own ID, and not by that of its event.
     fn is_named_by_own_id(&self, id: MessageId) -> bool {
-        self.request.ids.binary_search(&id).is_ok() || self.query.id.as_ref().and_then(IdPart::whole) == Some(id)
+        self.request.ids.binary_search(&id).is_ok()
+            || self.query.id.as_ref().and_then(IdPart::whole) == Some(id)
     }
 
-    /// Whether the operator chose the messages one by one. That overrides the precautions for filters.
+    /// Whether the operator chose the messages one by one. That overrides the precautions for
+    /// filters.
     fn has_ids(&self) -> bool {
         !self.request.ids.is_empty() || self.query.id.is_some()
     }
@@ -444,16 +484,19 @@ impl Replay {
 /// Returns the searches of a replay to one recipient: for the originals that it may get copies of,
 /// and for its own copies.
 fn searches_for(recipient: &Recipient, search: &Search) -> Vec<Search> {
-    let mut searches = recipient.narrow_to_originals(Search { states: vec![State::Delivered], ..search.clone() });
+    let mut searches =
+        recipient.narrow_to_originals(Search { states: vec![State::Delivered], ..search.clone() });
     let finished_states: &[State] = match recipient {
         // The search for originals already finds a subscriber's delivered copies.
         Recipient::Subscriber(_) => &[State::Dead],
         Recipient::Endpoint(..) => &[State::Delivered, State::Dead],
     };
-    let requested_among =
-        |states: &[State]| Vec::from_iter(search.states.iter().copied().filter(|state| states.contains(state)));
+    let requested_among = |states: &[State]| {
+        Vec::from_iter(search.states.iter().copied().filter(|state| states.contains(state)))
+    };
     let finished = Search { states: requested_among(finished_states), ..search.clone() };
-    let retries = Search { states: requested_among(&[State::Pending]), failed: true, ..search.clone() };
+    let retries =
+        Search { states: requested_among(&[State::Pending]), failed: true, ..search.clone() };
     for copies in [finished, retries] {
         if !copies.states.is_empty() {
             searches.push(recipient.narrow_to_copies(copies));
@@ -480,7 +523,9 @@ async fn drop_copies_in_progress(
         let states = vec![State::Pending, State::Processing, State::Held];
         let query = Query::from(Search { states, topics, ..Search::default() });
         for ids in find::all(store, &query, None, usize::MAX).await?.chunks(BATCH as usize) {
-            for original in Candidate::load(store, ids).await?.iter().filter_map(Candidate::original) {
+            for original in
+                Candidate::load(store, ids).await?.iter().filter_map(Candidate::original)
+            {
                 found.planned_copies.remove(&(original, endpoint_topic(&plugin.plugin)));
             }
         }

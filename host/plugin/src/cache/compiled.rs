@@ -32,7 +32,9 @@ impl Cache {
         let path = self.dir.as_ref().map(|dir| dir.join(&file));
         let entry = self.in_use.lock().entry(file).or_default().clone();
         let mut locked_entry = entry.lock_owned().await;
-        if let Some(component) = locked_entry.upgrade().filter(|component| Engine::same(component.engine(), engine)) {
+        if let Some(component) =
+            locked_entry.upgrade().filter(|component| Engine::same(component.engine(), engine))
+        {
             return Ok(component);
         }
         // Makes a component available to other versions. This closure owns the lock, so they wait
@@ -42,12 +44,14 @@ impl Cache {
             *locked_entry = Arc::downgrade(&component);
             component
         };
-        let describe_panic = |error: JoinError| format!("the compiler failed, please report it: {error}");
+        let describe_panic =
+            |error: JoinError| format!("the compiler failed, please report it: {error}");
         if let Some(path) = path.clone() {
             let cache = self.clone();
             let engine = engine.clone();
-            if let Some(component) =
-                spawn_blocking(move || cache.load_if_usable(&engine, &path)).await.map_err(describe_panic)?
+            if let Some(component) = spawn_blocking(move || cache.load_if_usable(&engine, &path))
+                .await
+                .map_err(describe_panic)?
             {
                 return Ok(share(component));
             }
@@ -64,22 +68,29 @@ impl Cache {
         compiled.await.map_err(describe_panic)?
     }
 
-    /// Compiles a component, and stores its machine code, the *artefact*, at `path` if that is given.
-    fn compile(&self, engine: &Engine, executable: &Executable, path: Option<&Path>) -> Result<Component, Rejection> {
+    /// Compiles a component, and stores its machine code, the *artefact*, at `path` if that is
+    /// given.
+    fn compile(
+        &self,
+        engine: &Engine,
+        executable: &Executable,
+        path: Option<&Path>,
+    ) -> Result<Component, Rejection> {
         if executable.sha256 == ENGINE.sha256 {
             info!("compiling the JavaScript engine, which is cached for later starts");
         }
         let started = Instant::now();
         let artefact = self.compiler.compile(engine, &executable.bytes)?;
-        metrics::histogram!("outboxd_plugin_compile_seconds").record(started.elapsed().as_secs_f64());
+        metrics::histogram!("outboxd_plugin_compile_seconds")
+            .record(started.elapsed().as_secs_f64());
         // Loading the stored file takes less memory than loading the bytes, so try that first.
         let mut from_file = None;
         if let Some(path) = path {
             match self.store(path, &artefact) {
                 Ok(()) => from_file = self.load(engine, path).ok(),
-                Err(error) => {
-                    warn!("cannot write the compiled plugin {path:?}: {error}; the next start compiles it again")
-                }
+                Err(error) => warn!(
+                    "cannot write the compiled plugin {path:?}: {error}; the next start compiles it again"
+                ),
             }
         }
         self.evict();
@@ -107,8 +118,9 @@ impl Cache {
     /// it reads the file into memory instead.
     fn load(&self, engine: &Engine, path: &Path) -> io::Result<Component> {
         let expected = fs::read(path.with_extension("mac"))?;
-        let verify =
-            |mac: Hmac<Sha256>| mac.verify_slice(&expected).map_err(|_| io::Error::other("its HMAC does not match"));
+        let verify = |mac: Hmac<Sha256>| {
+            mac.verify_slice(&expected).map_err(|_| io::Error::other("its HMAC does not match"))
+        };
         let copy = temporary_path(path);
         let mapped = self
             .copy_with_mac(path, &copy)
@@ -130,7 +142,10 @@ impl Cache {
     fn store(&self, path: &Path, artefact: &[u8]) -> io::Result<()> {
         // Never write in place: another process may be reading this file.
         write_atomically(path, artefact)?;
-        write_atomically(&path.with_extension("mac"), &self.mac(path).chain_update(artefact).finalize().into_bytes())
+        write_atomically(
+            &path.with_extension("mac"),
+            &self.mac(path).chain_update(artefact).finalize().into_bytes(),
+        )
     }
 
     /// Copies the file in chunks, and returns the HMAC of what it wrote.
@@ -158,9 +173,10 @@ enum Authentic<'a> {
 
 #[allow(unsafe_code)]
 fn load_authentic(engine: &Engine, artefact: Authentic) -> io::Result<Component> {
-    // SAFETY: this binary produced the artefact with `precompile_component`. If it was stored, that was in a folder that
-    // only this user can access, and its HMAC has been verified over its whole content with a key from that folder. A mapped
-    // file is a private copy that is unlinked at once, so it does not change. wasmtime checks that its version and settings match.
+    // SAFETY: this binary produced the artefact with `precompile_component`. If it was stored, that
+    // was in a folder that only this user can access, and its HMAC has been verified over its whole
+    // content with a key from that folder. A mapped file is a private copy that is unlinked at
+    // once, so it does not change. wasmtime checks that its version and settings match.
     let loaded = unsafe {
         match artefact {
             Authentic::File(path) => Component::deserialize_file(engine, path),
@@ -170,14 +186,18 @@ fn load_authentic(engine: &Engine, artefact: Authentic) -> io::Result<Component>
     loaded.map_err(|error| io::Error::other(error_chain(&error)))
 }
 
-/// Returns the cache key: the content, the engine's settings, and the full wasmtime version. The engine itself checks
-/// only the major version, but a patch release may fix a compiler bug.
+/// Returns the cache key: the content, the engine's settings, and the full wasmtime version. The
+/// engine itself checks only the major version, but a patch release may fix a compiler bug.
 fn file_name(engine: &Engine, executable: &Executable) -> String {
     let mut settings = StableHasher(Sha256::new());
     engine.precompile_compatibility_hash().hash(&mut settings);
     settings.0.update(env!("CARGO_PKG_VERSION"));
     settings.0.update(env!("OUTBOXD_WASMTIME"));
-    format!("{}-{}.cwasm", hex::encode(executable.sha256), &hex::encode(settings.0.finalize())[..32])
+    format!(
+        "{}-{}.cwasm",
+        hex::encode(executable.sha256),
+        &hex::encode(settings.0.finalize())[..32]
+    )
 }
 
 /// A hasher whose result is the same in every process.
@@ -204,7 +224,8 @@ mod tests {
     }
 
     fn content() -> Executable {
-        Content::new(wat::parse_str("(component (core module (func)))").unwrap().into(), None).executable
+        Content::new(wat::parse_str("(component (core module (func)))").unwrap().into(), None)
+            .executable
     }
 
     fn open(dir: &Path) -> Arc<Cache> {
@@ -221,7 +242,10 @@ mod tests {
         let replaced = dir.path().join("replaced.cwasm");
         fs::File::create(&replaced).unwrap().set_len(crate::cache::BYTES_MAX + 1).unwrap();
 
-        cache.component(&engine(), &Executable::new(wat::parse_str("(component)").unwrap().into())).await.unwrap();
+        cache
+            .component(&engine(), &Executable::new(wat::parse_str("(component)").unwrap().into()))
+            .await
+            .unwrap();
 
         assert!(in_use.exists() && !replaced.exists());
     }

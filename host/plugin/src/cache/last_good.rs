@@ -25,24 +25,33 @@ const MAC_BYTES: usize = 32;
 const HEADER_BYTES: usize = 16;
 /// The length that marks an absent part, since a missing manifest differs from an empty one.
 const ABSENT: u64 = u64::MAX;
-/// Precedes the name of a source file, which is followed by a zero byte and the text. No component starts like this.
+/// Precedes the name of a source file, which is followed by a zero byte and the text. No component
+/// starts like this.
 const SOURCE_MARKER: &[u8] = b"\0src";
-/// Precedes the imports of a source file, which are JSON and so end at the zero byte of [`SOURCE_MARKER`].
+/// Precedes the imports of a source file, which are JSON and so end at the zero byte of
+/// [`SOURCE_MARKER`].
 const IMPORTS_MARKER: &[u8] = b"\0imp";
 
 impl Cache {
     /// Saves a validated plugin as the last good version, unless it already is.
-    pub(crate) fn save_last_good(&self, folder: &Path, name: &str, content: &Content) -> io::Result<()> {
+    pub(crate) fn save_last_good(
+        &self,
+        folder: &Path,
+        name: &str,
+        content: &Content,
+    ) -> io::Result<()> {
         let Some(path) = self.last_good_path(folder, name) else { return Ok(()) };
         if self.is_last_good(folder, name, content) {
             return Ok(());
         }
         let mac = self.mac_of_content(&path, content).finalize().into_bytes();
         let Content { component, manifest, signature, .. } = content;
-        let [manifest, signature] = [manifest, signature].map(|text| text.as_deref().unwrap_or_default().as_bytes());
+        let [manifest, signature] =
+            [manifest, signature].map(|text| text.as_deref().unwrap_or_default().as_bytes());
         write_atomically(
             &path,
-            &[&mac[..], &header(content), manifest, signature, &source_prefix(content), component].concat(),
+            &[&mac[..], &header(content), manifest, signature, &source_prefix(content), component]
+                .concat(),
         )
     }
 
@@ -89,13 +98,20 @@ impl Cache {
     }
 
     /// Records that a version was rolled back, so that a restart does not load it.
-    pub(crate) fn mark_rolled_back(&self, folder: &Path, name: &str, digest: &str) -> io::Result<()> {
+    pub(crate) fn mark_rolled_back(
+        &self,
+        folder: &Path,
+        name: &str,
+        digest: &str,
+    ) -> io::Result<()> {
         self.last_good_path(folder, name)
             .map_or(Ok(()), |path| write_atomically(&path.with_extension("bad"), digest.as_bytes()))
     }
 
     pub(crate) fn was_rolled_back(&self, folder: &Path, name: &str, digest: &str) -> bool {
-        let marked = self.last_good_path(folder, name).and_then(|path| fs::read(path.with_extension("bad")).ok());
+        let marked = self
+            .last_good_path(folder, name)
+            .and_then(|path| fs::read(path.with_extension("bad")).ok());
         marked.is_some_and(|marked| marked == digest.as_bytes())
     }
 
@@ -117,15 +133,17 @@ impl Cache {
     }
 }
 
-/// Identifies the plugin folder in a file name, since folders can share a cache. Symbolic links are not resolved, so
-/// the ID survives repointing a link.
+/// Identifies the plugin folder in a file name, since folders can share a cache. Symbolic links are
+/// not resolved, so the ID survives repointing a link.
 fn folder_id(folder: &Path) -> String {
     let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.into());
     hex::encode(&Sha256::digest(folder.as_os_str().as_encoded_bytes())[..8])
 }
 
 fn header(content: &Content) -> [u8; HEADER_BYTES] {
-    let length = |text: &Option<String>| text.as_ref().map_or(ABSENT, |text| text.len() as u64).to_le_bytes();
+    let length = |text: &Option<String>| {
+        text.as_ref().map_or(ABSENT, |text| text.len() as u64).to_le_bytes()
+    };
     let mut header = [0; HEADER_BYTES];
     header[..8].copy_from_slice(&length(&content.manifest));
     header[8..].copy_from_slice(&length(&content.signature));
@@ -201,7 +219,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cache = Cache::open(Some(dir.path()), Compiler::InProcess);
         let folder = Path::new("/here");
-        let content = Content::new("component".into(), Some("topics = []".into())).signed(Some("signed".into()));
+        let content = Content::new("component".into(), Some("topics = []".into()))
+            .signed(Some("signed".into()));
         cache.save_last_good(folder, "shop", &content).unwrap();
         let path = cache.last_good_path(folder, "shop").unwrap();
         let original = fs::read(&path).unwrap();

@@ -77,8 +77,8 @@ impl Cache {
         Cache { last_good_dir: None, ..self }
     }
 
-    /// Deletes old artefacts that this process does not use, and abandoned temporary files. Another process can still read
-    /// a file that it has mapped.
+    /// Deletes old artefacts that this process does not use, and abandoned temporary files. Another
+    /// process can still read a file that it has mapped.
     pub(crate) fn evict(&self) {
         // Forget the components that are neither being loaded nor used by any version.
         self.in_use.lock().retain(|_, shared| {
@@ -94,7 +94,10 @@ impl Cache {
             let last_used = meta.modified().unwrap_or(SystemTime::UNIX_EPOCH);
             match path.extension().and_then(|extension| extension.to_str()) {
                 Some("cwasm") => artefacts.push((last_used, meta.len(), path)),
-                Some(extension) if extension.starts_with("new-") && is_older_than(last_used, ABANDONED_AFTER) => {
+                Some(extension)
+                    if extension.starts_with("new-")
+                        && is_older_than(last_used, ABANDONED_AFTER) =>
+                {
                     fs::remove_file(path).ok();
                 }
                 _ => {}
@@ -106,16 +109,22 @@ impl Cache {
         let mut total_bytes = 0;
         for (last_used, size, path) in artefacts {
             total_bytes += size;
-            let is_in_use = self.in_use.lock().contains_key(&*path.file_name().unwrap_or_default().to_string_lossy());
+            let is_in_use = self
+                .in_use
+                .lock()
+                .contains_key(&*path.file_name().unwrap_or_default().to_string_lossy());
             if !is_in_use && (total_bytes > BYTES_MAX || is_older_than(last_used, UNUSED_MAX)) {
-                debug!("evicted compiled plugin {path:?}: it has not been used recently, or the cache is full");
+                debug!(
+                    "evicted compiled plugin {path:?}: it has not been used recently, or the cache is full"
+                );
                 fs::remove_file(path.with_extension("mac")).ok();
                 fs::remove_file(path).ok();
             }
         }
     }
 
-    /// Starts an HMAC with the file's name, so that one artefact cannot be renamed to pass for another.
+    /// Starts an HMAC with the file's name, so that one artefact cannot be renamed to pass for
+    /// another.
     fn mac(&self, path: &Path) -> Hmac<Sha256> {
         let mac = Hmac::<Sha256>::new_from_slice(&self.key).expect("HMAC takes keys of any length");
         mac.chain_update(path.file_name().unwrap_or_default().as_encoded_bytes()).chain_update([0])
@@ -145,7 +154,9 @@ fn read_or_create_key(path: &Path) -> io::Result<[u8; 32]> {
     // The second round reads the key of a relay that created it at the same time.
     for _ in 0..2 {
         match fs::read(path) {
-            Ok(bytes) if bytes.len() == 32 => return Ok(bytes.try_into().expect("it has 32 bytes")),
+            Ok(bytes) if bytes.len() == 32 => {
+                return Ok(bytes.try_into().expect("it has 32 bytes"));
+            }
             Ok(_) => fs::remove_file(path)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -169,9 +180,11 @@ fn read_or_create_key(path: &Path) -> io::Result<[u8; 32]> {
 
 fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary_path = temporary_path(path);
-    write_new(&temporary_path, bytes).and_then(|()| fs::rename(&temporary_path, path)).inspect_err(|_| {
-        fs::remove_file(&temporary_path).ok();
-    })
+    write_new(&temporary_path, bytes).and_then(|()| fs::rename(&temporary_path, path)).inspect_err(
+        |_| {
+            fs::remove_file(&temporary_path).ok();
+        },
+    )
 }
 
 fn temporary_path(path: &Path) -> PathBuf {

@@ -58,7 +58,10 @@ impl CompileQueue {
 impl Drop for Permit {
     fn drop(&mut self) {
         self.queue.send_modify(|sizes| {
-            remove_one(if self.is_running { &mut sizes.running } else { &mut sizes.waiting }, self.size)
+            remove_one(
+                if self.is_running { &mut sizes.running } else { &mut sizes.waiting },
+                self.size,
+            )
         });
     }
 }

@@ -1,4 +1,5 @@
-//! Compiles components to machine code, either in this process or in a resource-limited child process.
+//! Compiles components to machine code, either in this process or in a resource-limited child
+//! process.
 //!
 //! The machine code is called an *artefact*. The child reads the component from stdin, and writes
 //! the artefact to stdout. If the component is invalid, it writes why to stderr and exits with 1.
@@ -32,10 +33,12 @@ const DIAGNOSTICS_BYTES_MAX: usize = 1 << 10;
 /// Where plugins are compiled.
 #[derive(Clone, Debug, Default)]
 pub enum Compiler {
-    /// In this process, for tests and one-off commands. A malicious component can exhaust the process.
+    /// In this process, for tests and one-off commands. A malicious component can exhaust the
+    /// process.
     #[default]
     InProcess,
-    /// In a child process with resource limits, so that a malicious component can only kill the child.
+    /// In a child process with resource limits, so that a malicious component can only kill the
+    /// child.
     Child(ChildCompiler),
 }
 
@@ -70,13 +73,18 @@ impl Compiler {
 impl ChildCompiler {
     /// Returns a compiler that runs `program` with the default limits.
     pub fn new(program: PathBuf) -> Self {
-        ChildCompiler { program, memory: 4 << 30, cpu: Duration::from_secs(120), wall: Duration::from_secs(600) }
+        ChildCompiler {
+            program,
+            memory: 4 << 30,
+            cpu: Duration::from_secs(120),
+            wall: Duration::from_secs(600),
+        }
     }
 
     fn compile(&self, bytes: &[u8]) -> Result<Vec<u8>, Rejection> {
-        let mut child = self
-            .spawn()
-            .map_err(|error| Rejection::Transient(format!("cannot start the compiler {:?}: {error}", self.program)))?;
+        let mut child = self.spawn().map_err(|error| {
+            Rejection::Transient(format!("cannot start the compiler {:?}: {error}", self.program))
+        })?;
         let stdin = child.stdin.take();
         let stdout = child.stdout.take();
         let stderr = child.stderr.take();
@@ -91,7 +99,8 @@ impl ChildCompiler {
             let status = wait_or_kill(&mut child, self.wall);
             (status, artefact.join().unwrap_or_default(), diagnostics.join().unwrap_or_default())
         });
-        let diagnostics = safe_text(String::from_utf8_lossy(&diagnostics).trim(), DIAGNOSTICS_BYTES_MAX);
+        let diagnostics =
+            safe_text(String::from_utf8_lossy(&diagnostics).trim(), DIAGNOSTICS_BYTES_MAX);
         match status {
             Some(status) if status.success() && !artefact.is_empty() => Ok(artefact),
             Some(status) if status.code() == Some(1) && !diagnostics.is_empty() => {
@@ -101,7 +110,10 @@ impl ChildCompiler {
                 let exit = self.describe_exit(status, &diagnostics);
                 Err(Rejection::Transient(format!("it exceeds the compiler's limits: {exit}")))
             }
-            None => Err(Rejection::Transient(format!("it cannot be compiled within {} s", self.wall.as_secs()))),
+            None => Err(Rejection::Transient(format!(
+                "it cannot be compiled within {} s",
+                self.wall.as_secs()
+            ))),
         }
     }
 
@@ -120,15 +132,24 @@ impl ChildCompiler {
         use std::os::unix::process::ExitStatusExt;
         const SIGXCPU: i32 = 24;
         const SIGKILL: i32 = 9;
-        let limits = format!("{} MiB of memory and {} s of CPU time", self.memory >> 20, self.cpu.as_secs());
+        let limits =
+            format!("{} MiB of memory and {} s of CPU time", self.memory >> 20, self.cpu.as_secs());
         match status.signal() {
             Some(SIGXCPU | SIGKILL) => {
-                format!("it took more than {} s of CPU time, or the machine ran out of memory", self.cpu.as_secs())
+                format!(
+                    "it took more than {} s of CPU time, or the machine ran out of memory",
+                    self.cpu.as_secs()
+                )
             }
             // A failed allocation or a stack overflow aborts the process.
-            Some(signal) => format!("the compiler was killed by signal {signal}; its limits are {limits}"),
+            Some(signal) => {
+                format!("the compiler was killed by signal {signal}; its limits are {limits}")
+            }
             None => {
-                format!("the compiler exited with {status} ({})", diagnostics.lines().next().unwrap_or("no output"))
+                format!(
+                    "the compiler exited with {status} ({})",
+                    diagnostics.lines().next().unwrap_or("no output")
+                )
             }
         }
     }
@@ -183,9 +204,9 @@ pub fn child_main() -> Option<ExitCode> {
     }
     let number = |arg: Option<OsString>| arg.and_then(|arg| arg.to_str()?.parse::<u64>().ok());
     let compiled = match (number(args.next()), number(args.next())) {
-        (Some(memory), Some(cpu)) => {
-            apply_limits(memory, cpu).map_err(|error| error.to_string()).and_then(|()| compile_stdin())
-        }
+        (Some(memory), Some(cpu)) => apply_limits(memory, cpu)
+            .map_err(|error| error.to_string())
+            .and_then(|()| compile_stdin()),
         _ => Err(format!("usage: {SUBCOMMAND} MEMORY_BYTES CPU_SECONDS < COMPONENT > ARTEFACT")),
     };
     Some(match compiled {
@@ -200,7 +221,8 @@ pub fn child_main() -> Option<ExitCode> {
 
 /// Applies the resource limits. Call it before reading any input.
 fn apply_limits(memory: u64, cpu: u64) -> io::Result<()> {
-    let limit = |resource, max| setrlimit(resource, Rlimit { current: Some(max), maximum: Some(max) });
+    let limit =
+        |resource, max| setrlimit(resource, Rlimit { current: Some(max), maximum: Some(max) });
     platform::limit_address_space(memory)?;
     limit(Resource::Cpu, cpu)?;
     limit(Resource::Core, 0)?;
@@ -214,7 +236,11 @@ fn compile_stdin() -> Result<(), String> {
     let mut bytes = vec![];
     let read = io::stdin().lock().take(COMPONENT_BYTES_MAX + 1).read_to_end(&mut bytes);
     read.map_err(|error| format!("the component cannot be read: {error}"))?;
-    let engine = Engine::new(&strict_config()).map_err(|error| format!("cannot start the compiler: {error:#}"))?;
+    let engine = Engine::new(&strict_config())
+        .map_err(|error| format!("cannot start the compiler: {error:#}"))?;
     let artefact = compile(&engine, &bytes)?;
-    io::stdout().lock().write_all(&artefact).map_err(|error| format!("the artefact cannot be written: {error}"))
+    io::stdout()
+        .lock()
+        .write_all(&artefact)
+        .map_err(|error| format!("the artefact cannot be written: {error}"))
 }

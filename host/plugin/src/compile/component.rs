@@ -46,8 +46,12 @@ pub fn kind(bytes: &[u8]) -> Result<Kind, String> {
 
 /// Detects a truncated component by walking its length-prefixed sections.
 fn check_not_truncated(bytes: &[u8]) -> Result<(), String> {
-    let truncated =
-        |_| format!("it is truncated: it ends at byte {}, in the middle of a section; copy it again", bytes.len());
+    let truncated = |_| {
+        format!(
+            "it is truncated: it ends at byte {}, in the middle of a section; copy it again",
+            bytes.len()
+        )
+    };
     // After the header of 8 bytes, each section has an ID, a length and that many bytes.
     let mut sections = BinaryReader::new(&bytes[8..], 8);
     while !sections.eof() {
@@ -75,16 +79,20 @@ fn is_text(bytes: &[u8]) -> bool {
     start.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace())
 }
 
-/// Checks that the component targets a supported interface version. The error names the version that it targets.
+/// Checks that the component targets a supported interface version. The error names the version
+/// that it targets.
 pub fn check_world(component: &Component) -> Result<(), String> {
     let ty = component.component_type();
     let engine = component.engine();
     let exports: Vec<String> = ty.exports(engine).map(|(name, _)| name.to_string()).collect();
-    let versions: Vec<&str> = exports.iter().filter_map(|name| name.strip_prefix(HANDLER)).collect();
+    let versions: Vec<&str> =
+        exports.iter().filter_map(|name| name.strip_prefix(HANDLER)).collect();
     let is_supported = |version: &str| major(version) == INTERFACE_MAJOR;
     match versions.as_slice() {
         [] if exports.is_empty() => {
-            return Err(format!("it exports nothing; a plugin exports outboxd:plugin/handler@{INTERFACE_VERSION}.0"));
+            return Err(format!(
+                "it exports nothing; a plugin exports outboxd:plugin/handler@{INTERFACE_VERSION}.0"
+            ));
         }
         [] => {
             return Err(format!(
@@ -94,7 +102,9 @@ pub fn check_world(component: &Component) -> Result<(), String> {
         }
         [version] if is_supported(version) => {}
         [version] => {
-            return Err(format!("it was built for outboxd:plugin {version}; this relay supports {INTERFACE_VERSION}"));
+            return Err(format!(
+                "it was built for outboxd:plugin {version}; this relay supports {INTERFACE_VERSION}"
+            ));
         }
         several => {
             return Err(format!(

@@ -7,8 +7,8 @@ use wasmtime::{Config, OptLevel, Strategy, WasmBacktraceDetails, WasmFeatures};
 /// Returns the engine settings. Every WebAssembly proposal that plugins don't need is disabled.
 pub(crate) fn strict_config() -> Config {
     let mut config = Config::new();
-    // Multi-memory stays on: the adapters between the parts of a composed component use two memories. Tail calls stay
-    // on: a size-optimised JavaScript engine needs them.
+    // Multi-memory stays on: the adapters between the parts of a composed component use two
+    // memories. Tail calls stay on: a size-optimised JavaScript engine needs them.
     config
         .wasm_component_model(true)
         .wasm_features(WasmFeatures::CM_ASYNC, false)
@@ -51,8 +51,11 @@ mod tests {
         let engine = Engine::new(&strict_config()).unwrap();
 
         let features = format!("{:?}", engine.get_wasm_features());
-        let mut on: Vec<&str> =
-            features.trim_start_matches("WasmFeatures(").trim_end_matches(')').split(" | ").collect();
+        let mut on: Vec<&str> = features
+            .trim_start_matches("WasmFeatures(")
+            .trim_end_matches(')')
+            .split(" | ")
+            .collect();
         on.sort_unstable();
 
         let mut wanted = [
@@ -96,14 +99,22 @@ mod tests {
             ("gc", core("(type (struct (field i32)))")),
             ("gc arrays", core("(type (array (mut i8)))")),
             ("i31", core("(func (drop (ref.i31 (i32.const 1))))")),
-            ("function references", core("(type $f (func)) (func (param (ref $f)) (call_ref $f (local.get 0)))")),
+            (
+                "function references",
+                core("(type $f (func)) (func (param (ref $f)) (call_ref $f (local.get 0)))"),
+            ),
             ("exceptions", core("(tag $t) (func (throw $t))")),
             ("try_table", core("(func (try_table))")),
             ("threads", core("(memory 1 1 shared)")),
             ("atomics", core("(memory 1) (func (drop (i32.atomic.load (i32.const 0))))")),
             ("memory64", core("(memory i64 1)")),
             ("table64", core("(table i64 1 funcref)")),
-            ("relaxed simd", core("(func (param v128) (result v128) (i32x4.relaxed_trunc_f32x4_s (local.get 0)))")),
+            (
+                "relaxed simd",
+                core(
+                    "(func (param v128) (result v128) (i32x4.relaxed_trunc_f32x4_s (local.get 0)))",
+                ),
+            ),
             ("stack switching", core("(type $f (func)) (type $c (cont $f))")),
             (
                 "wide arithmetic",

@@ -7,6 +7,8 @@ mod proposals;
 mod segments;
 
 pub use compiler::{ChildCompiler, Compiler, child_main};
-pub use component::{Kind, check_kind, check_world, error_chain, exports_and_imports, kind, memory_at_start};
+pub use component::{
+    Kind, check_kind, check_world, error_chain, exports_and_imports, kind, memory_at_start,
+};
 pub(crate) use config::strict_config;
 pub use outboxd_files::Content;

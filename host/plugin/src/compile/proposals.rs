@@ -4,7 +4,11 @@ use wasmparser::{Validator, WasmFeatures as Features};
 
 /// Each proposal, with its usual name and what to do instead.
 const UNSUPPORTED: [(Features, &str, &str); 7] = [
-    (Features::GC.union(Features::FUNCTION_REFERENCES), "Wasm GC", "use a compiler that targets linear memory"),
+    (
+        Features::GC.union(Features::FUNCTION_REFERENCES),
+        "Wasm GC",
+        "use a compiler that targets linear memory",
+    ),
     (
         Features::EXCEPTIONS.union(Features::LEGACY_EXCEPTIONS),
         "Wasm exceptions",
@@ -25,7 +29,8 @@ const UNSUPPORTED: [(Features, &str, &str); 7] = [
 pub(super) fn unsupported(component: &[u8]) -> Option<String> {
     let validate = |features| Validator::new_with_features(features).validate_all(component);
     validate(Features::all()).ok()?;
-    let (_, name, advice) = UNSUPPORTED.iter().find(|(proposal, ..)| validate(Features::all() - *proposal).is_err())?;
+    let (_, name, advice) =
+        UNSUPPORTED.iter().find(|(proposal, ..)| validate(Features::all() - *proposal).is_err())?;
     Some(format!("it uses {name}, which outboxd does not support; {advice}"))
 }
 

@@ -35,7 +35,8 @@ fn rewrite_component(component: &[u8]) -> Result<Option<Vec<u8>>> {
         let id = reader.read_u8()?;
         let length = reader.read_var_u32()?;
         let data = reader.read_bytes(length as usize)?;
-        let module = if id == ComponentSectionId::CoreModule as u8 { rewrite_module(data)? } else { None };
+        let module =
+            if id == ComponentSectionId::CoreModule as u8 { rewrite_module(data)? } else { None };
         has_changed |= module.is_some();
         output.section(&RawSection { id, data: module.as_deref().unwrap_or(data) });
     }
@@ -64,14 +65,17 @@ fn rewrite_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
             remaining.raw(&module[segment.range]);
         }
     }
-    if ((count - remaining.len()) as usize) < EMPTY_SEGMENTS_MIN || refers_to_a_segment(&payloads)? {
+    if ((count - remaining.len()) as usize) < EMPTY_SEGMENTS_MIN || refers_to_a_segment(&payloads)?
+    {
         return Ok(None);
     }
     let mut output = Module::new();
     for payload in &payloads {
         match (payload, payload.as_section()) {
             (Payload::DataSection(_), _) => output.section(&remaining),
-            (Payload::DataCountSection { .. }, _) => output.section(&DataCountSection { count: remaining.len() }),
+            (Payload::DataCountSection { .. }, _) => {
+                output.section(&DataCountSection { count: remaining.len() })
+            }
             (_, Some((id, range))) => output.section(&RawSection { id, data: &module[range] }),
             (_, None) => continue,
         };

@@ -19,7 +19,11 @@ use crate::runtime::call_state::CallState;
 const NEEDS_ID: &str = "a broker message needs an id in a batch; pass the ID of its outbox message";
 
 impl wit::Host for CallState {
-    async fn send(&mut self, broker: String, message: wit::Outgoing) -> wasmtime::Result<Result<(), wit::SendError>> {
+    async fn send(
+        &mut self,
+        broker: String,
+        message: wit::Outgoing,
+    ) -> wasmtime::Result<Result<(), wit::SendError>> {
         self.check_has_message()?;
         // In a batch, each message must have its own ID, so no prefix is needed.
         let id_prefix = match (&self.call.batch, &message.id) {
@@ -39,7 +43,10 @@ impl wit::Host for CallState {
     ) -> wasmtime::Result<Vec<Result<(), wit::SendError>>> {
         self.check_has_message()?;
         if messages.len() > BATCH_COUNT_MAX {
-            let why = format!("cannot send {} broker messages at once; the limit is {BATCH_COUNT_MAX}", messages.len());
+            let why = format!(
+                "cannot send {} broker messages at once; the limit is {BATCH_COUNT_MAX}",
+                messages.len()
+            );
             return Err(Halt::OverLimit(why).into());
         }
         if messages.iter().any(|message| message.id.is_none()) {
@@ -47,7 +54,8 @@ impl wit::Host for CallState {
         }
         self.call.check_kafka_order(&broker, &messages);
         let messages = messages.into_iter().map(from_wit).collect();
-        let sent = self.call.egress.send_all_to_broker(&broker, messages, &mut self.call.send_ids).await;
+        let sent =
+            self.call.egress.send_all_to_broker(&broker, messages, &mut self.call.send_ids).await;
         Ok(sent.into_iter().map(|sent| sent.map_err(to_wit)).collect())
     }
 
@@ -72,7 +80,12 @@ impl CallState {
     }
 
     /// Sends one message. If it has no ID, it gets one that starts with `id_prefix`.
-    async fn send_one(&mut self, id_prefix: String, broker: &str, message: wit::Outgoing) -> Result<(), SendError> {
+    async fn send_one(
+        &mut self,
+        id_prefix: String,
+        broker: &str,
+        message: wit::Outgoing,
+    ) -> Result<(), SendError> {
         let explicit_id = message.id.clone();
         let mut message = from_wit(message);
         // `send_ids` remembers the IDs of this call's sends. Check the call's budgets first, since

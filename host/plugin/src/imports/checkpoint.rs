@@ -8,7 +8,8 @@ use outboxd_core::{CHECKPOINT_BYTES_MAX, Checkpoint};
 
 use super::halt::Halt;
 
-/// A call that saves more checkpoints than this fails, since each one waits for the database's disk.
+/// A call that saves more checkpoints than this fails, since each one waits for the database's
+/// disk.
 const SAVES_MAX: u32 = 64;
 
 /// Per-call state: the checkpoint, and where it is stored.
@@ -40,7 +41,10 @@ impl CallCheckpoint {
         let describe = |why: &str| format!("cannot save a checkpoint: {why}");
         let over_limit = |why: String| Err(Halt::OverLimit(describe(&why)));
         if bytes.len() > CHECKPOINT_BYTES_MAX {
-            return over_limit(format!("it has {} bytes; at most {CHECKPOINT_BYTES_MAX} fit", bytes.len()));
+            return over_limit(format!(
+                "it has {} bytes; at most {CHECKPOINT_BYTES_MAX} fit",
+                bytes.len()
+            ));
         }
         if has_published {
             return Err(Halt::Denied(describe(
@@ -49,7 +53,9 @@ impl CallCheckpoint {
         }
         self.saves += 1;
         if self.saves > SAVES_MAX {
-            return over_limit(format!("a call saves at most {SAVES_MAX} times; return a retry to continue"));
+            return over_limit(format!(
+                "a call saves at most {SAVES_MAX} times; return a retry to continue"
+            ));
         }
         // There is no next checkpoint if the bytes are unchanged.
         let Some(next) = Checkpoint::after(self.last.as_ref(), bytes) else { return Ok(false) };
@@ -60,7 +66,8 @@ impl CallCheckpoint {
         Ok(true)
     }
 
-    /// Reads the checkpoint at most once, and only on request, so that other messages cost no query.
+    /// Reads the checkpoint at most once, and only on request, so that other messages cost no
+    /// query.
     pub(crate) async fn saved(&mut self) -> Result<Option<Vec<u8>>, Halt> {
         let is_known = self.has_read || self.last.is_some();
         if !is_known && let Some(outbox) = &self.outbox {

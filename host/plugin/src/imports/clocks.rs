@@ -38,14 +38,19 @@ impl wall_clock::Host for CoarseWallClock {
     fn now(&mut self) -> wasmtime::Result<Datetime> {
         let now = match self {
             // A clock before 1970 gives zero instead of a panic.
-            CoarseWallClock::Real => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
+            CoarseWallClock::Real => {
+                SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+            }
             CoarseWallClock::StartedAt(start, at) => start.saturating_add(at.elapsed()),
             CoarseWallClock::Replayed { ms, step_ms } => {
                 *ms += *step_ms;
                 Duration::from_millis(*ms)
             }
         };
-        Ok(Datetime { seconds: now.as_secs(), nanoseconds: now.subsec_millis() * RESOLUTION.subsec_nanos() })
+        Ok(Datetime {
+            seconds: now.as_secs(),
+            nanoseconds: now.subsec_millis() * RESOLUTION.subsec_nanos(),
+        })
     }
 
     fn resolution(&mut self) -> wasmtime::Result<Datetime> {
@@ -63,7 +68,8 @@ impl HostMonotonicClock for CoarseMonotonicClock {
 
     /// The clock starts at one millisecond, because Go's runtime considers a clock at zero broken.
     fn now(&self) -> u64 {
-        let steps = u64::try_from(self.0.elapsed().as_millis()).unwrap_or(u64::MAX).saturating_add(1);
+        let steps =
+            u64::try_from(self.0.elapsed().as_millis()).unwrap_or(u64::MAX).saturating_add(1);
         steps.saturating_mul(self.resolution())
     }
 }

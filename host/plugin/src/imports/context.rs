@@ -28,7 +28,11 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn new(max_attempts: u32, outbox: Option<Arc<str>>, checkpoint: CallCheckpoint) -> Context {
+    pub(crate) fn new(
+        max_attempts: u32,
+        outbox: Option<Arc<str>>,
+        checkpoint: CallCheckpoint,
+    ) -> Context {
         Context { max_attempts, outbox, pause_key: None, checkpoint }
     }
 }
@@ -58,8 +62,11 @@ impl Host for CallState {
             return Ok(None);
         }
         let Some(claim) = &self.call.claim else { return Ok(None) };
-        let header = claim.message.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"));
-        Ok(header.map(|(_, value)| value.clone()).filter(|value| value.len() <= TRACEPARENT_BYTES_MAX))
+        let header =
+            claim.message.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("traceparent"));
+        Ok(header
+            .map(|(_, value)| value.clone())
+            .filter(|value| value.len() <= TRACEPARENT_BYTES_MAX))
     }
 
     fn outbox(&mut self) -> wasmtime::Result<Option<String>> {

@@ -11,7 +11,8 @@ use crate::runtime::cpu::CpuMeter;
 /// The CPU time beyond its budget in which an interpreter can report the line that it is running.
 const CPU_GRACE: Duration = Duration::from_millis(50);
 
-/// The most warnings that a call keeps. With only one, a harmless warning would hide a later one about a lost message.
+/// The most warnings that a call keeps. With only one, a harmless warning would hide a later one
+/// about a lost message.
 const WARNINGS_MAX: usize = 5;
 
 /// Per-call state. Its strings are redacted and bounded.
@@ -33,7 +34,10 @@ impl Diagnostics {
     pub(super) fn warn(&mut self, line: String) {
         match &mut self.warning {
             None => self.warning = Some(line),
-            Some(lines) if lines.lines().count() < WARNINGS_MAX && lines.lines().all(|known| known != line) => {
+            Some(lines)
+                if lines.lines().count() < WARNINGS_MAX
+                    && lines.lines().all(|known| known != line) =>
+            {
                 lines.push('\n');
                 lines.push_str(&line);
             }
@@ -51,6 +55,8 @@ impl Diagnostics {
     /// Returns whether a guest that has spent its budget may run a little longer, to report its
     /// location.
     pub(crate) fn awaits_location(&self, cpu: &CpuMeter) -> bool {
-        self.has_polled_cpu && self.location.is_none() && cpu.spent() < self.cpu_budget.saturating_add(CPU_GRACE)
+        self.has_polled_cpu
+            && self.location.is_none()
+            && cpu.spent() < self.cpu_budget.saturating_add(CPU_GRACE)
     }
 }

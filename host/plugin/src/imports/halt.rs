@@ -28,7 +28,9 @@ impl From<CheckpointError> for Halt {
         match error {
             CheckpointError::LeaseLost => Halt::LeaseLost,
             CheckpointError::Unavailable(why) => Halt::Unavailable(why),
-            CheckpointError::Refused(why) => Halt::Denied(format!("the database refuses checkpoints: {why}")),
+            CheckpointError::Refused(why) => {
+                Halt::Denied(format!("the database refuses checkpoints: {why}"))
+            }
         }
     }
 }

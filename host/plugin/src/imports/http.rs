@@ -27,24 +27,41 @@ impl wit::Host for CallState {
             // This only warns, if messages could reach an SQS or SNS FIFO destination out of order.
             self.call.check_fifo_order(&request);
             let egress = self.call.egress.clone();
-            return Ok(self.host_call.run(|| check_and_send(egress, request)).await.map_err(|error| to_wit(&error)));
+            return Ok(self
+                .host_call
+                .run(|| check_and_send(egress, request))
+                .await
+                .map_err(|error| to_wit(&error)));
         }
         // Other requests were started earlier, so this one joins their queue.
         let id = self.start(request)?;
         let finished = self.wait_for(Some(id), None).await;
-        finished.map(|(_, sent)| sent).ok_or_else(|| wasmtime::format_err!("a request was lost, please report it"))
+        finished
+            .map(|(_, sent)| sent)
+            .ok_or_else(|| wasmtime::format_err!("a request was lost, please report it"))
     }
 
     fn start(&mut self, request: wit::Request) -> wasmtime::Result<u32> {
         self.call.check_fifo_order(&request);
-        let header_bytes: usize =
-            request.headers.iter().map(|(name, value)| name.len() + value.len() + HEADER_BYTES_MIN).sum();
-        let request_bytes = request.method.len() + request.url.len() + header_bytes + request.body.len();
+        let header_bytes: usize = request
+            .headers
+            .iter()
+            .map(|(name, value)| name.len() + value.len() + HEADER_BYTES_MIN)
+            .sum();
+        let request_bytes =
+            request.method.len() + request.url.len() + header_bytes + request.body.len();
         let egress = self.call.egress.clone();
-        self.call.requests.start(request_bytes, check_and_send(egress, request).boxed(), &self.call.egress)
+        self.call.requests.start(
+            request_bytes,
+            check_and_send(egress, request).boxed(),
+            &self.call.egress,
+        )
     }
 
-    async fn wait(&mut self, timeout_ms: Option<u64>) -> wasmtime::Result<Option<(u32, HttpResult)>> {
+    async fn wait(
+        &mut self,
+        timeout_ms: Option<u64>,
+    ) -> wasmtime::Result<Option<(u32, HttpResult)>> {
         Ok(self.wait_for(None, timeout_ms.map(Duration::from_millis)).await)
     }
 
@@ -56,9 +73,13 @@ impl wit::Host for CallState {
 
 impl CallState {
     /// Waits for the request `id` to finish, or for any request if `id` is `None`.
-    async fn wait_for(&mut self, id: Option<u32>, timeout: Option<Duration>) -> Option<(u32, HttpResult)> {
-        // `host_call` runs the work off the guest's stack, and the work can't borrow from `self`. So
-        // the queue is moved there and back.
+    async fn wait_for(
+        &mut self,
+        id: Option<u32>,
+        timeout: Option<Duration>,
+    ) -> Option<(u32, HttpResult)> {
+        // `host_call` runs the work off the guest's stack, and the work can't borrow from `self`.
+        // So the queue is moved there and back.
         let mut requests = self.call.requests.take();
         let work = move || async move { (requests.next(id, timeout).await, requests) };
         let (finished, requests) = self.host_call.run(work).await;
@@ -68,18 +89,26 @@ impl CallState {
 }
 
 /// Validates a guest's request, checks it against the grants, and sends it.
-async fn check_and_send(egress: CallEgress, request: wit::Request) -> Result<wit::Response, EgressError> {
+async fn check_and_send(
+    egress: CallEgress,
+    request: wit::Request,
+) -> Result<wit::Response, EgressError> {
     // Both closures record the error for the call's outcome, and return it. `Asked` holds the
     // invalid part of the request: if that text comes from the message, the message is blamed
     // instead of the plugin. An empty text matches no message.
     let refused = |error| egress.noted_about(error, Asked::Text(""));
-    let malformed = |why: String, input: &str| egress.noted_about(EgressError::Malformed(why), Asked::Text(input));
+    let malformed = |why: String, input: &str| {
+        egress.noted_about(EgressError::Malformed(why), Asked::Text(input))
+    };
     if request.url.len() > URL_BYTES_MAX {
         return Err(refused(EgressError::UrlTooLong));
     }
     let url = egress.url(&request.url)?;
     let method = http::Method::from_bytes(request.method.as_bytes()).map_err(|_| {
-        malformed(format!("{:?} is not a valid method", safe_text(&request.method, 40)), &request.method)
+        malformed(
+            format!("{:?} is not a valid method", safe_text(&request.method, 40)),
+            &request.method,
+        )
     })?;
     if request.headers.len() > HEADERS_MAX {
         return Err(refused(EgressError::HeadersTooLarge));
@@ -91,16 +120,23 @@ async fn check_and_send(egress: CallEgress, request: wit::Request) -> Result<wit
         let name = http::HeaderName::from_bytes(name.as_bytes())
             .map_err(|_| malformed(format!("{:?} is not a valid header name", shown()), name))?;
         let value = http::HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
-            malformed(format!("the value of header {:?} has line breaks or control characters", shown()), value)
+            malformed(
+                format!("the value of header {:?} has line breaks or control characters", shown()),
+                value,
+            )
         })?;
         headers.append(name, value);
     }
     // A refused request is recorded too, so the redactor must learn the credentials in its body.
-    let admitted = egress.admit(method, url, headers).inspect_err(|_| egress.redactor().watch_body(&request.body))?;
+    let admitted = egress
+        .admit(method, url, headers)
+        .inspect_err(|_| egress.redactor().watch_body(&request.body))?;
     let total_timeout = request.timeout_ms.map(Duration::from_millis);
-    let (status, headers, body) = egress.send_buffered(admitted, request.body.into(), total_timeout).await?;
+    let (status, headers, body) =
+        egress.send_buffered(admitted, request.body.into(), total_timeout).await?;
     let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let headers = headers.iter().map(|(name, value)| (name.as_str().to_string(), text(value))).collect();
+    let headers =
+        headers.iter().map(|(name, value)| (name.as_str().to_string(), text(value))).collect();
     Ok(wit::Response { status, headers, body: body.into() })
 }
 
@@ -119,8 +155,9 @@ fn to_wit(error: &EgressError) -> wit::HttpError {
         | EgressError::Timeout
         | EgressError::UploadCut(_) => HttpError::Timeout,
         EgressError::DownloadSpent | EgressError::UploadSpent => HttpError::TooLarge,
-        EgressError::BodyLength | EgressError::Malformed(_) | EgressError::Closed(_) | EgressError::Protocol(_) => {
-            HttpError::Protocol(error.to_string())
-        }
+        EgressError::BodyLength
+        | EgressError::Malformed(_)
+        | EgressError::Closed(_)
+        | EgressError::Protocol(_) => HttpError::Protocol(error.to_string()),
     }
 }

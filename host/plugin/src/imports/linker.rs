@@ -29,6 +29,8 @@ pub(crate) fn linker(engine: &Engine, profile: Profile) -> wasmtime::Result<Link
     store::add_to_linker::<_, HasSelf<_>>(&mut linker, |state: &mut CallState| state)?;
     HostSide::add_to_linker::<_, HasSelf<_>>(&mut linker, |state: &mut CallState| state)?;
     let mut code = linker.instance("outboxd:script/code@1.0.0")?;
-    code.func_wrap("get", |store: StoreContextMut<'_, CallState>, (): ()| Ok((store.data().script.clone(),)))?;
+    code.func_wrap("get", |store: StoreContextMut<'_, CallState>, (): ()| {
+        Ok((store.data().script.clone(),))
+    })?;
     Ok(linker)
 }

@@ -13,7 +13,12 @@ use crate::runtime::output::Level;
 const DIAGNOSTIC_BYTES_MAX: usize = 1 << 10;
 
 impl logging::Host for CallState {
-    fn log(&mut self, level: logging::Level, context: String, message: String) -> wasmtime::Result<()> {
+    fn log(
+        &mut self,
+        level: logging::Level,
+        context: String,
+        message: String,
+    ) -> wasmtime::Result<()> {
         let level = match level {
             logging::Level::Trace => Level::Trace,
             logging::Level::Debug => Level::Debug,
@@ -22,7 +27,8 @@ impl logging::Host for CallState {
             logging::Level::Error | logging::Level::Critical => Level::Error,
         };
         let is_short = message.len() <= DIAGNOSTIC_BYTES_MAX;
-        let redacted = || one_line(&self.call.egress.redactor().redact(&message), DIAGNOSTIC_BYTES_MAX);
+        let redacted =
+            || one_line(&self.call.egress.redactor().redact(&message), DIAGNOSTIC_BYTES_MAX);
         match context.as_str() {
             "outboxd:warning" if is_short => {
                 let warning = redacted();

@@ -1,6 +1,8 @@
-//! The host functions that a guest can call: one file per WIT interface, with the state that it needs during a call.
+//! The host functions that a guest can call: one file per WIT interface, with the state that it
+//! needs during a call.
 //!
-//! That state is a field of [`crate::runtime::call_state::Call`], which is built anew for every message.
+//! That state is a field of [`crate::runtime::call_state::Call`], which is built anew for every
+//! message.
 
 mod batch;
 mod brokers;

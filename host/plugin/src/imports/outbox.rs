@@ -1,6 +1,8 @@
-//! The interface `outbox`: follow-up messages, which are published together with a message's success.
+//! The interface `outbox`: follow-up messages, which are published together with a message's
+//! success.
 //!
-//! `publish` returns no error. The host ends the call instead, because a handler could ignore an error.
+//! `publish` returns no error. The host ends the call instead, because a handler could ignore an
+//! error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,9 +36,13 @@ pub(crate) struct FollowUps {
 impl Host for CallState {
     fn publish(&mut self, message: NewMessage) -> wasmtime::Result<()> {
         self.call.reject_in_batch("publish a follow-up")?;
-        let Some(claim) = &self.call.claim else { wasmtime::bail!("it publishes before it has a message") };
+        let Some(claim) = &self.call.claim else {
+            wasmtime::bail!("it publishes before it has a message")
+        };
         // A secret's placeholder is valid only in this call, so it must not be stored.
-        for text in message.headers.iter().map(|(_, value)| value.as_bytes()).chain([&message.payload[..]]) {
+        for text in
+            message.headers.iter().map(|(_, value)| value.as_bytes()).chain([&message.payload[..]])
+        {
             self.call.egress.check_stored(text).map_err(Halt::Denied)?;
         }
         Ok(self.call.follow_ups.publish(message, &claim.message)?)
@@ -63,7 +69,10 @@ impl FollowUps {
             return Err(denied("it is not granted; add it to [grants] publish in the manifest"));
         }
         if self.drafts.len() >= grant.limits.publishes as usize {
-            let why = format!("a call publishes at most {} messages (limits.publishes)", grant.limits.publishes);
+            let why = format!(
+                "a call publishes at most {} messages (limits.publishes)",
+                grant.limits.publishes
+            );
             let allows_none = grant.limits.publishes == 0;
             return Err(if allows_none { denied(&why) } else { over_limit(&why) });
         }
@@ -82,17 +91,22 @@ impl FollowUps {
         let draft = Draft { topic, key, payload, headers, delay };
         if let Err(why) = draft.check(grant.payload_bytes_max) {
             // An empty topic or invalid JSON is a bug in the handler, whatever data it was given.
-            let is_malformed = draft.topic.is_empty() || serde_json::from_str::<IgnoredAny>(&draft.payload).is_err();
+            let is_malformed = draft.topic.is_empty()
+                || serde_json::from_str::<IgnoredAny>(&draft.payload).is_err();
             return Err(if is_malformed { denied(&why) } else { over_limit(&why) });
         }
         // Count the payload at its original size, since a binary one has grown by being encoded.
         self.drafts_bytes += (draft.bytes() - draft.payload.len() + payload_bytes) as u64;
         if self.drafts_bytes > grant.payload_bytes_max.saturating_mul(PAYLOADS_MAX) {
-            let why = format!("the messages of one call are together at most {PAYLOADS_MAX} times payload_max");
+            let why = format!(
+                "the messages of one call are together at most {PAYLOADS_MAX} times payload_max"
+            );
             return Err(over_limit(&why));
         }
         // Link it to its cause. `hops` limits the length of a chain of follow-ups, to end loops.
-        let draft = draft.caused_by(cause, grant.limits.hops).map_err(|why| Halt::TooManyHops(describe(&why)))?;
+        let draft = draft
+            .caused_by(cause, grant.limits.hops)
+            .map_err(|why| Halt::TooManyHops(describe(&why)))?;
         self.drafts.push(draft);
         Ok(())
     }

@@ -45,9 +45,16 @@ struct UnfinishedRequest<T> {
 
 impl<T> Requests<T> {
     pub(crate) fn new(limits: &Limits) -> Self {
-        let bytes_left = usize::try_from(limits.upload).unwrap_or(usize::MAX).saturating_add(HEADS_BYTES_MAX);
+        let bytes_left =
+            usize::try_from(limits.upload).unwrap_or(usize::MAX).saturating_add(HEADS_BYTES_MAX);
         let (unfinished, finished) = Default::default();
-        Requests { in_flight_max: limits.requests_at_once as usize, bytes_left, last_id: 0, unfinished, finished }
+        Requests {
+            in_flight_max: limits.requests_at_once as usize,
+            bytes_left,
+            last_id: 0,
+            unfinished,
+            finished,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -70,13 +77,22 @@ impl<T> Requests<T> {
         egress: &CallEgress,
     ) -> wasmtime::Result<u32> {
         let outstanding = self.unfinished.len() + self.finished.len();
-        wasmtime::ensure!(outstanding < OUTSTANDING_MAX, "more than {OUTSTANDING_MAX} requests were started at once");
+        wasmtime::ensure!(
+            outstanding < OUTSTANDING_MAX,
+            "more than {OUTSTANDING_MAX} requests were started at once"
+        );
         self.last_id = self.last_id.wrapping_add(1);
         let id = self.last_id;
         if let Some(left) = self.bytes_left.checked_sub(bytes) {
             self.bytes_left = left;
             let was_queued = self.unfinished.len() >= self.in_flight_max;
-            self.unfinished.push_back(UnfinishedRequest { id, bytes, is_in_flight: false, was_queued, send });
+            self.unfinished.push_back(UnfinishedRequest {
+                id,
+                bytes,
+                is_in_flight: false,
+                was_queued,
+                send,
+            });
         } else {
             egress.note(&EgressError::UploadSpent);
             self.finished.push_back((id, Err(EgressError::UploadSpent)));
@@ -89,24 +105,36 @@ impl<T> Requests<T> {
         self.finished.retain(|(finished, _)| *finished != id);
         let index = self.unfinished.iter().position(|request| request.id == id);
         match index.and_then(|index| self.remove(index)) {
-            // The delay was ours. Unlike `note`, `remember` doesn't count the error against the target.
-            Some(UnfinishedRequest { was_queued: true, .. }) => egress.remember(&EgressError::Closed(
-                "a request was aborted after waiting for a free slot (limits.requests_at_once)".into(),
-            )),
+            // The delay was ours. Unlike `note`, `remember` doesn't count the error against the
+            // target.
+            Some(UnfinishedRequest { was_queued: true, .. }) => {
+                egress.remember(&EgressError::Closed(
+                    "a request was aborted after waiting for a free slot (limits.requests_at_once)"
+                        .into(),
+                ))
+            }
             // The guest gave up waiting for the target.
-            Some(UnfinishedRequest { is_in_flight: true, .. }) => egress.note(&EgressError::Timeout),
+            Some(UnfinishedRequest { is_in_flight: true, .. }) => {
+                egress.note(&EgressError::Timeout)
+            }
             _ => {}
         }
     }
 
     /// Sends requests until the one with this ID has finished, or any one if `id` is `None`.
     /// Returns `None` after the timeout, or if no request is left.
-    pub(crate) async fn next(&mut self, id: Option<u32>, timeout: Option<Duration>) -> Option<(u32, SendResult<T>)> {
+    pub(crate) async fn next(
+        &mut self,
+        id: Option<u32>,
+        timeout: Option<Duration>,
+    ) -> Option<(u32, SendResult<T>)> {
         // A timeout of zero gets no timer, and ends the wait after one poll.
-        let mut timer = std::pin::pin!(timeout.filter(|timeout| !timeout.is_zero()).map(tokio::time::sleep));
+        let mut timer =
+            std::pin::pin!(timeout.filter(|timeout| !timeout.is_zero()).map(tokio::time::sleep));
         poll_fn(|cx| {
             self.poll_in_order(cx);
-            let wanted = self.finished.iter().position(|(finished, _)| id.is_none_or(|id| id == *finished));
+            let wanted =
+                self.finished.iter().position(|(finished, _)| id.is_none_or(|id| id == *finished));
             let has_timed_out = match timer.as_mut().as_pin_mut() {
                 Some(timer) => timer.poll(cx).is_ready(),
                 None => timeout == Some(Duration::ZERO),

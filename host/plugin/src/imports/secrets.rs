@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use outboxd_core::safe_text;
 use outboxd_egress::EgressError;
-use outboxd_egress::secrets::{Secrets, WrongKind, ed25519, hmac_sha256, sign_token, webhook_hmac_sha256};
+use outboxd_egress::secrets::{
+    Secrets, WrongKind, ed25519, hmac_sha256, sign_token, webhook_hmac_sha256,
+};
 use secrecy::SecretString;
 
 use crate::runtime::bindings::outboxd::plugin::secrets::{Host, SignError};
@@ -45,7 +47,11 @@ impl Signing {
 }
 
 impl Host for CallState {
-    fn hmac_sha256(&mut self, secret: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
+    fn hmac_sha256(
+        &mut self,
+        secret: String,
+        data: Vec<u8>,
+    ) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
         // `whsec_NAME` asks for a webhook signature with the secret `NAME`, unless a secret with
         // that full name is granted.
         if let Some(name) = secret.strip_prefix("whsec_")
@@ -56,15 +62,26 @@ impl Host for CallState {
         self.sign_with(&secret, "HMAC", &data, hmac_sha256)
     }
 
-    fn ed25519(&mut self, secret: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
+    fn ed25519(
+        &mut self,
+        secret: String,
+        data: Vec<u8>,
+    ) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
         self.sign_with(&secret, "EdDSA", &data, ed25519)
     }
 
     /// Signs a JSON Web Token. Many things can be wrong with its key, so the error is a sentence.
-    fn sign(&mut self, name: String, algorithm: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, String>> {
+    fn sign(
+        &mut self,
+        name: String,
+        algorithm: String,
+        data: Vec<u8>,
+    ) -> wasmtime::Result<Result<Vec<u8>, String>> {
         let secret = self.signing_key(&name)?;
         Ok(match secret.and_then(|secret| sign_token(&name, &secret, &algorithm, &data)) {
-            Ok(signature) => Ok(self.call.egress.signature_for_guest(signature, &name, &algorithm, &data)),
+            Ok(signature) => {
+                Ok(self.call.egress.signature_for_guest(signature, &name, &algorithm, &data))
+            }
             Err(why) => Err(self.record_denial(why)),
         })
     }
@@ -77,15 +94,22 @@ impl Host for CallState {
             ))));
         }
         let egress = &self.call.egress;
-        Ok(egress.reveal(&name).inspect_err(|error| egress.note(error)).map_err(|error| error.to_string()))
+        Ok(egress
+            .reveal(&name)
+            .inspect_err(|error| egress.note(error))
+            .map_err(|error| error.to_string()))
     }
 
     /// Changes the placeholder that the host replaces with a secret in this call's requests, from
     /// `{{secret:NAME}}` to the name between two markers. An SDK picks a random marker, so that no
     /// message or response can contain a placeholder. An empty marker turns placeholders off.
     fn set_marker(&mut self, marker: String) -> wasmtime::Result<()> {
-        let is_valid = (16..=64).contains(&marker.len()) && marker.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        wasmtime::ensure!(is_valid || marker.is_empty(), "a marker must have 16 to 64 ASCII letters and digits");
+        let is_valid = (16..=64).contains(&marker.len())
+            && marker.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        wasmtime::ensure!(
+            is_valid || marker.is_empty(),
+            "a marker must have 16 to 64 ASCII letters and digits"
+        );
         self.call.egress.set_marker(marker);
         Ok(())
     }
@@ -103,7 +127,9 @@ impl CallState {
     ) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
         Ok(match self.signing_key(name)? {
             Ok(secret) => sign(&secret, data)
-                .map(|signature| self.call.egress.signature_for_guest(signature.into(), name, algorithm, data))
+                .map(|signature| {
+                    self.call.egress.signature_for_guest(signature.into(), name, algorithm, data)
+                })
                 .map_err(|WrongKind| SignError::WrongKind),
             Err(why) => {
                 self.record_denial(why);
@@ -123,7 +149,10 @@ impl CallState {
         let is_granted = signing.granted.names.iter().any(|granted| granted == name);
         Ok(match signing.granted.all.get(name) {
             Some(secret) if is_granted => Ok(secret),
-            _ => Err(format!("secret {:?} is not granted, or there is none of that name", safe_text(name, 64))),
+            _ => Err(format!(
+                "secret {:?} is not granted, or there is none of that name",
+                safe_text(name, 64)
+            )),
         })
     }
 

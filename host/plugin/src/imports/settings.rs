@@ -1,4 +1,5 @@
-//! The interface `wasi:config/store`: the manifest's settings, and the keys that wit/README.md reserves for the SDKs.
+//! The interface `wasi:config/store`: the manifest's settings, and the keys that wit/README.md
+//! reserves for the SDKs.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,9 @@ pub(crate) type SettingTypes = BTreeMap<String, &'static str>;
 /// Reads the types from the manifest's own text. Overrides are left out, since their values are all
 /// strings.
 pub(crate) fn setting_types(manifest: &str) -> SettingTypes {
-    let Some(Value::Table(settings)) = plain_table(manifest).and_then(|mut table| table.remove("settings")) else {
+    let Some(Value::Table(settings)) =
+        plain_table(manifest).and_then(|mut table| table.remove("settings"))
+    else {
         return SettingTypes::new();
     };
     let type_of = |value: &Value| match value {
@@ -35,7 +38,9 @@ impl Host for CallState {
         Ok(match key.as_str() {
             "outboxd:secrets" => Some(self.call.signing.granted_names().join("\n")),
             // These two are flags: an empty string means yes, and no value means no.
-            "outboxd:cpu-spent" => self.call.diagnostics.poll_cpu(&self.call.bounds.cpu).then(String::new),
+            "outboxd:cpu-spent" => {
+                self.call.diagnostics.poll_cpu(&self.call.bounds.cpu).then(String::new)
+            }
             "outboxd:kafka-options" => Some(String::new()),
             _ => match key.strip_prefix("outboxd:setting-type:") {
                 Some(name) => self.setting_types.get(name).copied().map(String::from),

@@ -21,8 +21,8 @@ use wasmtime_wasi::p2::bindings::sockets::tcp::HostTcpSocket;
 use wasmtime_wasi::p2::bindings::sockets::tcp_create_socket::Host as _;
 use wasmtime_wasi::p2::pipe::{ClosedInputStream, ClosedOutputStream};
 use wasmtime_wasi::p2::{
-    DynInputStream, DynOutputStream, DynPollable, InputStream, Network, OutputStream, Pollable, SocketResult,
-    StreamError, StreamResult, TcpSocket, subscribe,
+    DynInputStream, DynOutputStream, DynPollable, InputStream, Network, OutputStream, Pollable,
+    SocketResult, StreamError, StreamResult, TcpSocket, subscribe,
 };
 use wasmtime_wasi::sockets::WasiSocketsView as _;
 
@@ -36,9 +36,12 @@ const SOCKETS_MAX: u32 = 16;
 pub(crate) fn add_to_linker(linker: &mut Linker<CallState>) -> wasmtime::Result<()> {
     linker.allow_shadowing(true);
     let mut sockets = linker.instance("wasi:sockets/tcp-create-socket@0.2.12")?;
-    sockets.func_wrap("create-tcp-socket", |mut store: Store<'_>, (family,): (IpAddressFamily,)| {
-        Ok((store.data_mut().create_socket(family)?,))
-    })?;
+    sockets.func_wrap(
+        "create-tcp-socket",
+        |mut store: Store<'_>, (family,): (IpAddressFamily,)| {
+            Ok((store.data_mut().create_socket(family)?,))
+        },
+    )?;
 
     let mut tcp = linker.instance("wasi:sockets/tcp@0.2.12")?;
     // The closure of a resource is its destructor, and `rep` is its handle.
@@ -47,24 +50,34 @@ pub(crate) fn add_to_linker(linker: &mut Linker<CallState>) -> wasmtime::Result<
         state.open_sockets = state.open_sockets.saturating_sub(1);
         HostTcpSocket::drop(&mut state.sockets(), Resource::new_own(rep))
     })?;
-    tcp.func_wrap("[method]tcp-socket.finish-connect", |mut store: Store<'_>, (socket,): (Resource<TcpSocket>,)| {
-        Ok((store.data_mut().finish_connect(socket)?,))
-    })?;
+    tcp.func_wrap(
+        "[method]tcp-socket.finish-connect",
+        |mut store: Store<'_>, (socket,): (Resource<TcpSocket>,)| {
+            Ok((store.data_mut().finish_connect(socket)?,))
+        },
+    )?;
 
     let mut names = linker.instance("wasi:sockets/ip-name-lookup@0.2.12")?;
-    names.resource("resolve-address-stream", ResourceType::host::<Addresses>(), |mut store, rep| {
-        let state: &mut CallState = store.data_mut();
-        state.sockets().table.delete(Resource::<Addresses>::new_own(rep))?;
-        Ok(())
-    })?;
-    names.func_wrap("resolve-addresses", |mut store: Store<'_>, (_network, name): (Resource<Network>, String)| {
-        let state = store.data_mut();
-        let addresses = match state.call.egress.look_up(&name) {
-            Ok(look_up) => Ok(state.sockets().table.push(Addresses::Resolving(look_up))?),
-            Err(error) => Err(to_error_code(&error)),
-        };
-        Ok((addresses,))
-    })?;
+    names.resource(
+        "resolve-address-stream",
+        ResourceType::host::<Addresses>(),
+        |mut store, rep| {
+            let state: &mut CallState = store.data_mut();
+            state.sockets().table.delete(Resource::<Addresses>::new_own(rep))?;
+            Ok(())
+        },
+    )?;
+    names.func_wrap(
+        "resolve-addresses",
+        |mut store: Store<'_>, (_network, name): (Resource<Network>, String)| {
+            let state = store.data_mut();
+            let addresses = match state.call.egress.look_up(&name) {
+                Ok(look_up) => Ok(state.sockets().table.push(Addresses::Resolving(look_up))?),
+                Err(error) => Err(to_error_code(&error)),
+            };
+            Ok((addresses,))
+        },
+    )?;
     names.func_wrap(
         "[method]resolve-address-stream.resolve-next-address",
         |mut store: Store<'_>, (addresses,): (Resource<Addresses>,)| {
@@ -73,7 +86,9 @@ pub(crate) fn add_to_linker(linker: &mut Linker<CallState>) -> wasmtime::Result<
     )?;
     names.func_wrap(
         "[method]resolve-address-stream.subscribe",
-        |mut store: Store<'_>, (addresses,): (Resource<Addresses>,)| -> wasmtime::Result<(Resource<DynPollable>,)> {
+        |mut store: Store<'_>,
+         (addresses,): (Resource<Addresses>,)|
+         -> wasmtime::Result<(Resource<DynPollable>,)> {
             Ok((subscribe(store.data_mut().sockets().table, addresses)?,))
         },
     )?;
@@ -86,14 +101,17 @@ type Store<'a> = StoreContextMut<'a, CallState>;
 type Streams = (Resource<DynInputStream>, Resource<DynOutputStream>);
 
 impl CallState {
-    fn create_socket(&mut self, family: IpAddressFamily) -> wasmtime::Result<Result<Resource<TcpSocket>, ErrorCode>> {
+    fn create_socket(
+        &mut self,
+        family: IpAddressFamily,
+    ) -> wasmtime::Result<Result<Resource<TcpSocket>, ErrorCode>> {
         if let Err(error) = self.call.egress.admit_socket() {
             return Ok(Err(to_error_code(&error)));
         }
         if self.open_sockets >= SOCKETS_MAX {
-            self.call
-                .egress
-                .note(&EgressError::Denied(format!("an instance holds at most {SOCKETS_MAX} sockets at once")));
+            self.call.egress.note(&EgressError::Denied(format!(
+                "an instance holds at most {SOCKETS_MAX} sockets at once"
+            )));
             return Ok(Err(ErrorCode::NewSocketLimit));
         }
         let socket = split_error_code(self.sockets().create_tcp_socket(family))?;
@@ -105,28 +123,35 @@ impl CallState {
 
     /// Records the result of a connection attempt, and makes the connection's bytes count toward
     /// the call's budgets.
-    fn finish_connect(&mut self, socket: Resource<TcpSocket>) -> wasmtime::Result<Result<Streams, ErrorCode>> {
-        let (input_handle, output_handle) = match split_error_code(self.sockets().finish_connect(socket))? {
-            Ok(streams) => streams,
-            Err(code) => {
-                // Record only network errors. The guest's own mistakes say nothing about the
-                // target.
-                if matches!(
-                    code,
-                    ErrorCode::ConnectionRefused
-                        | ErrorCode::ConnectionReset
-                        | ErrorCode::ConnectionAborted
-                        | ErrorCode::RemoteUnreachable
-                        | ErrorCode::Timeout
-                ) {
-                    let why = format!("TCP: {}", code.name().replace('-', " "));
-                    self.call.egress.note_connection(Err(&EgressError::Connect(why)));
+    fn finish_connect(
+        &mut self,
+        socket: Resource<TcpSocket>,
+    ) -> wasmtime::Result<Result<Streams, ErrorCode>> {
+        let (input_handle, output_handle) =
+            match split_error_code(self.sockets().finish_connect(socket))? {
+                Ok(streams) => streams,
+                Err(code) => {
+                    // Record only network errors. The guest's own mistakes say nothing about the
+                    // target.
+                    if matches!(
+                        code,
+                        ErrorCode::ConnectionRefused
+                            | ErrorCode::ConnectionReset
+                            | ErrorCode::ConnectionAborted
+                            | ErrorCode::RemoteUnreachable
+                            | ErrorCode::Timeout
+                    ) {
+                        let why = format!("TCP: {}", code.name().replace('-', " "));
+                        self.call.egress.note_connection(Err(&EgressError::Connect(why)));
+                    }
+                    return Ok(Err(code));
                 }
-                return Ok(Err(code));
-            }
-        };
+            };
         self.call.egress.note_connection(Ok(()));
-        let call = self.current_call.get_or_insert_with(|| CurrentCall::new(self.call.egress.clone())).clone();
+        let call = self
+            .current_call
+            .get_or_insert_with(|| CurrentCall::new(self.call.egress.clone()))
+            .clone();
         // Wrap both streams in place. A closed stream fills in while the real one is moved.
         let table = self.sockets().table;
         let input = table.get_mut(&input_handle)?;

@@ -8,7 +8,8 @@ use http::header;
 use http_body::Body;
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use outboxd_egress::{
-    CallEgress, EgressError, Timeouts, UploadBody, Waits, empty, is_receipt, is_reserved_header, pump,
+    CallEgress, EgressError, Timeouts, UploadBody, Waits, empty, is_receipt, is_reserved_header,
+    pump,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -19,7 +20,8 @@ use wasmtime_wasi_http::{Error, ForbiddenHeaderFilter, RequestOptions, WasiBody,
 pub(crate) const BODY_CHUNK_BYTES: usize = 64 << 10;
 
 type IoFuture = Box<dyn Future<Output = Result<(), Error>> + Send>;
-type SendFuture = Box<dyn Future<Output = Result<(http::Response<WasiBody>, IoFuture), Error>> + Send>;
+type SendFuture =
+    Box<dyn Future<Output = Result<(http::Response<WasiBody>, IoFuture), Error>> + Send>;
 
 /// Sends the requests of `wasi:http` with the same checks and budgets as those of outboxd's own
 /// interface `http`.
@@ -74,7 +76,10 @@ impl WasiHttpHooks for EgressHooks {
         self.pumps.spawn(pump(body, self.call.clone(), chunk_sender, self.call_ended.clone()));
         let method = head.method.clone();
         // Check the request against the plugin's grants and budgets, and fill in its secrets.
-        let checked = self.call.read_url(head.uri).and_then(|url| self.call.admit(head.method, url, head.headers));
+        let checked = self
+            .call
+            .read_url(head.uri)
+            .and_then(|url| self.call.admit(head.method, url, head.headers));
         let admitted = match checked {
             Ok(admitted) => admitted,
             Err(error) => return Box::new(async move { Err(to_wasi(&error)) }),
@@ -89,8 +94,10 @@ impl WasiHttpHooks for EgressHooks {
         };
         let waits = Waits::new(timeouts, call.deadline, call.call_deadline().at());
         Box::new(async move {
-            let body = if has_body { UploadBody::new(chunks, length).boxed_unsync() } else { empty() };
-            let response = call.send(admitted, body, waits).await.map_err(|error| to_wasi(&error))?;
+            let body =
+                if has_body { UploadBody::new(chunks, length).boxed_unsync() } else { empty() };
+            let response =
+                call.send(admitted, body, waits).await.map_err(|error| to_wasi(&error))?;
             // After a write such as a POST, or with an error status, the status alone says what has
             // happened. Only a successful read, such as a GET with 200, needs its whole body.
             let may_truncate_body = is_receipt(&method, response.status());
@@ -109,7 +116,8 @@ impl WasiHttpHooks for EgressHooks {
                 let body = body.map_err(record_error);
                 if may_truncate_body {
                     // End the body early instead of failing.
-                    let until_error = BodyStream::new(body).take_while(|frame| ready(frame.is_ok()));
+                    let until_error =
+                        BodyStream::new(body).take_while(|frame| ready(frame.is_ok()));
                     StreamBody::new(until_error).boxed_unsync()
                 } else {
                     body.boxed_unsync()

@@ -24,7 +24,11 @@ use crate::serving::{Canary, CanaryProgress, Plugin, PluginSet};
 impl Loader {
     /// Applies the results of the loads that have finished, and unloads the `removed` plugins. It
     /// runs after each scan and after each load.
-    pub(super) async fn apply_finished_loads(self: &Arc<Self>, folder: &mut Folder, removed: &[String]) {
+    pub(super) async fn apply_finished_loads(
+        self: &Arc<Self>,
+        folder: &mut Folder,
+        removed: &[String],
+    ) {
         for entry in folder.plugins.values_mut() {
             self.report_load_result(&mut entry.state);
         }
@@ -50,19 +54,22 @@ impl Loader {
     /// guard blocks a plugin that seems to have been renamed, since the overrides in
     /// `[plugin.NAME]` of outboxd.toml no longer apply to it.
     fn note_running_plugins(&self) {
-        for Plugin { version, .. } in self.registry.set.load_full().plugins.iter().map(Arc::as_ref) {
+        for Plugin { version, .. } in self.registry.set.load_full().plugins.iter().map(Arc::as_ref)
+        {
             // The guard recognizes a renamed plugin by its settings. One that has none can't be
             // judged yet, since its code may have arrived before its manifest.
             if !version.manifest.settings.is_empty() {
-                self.registry.override_guard.send_if_modified(|guard| guard.note_running(&version.name));
+                self.registry
+                    .override_guard
+                    .send_if_modified(|guard| guard.note_running(&version.name));
             }
         }
     }
 
     /// Returns what runs if the plugin's files are rejected.
     pub(super) fn fallback(&self, name: &str) -> Fallback {
-        let has_version =
-            self.registry.set.load().find(name).is_some() || self.validator.cache.has_last_good(&self.dir, name);
+        let has_version = self.registry.set.load().find(name).is_some()
+            || self.validator.cache.has_last_good(&self.dir, name);
         if has_version { Fallback::EarlierVersion } else { Fallback::None }
     }
 
@@ -72,7 +79,10 @@ impl Loader {
         let VersionFiles { name, path, content, .. } = &*files;
         match (result, self.fallback(name)) {
             (Ok(version), _) => {
-                self.validator.warnings(&version).iter().for_each(|warning| warn!(plugin = %name, "{warning}"));
+                self.validator
+                    .warnings(&version)
+                    .iter()
+                    .for_each(|warning| warn!(plugin = %name, "{warning}"));
                 self.problems.clear(name);
                 // The same files may already run as the last good version.
                 let is_running = self
@@ -91,7 +101,9 @@ impl Loader {
                 log_ignored(&path.file_name().unwrap_or_default().to_string_lossy());
                 self.problems.clear(name);
             }
-            (Err(error), fallback) => self.problems.reject(name, path, &content.digest, error, fallback),
+            (Err(error), fallback) => {
+                self.problems.reject(name, path, &content.digest, error, fallback)
+            }
         }
     }
 
@@ -108,7 +120,9 @@ impl Loader {
             }
             let last_good = self.read_last_good(name.clone()).await;
             // `Rejected(None)` means that no retry is scheduled.
-            let state = match last_good.map(|content| self.parse_files(&name, &self.dir.join(file), content)) {
+            let state = match last_good
+                .map(|content| self.parse_files(&name, &self.dir.join(file), content))
+            {
                 Some(Ok(files)) => {
                     self.update_override_guard(folder, [(&*name, &files.manifest.settings)]);
                     self.start_load(files, VersionOrigin::LastGood, retry)
@@ -132,25 +146,31 @@ impl Loader {
     /// versions. A version whose topics conflict with another plugin stays `Valid`, and is
     /// activated as soon as the topics are free.
     fn activate(&self, folder: &mut Folder, removed: &[String]) -> Vec<(String, Content)> {
-        // Publish the plugins that are still loading, and that the loader is busy, before any becomes
-        // live. Otherwise a readiness check could see the first live plugin and miss the others.
+        // Publish the plugins that are still loading, and that the loader is busy, before any
+        // becomes live. Otherwise a readiness check could see the first live plugin and miss the
+        // others.
         let is_busy = true;
         self.publish_progress(folder, is_busy);
         let _one_at_a_time = self.registry.changing.lock();
         let current = self.registry.set.load_full();
         let ready_names = folder.ready(&current);
         let ready = folder.plugins.iter().filter(|(name, _)| ready_names.contains(*name));
-        let new_versions = BTreeMap::from_iter(ready.filter_map(|(_, entry)| self.candidate(&entry.state, &current)));
-        let fallbacks =
-            BTreeMap::from_iter(folder.fallbacks.values().filter_map(|state| self.candidate(state, &current)));
+        let new_versions = BTreeMap::from_iter(
+            ready.filter_map(|(_, entry)| self.candidate(&entry.state, &current)),
+        );
+        let fallbacks = BTreeMap::from_iter(
+            folder.fallbacks.values().filter_map(|state| self.candidate(state, &current)),
+        );
         if new_versions.is_empty() && fallbacks.is_empty() && removed.is_empty() {
             return vec![];
         }
 
         // A `Swap` computes the next set of plugins from a set, the names to remove and the
         // versions to add. The fallbacks go first, so that they win a conflict with a new version.
-        let Swap { plugins, accepted: accepted_fallbacks, .. } = Swap::new(&current, removed, fallbacks);
-        let Swap { plugins, accepted, conflicts } = Swap::new(&PluginSet { plugins }, &[], new_versions);
+        let Swap { plugins, accepted: accepted_fallbacks, .. } =
+            Swap::new(&current, removed, fallbacks);
+        let Swap { plugins, accepted, conflicts } =
+            Swap::new(&PluginSet { plugins }, &[], new_versions);
         log_changes(&current.plugins, &plugins);
         self.registry.replace_set(plugins);
         if !accepted.is_empty() || !accepted_fallbacks.is_empty() {
@@ -160,18 +180,31 @@ impl Loader {
         // Record the result for each new version.
         for (name, entry) in &mut folder.plugins {
             if let (Some(error), Some(files)) = (conflicts.get(name), entry.state.upcoming()) {
-                self.problems.reject(name, &files.path, &files.content.digest, error.clone(), self.fallback(name));
+                self.problems.reject(
+                    name,
+                    &files.path,
+                    &files.content.digest,
+                    error.clone(),
+                    self.fallback(name),
+                );
             }
             let Some(Candidate { plugin, .. }) = accepted.get(name) else { continue };
             entry.state = State::Live;
             self.problems.clear(name);
             let manifest = &plugin.newest().manifest;
             let wants_canary = manifest.rollout.canary > 0.0;
-            if wants_canary && current.find(name).is_some_and(|old| !has_same_routes(manifest, &old.version.manifest)) {
+            if wants_canary
+                && current
+                    .find(name)
+                    .is_some_and(|old| !has_same_routes(manifest, &old.version.manifest))
+            {
                 info!(plugin = %name, "plugin {name} skips its canary, because it gets other messages than before");
             }
         }
-        accepted.into_iter().filter_map(|(name, candidate)| Some((name, candidate.content?))).collect()
+        accepted
+            .into_iter()
+            .filter_map(|(name, candidate)| Some((name, candidate.content?)))
+            .collect()
     }
 
     /// Turns a validated version into a plugin that can be activated, as a canary if its manifest
@@ -180,15 +213,22 @@ impl Loader {
         let State::Valid(files, version) = state else { return None };
         let name = files.name.clone();
         let content = files.content.clone();
-        if let Some(old) = current.find(&name).filter(|old| old.version.digest() != version.digest()) {
+        if let Some(old) =
+            current.find(&name).filter(|old| old.version.digest() != version.digest())
+        {
             version.previous.set(old.version.digest().clone()).ok();
             let wants_canary = version.manifest.rollout.canary > 0.0;
             if wants_canary && has_same_routes(&version.manifest, &old.version.manifest) {
                 let progress = CanaryProgress::new(version.manifest.rollout);
-                let plugin = self.registry.with_canary(old, Canary { version: version.clone(), progress, content });
+                let plugin = self
+                    .registry
+                    .with_canary(old, Canary { version: version.clone(), progress, content });
                 // `content` would be saved as the last good version. A canary is saved only when it
                 // is promoted.
-                return Some((name, Candidate { plugin, content: None, history: RunHistory::IsNew }));
+                return Some((
+                    name,
+                    Candidate { plugin, content: None, history: RunHistory::IsNew },
+                ));
             }
         }
         let plugin = self.registry.plugin(version.clone(), files.path.clone());
@@ -198,7 +238,8 @@ impl Loader {
     /// Announces the versions that are not live yet, for readiness checks.
     fn publish_progress(&self, folder: &Folder, is_busy: bool) {
         let upcoming = folder.plugins.values().filter_map(|entry| entry.state.upcoming());
-        let upcoming = upcoming.map(|files| (files.name.clone(), (files.path.clone(), files.content.digest.clone())));
+        let upcoming = upcoming
+            .map(|files| (files.name.clone(), (files.path.clone(), files.content.digest.clone())));
         self.progress.send_modify(|progress| {
             progress.upcoming = upcoming.collect();
             progress.is_busy = is_busy;
@@ -212,16 +253,27 @@ impl Folder {
         // `related` decides which versions must be activated together. A fallback never waits, but
         // while it loads, others may have to wait for it.
         let fallbacks = self.fallbacks.values().filter(|state| state.is_loading());
-        let changes = self.plugins.values().map(|entry| &entry.state).chain(fallbacks).filter_map(|state| {
-            let VersionFiles { name, manifest, history, .. } = state.upcoming()?;
-            let running = current.find(name).map(|plugin| &plugin.version.manifest);
-            Some(Change { name, new: manifest, running, history: *history, is_loading: state.is_loading() })
-        });
+        let changes =
+            self.plugins.values().map(|entry| &entry.state).chain(fallbacks).filter_map(|state| {
+                let VersionFiles { name, manifest, history, .. } = state.upcoming()?;
+                let running = current.find(name).map(|plugin| &plugin.version.manifest);
+                Some(Change {
+                    name,
+                    new: manifest,
+                    running,
+                    history: *history,
+                    is_loading: state.is_loading(),
+                })
+            });
         related::ready(changes.collect())
     }
 
     fn is_loading(&self) -> bool {
-        self.plugins.values().map(|entry| &entry.state).chain(self.fallbacks.values()).any(State::is_loading)
+        self.plugins
+            .values()
+            .map(|entry| &entry.state)
+            .chain(self.fallbacks.values())
+            .any(State::is_loading)
     }
 }
 

@@ -25,12 +25,15 @@ pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(
     let secrets = Secrets::default().with_stand_ins(manifest.grants.secrets.keys());
     let code = Arc::new(version.code.relink(sandbox, manifest, secrets)?);
     let topic = manifest.default_topic(&version.name);
-    let Some(error) = configuration_error(sandbox, &code, manifest, empty_claim(topic, "key")).await? else {
+    let Some(error) =
+        configuration_error(sandbox, &code, manifest, empty_claim(topic, "key")).await?
+    else {
         return Ok(());
     };
     // Try again with another key and topic. If the error changes, it depends on the message, for
     // example because the destination is made from the topic. Other messages may then succeed.
-    let has_one_topic = manifest.subscriptions.is_empty() && matches!(manifest.topics[..], [TopicPattern::Exact(_)]);
+    let has_one_topic = manifest.subscriptions.is_empty()
+        && matches!(manifest.topics[..], [TopicPattern::Exact(_)]);
     let other = empty_claim(if has_one_topic { topic } else { "another-topic" }, "another-key");
     match configuration_error(sandbox, &code, manifest, other).await? {
         Some(again) if again == error => Err(format!("{}.toml: {error}", version.name)),
@@ -50,14 +53,17 @@ async fn configuration_error(
     // A broker whose URL is a secret is not configured in CI, so its protocol is unknown. Try each
     // protocol, and fail only if none works.
     for assumed in [Kafka, Amqp, Nats, Redis, Smtp] {
-        let protocol =
-            |name: &String| -> (String, Protocol) { (name.clone(), sandbox.protocol_of(name).unwrap_or(assumed)) };
+        let protocol = |name: &String| -> (String, Protocol) {
+            (name.clone(), sandbox.protocol_of(name).unwrap_or(assumed))
+        };
         // The mocks have no scripted responses. So brokers confirm every message, and HTTP requests
         // fail to connect.
-        let brokers = BrokerScript::new(&manifest.grants.brokers.keys().map(protocol).collect(), &[]);
+        let brokers =
+            BrokerScript::new(&manifest.grants.brokers.keys().map(protocol).collect(), &[]);
         // This gateway sends to mock targets instead of the network.
         let gateway = code.setup.gateway.rehearsal(Arc::new(Script::new(&[], brokers)));
-        let verdict = code.call(sandbox, claim.clone(), Default::default(), Some(gateway)).await?.verdict;
+        let verdict =
+            code.call(sandbox, claim.clone(), Default::default(), Some(gateway)).await?.verdict;
         // Only a retry that the plugin asks for although no target has failed points to the
         // configuration. It is a *denial* if the host refused a request that no grant allows.
         let Evidence::UnexplainedRetry(reason) = verdict.evidence else { return Ok(None) };
@@ -79,7 +85,8 @@ async fn configuration_error(
 /// mocked, and a host with a placeholder depends on the message.
 fn may_allow_other_messages(manifest: &Manifest) -> bool {
     // The first three parts of `https://host/path` end with the host.
-    let has_placeholder_in_host = |target: &String| target.split('/').take(3).any(|part| part.contains('{'));
+    let has_placeholder_in_host =
+        |target: &String| target.split('/').take(3).any(|part| part.contains('{'));
     let mut targets = HOST_SETTINGS.iter().filter_map(|name| manifest.settings.get(*name));
     !manifest.grants.tcp.is_empty() || targets.any(has_placeholder_in_host)
 }

@@ -30,8 +30,11 @@ impl Loader {
             // The scan didn't read the files, because they are unchanged.
             None => Some((name.as_str(), folder.plugins.get(name)?.code_sha256)),
         });
-        let listing =
-            Listing { manifests: &scan.manifests, disabled: &scan.disabled, code_hashes: code_hashes.collect() };
+        let listing = Listing {
+            manifests: &scan.manifests,
+            disabled: &scan.disabled,
+            code_hashes: code_hashes.collect(),
+        };
         let events = folder.subscriptions.update(&listing, Instant::now());
         self.publish_subscriptions(folder, events);
     }
@@ -91,12 +94,19 @@ impl Loader {
 ///
 /// The first pass waits for [`GRACE_PERIOD`], in which a file that was only being replaced comes
 /// back. A second pass finds the copies that were still being written during the first.
-async fn discard_copies(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, removed: Declaration, since: Instant) {
+async fn discard_copies(
+    registry: Weak<Registry>,
+    outbox: Weak<AttachedOutbox>,
+    removed: Declaration,
+    since: Instant,
+) {
     for delay_before_pass in [GRACE_PERIOD, LAST_COPY_WITHIN] {
         let mut is_retry = false;
         loop {
             sleep(if is_retry { RETRY_DELAY } else { delay_before_pass }).await;
-            let (Some(registry), Some(outbox)) = (registry.upgrade(), outbox.upgrade()) else { return };
+            let (Some(registry), Some(outbox)) = (registry.upgrade(), outbox.upgrade()) else {
+                return;
+            };
             // Keep the copies if the subscriber is back, or if another plugin lists their topic.
             let is_unwanted = |topic: &str| {
                 removed.has_copies_in(topic)
@@ -111,14 +121,21 @@ async fn discard_copies(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, 
                 let cache_age_max = Duration::ZERO;
                 let synced = registry.outboxes.sync_sightings(&outbox, cache_age_max).await?;
                 // If that was after it disappeared from this folder, another relay still has it.
-                if synced.seen_at.get(&removed.name).is_some_and(|seen_at| *seen_at > since + GRACE_PERIOD) {
+                if synced
+                    .seen_at
+                    .get(&removed.name)
+                    .is_some_and(|seen_at| *seen_at > since + GRACE_PERIOD)
+                {
                     return Ok(());
                 }
                 outbox.store.discard_untried(&is_unwanted, since).await
             };
             let Err(error) = discarded.await else { break };
             if !is_retry {
-                warn!("cannot discard the copies of subscriber {}: {error}; retrying", removed.name);
+                warn!(
+                    "cannot discard the copies of subscriber {}: {error}; retrying",
+                    removed.name
+                );
             }
             is_retry = true;
         }

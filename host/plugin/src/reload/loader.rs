@@ -34,8 +34,8 @@ use crate::serving::{Registry, count_reload};
 
 /// Keeps the set of running plugins in sync with the folder.
 ///
-/// Each plugin loads in its own task, so no scan waits for one. A broken file never replaces a working version: the last
-/// good version keeps running, and the error is logged once.
+/// Each plugin loads in its own task, so no scan waits for one. A broken file never replaces a
+/// working version: the last good version keeps running, and the error is logged once.
 pub(crate) struct Loader {
     pub(super) dir: PathBuf,
     pub(super) registry: Arc<Registry>,
@@ -56,7 +56,8 @@ pub(crate) struct Loader {
 pub(crate) struct Progress {
     /// Whether any load is in progress.
     pub(crate) is_busy: bool,
-    /// The path and the digest of each version that is on its way to being activated, by plugin name.
+    /// The path and the digest of each version that is on its way to being activated, by plugin
+    /// name.
     pub(crate) upcoming: BTreeMap<String, (PathBuf, String)>,
     /// The manifests whose code is missing.
     pub(crate) manifests_without_code: Vec<PathBuf>,
@@ -144,7 +145,8 @@ impl Loader {
             }
             Err(error) => {
                 // Keep the running plugins, since the folder may only be unmounted briefly.
-                let error = format!("the plugin folder {:?} cannot be read: {error}", absolute(&self.dir));
+                let error =
+                    format!("the plugin folder {:?} cannot be read: {error}", absolute(&self.dir));
                 self.folder_problem.set(Some(error.clone()));
                 if folder.read_error.as_ref() != Some(&error) {
                     warn!("{error}; the loaded plugins keep running");
@@ -160,12 +162,16 @@ impl Loader {
     pub(crate) async fn errors_and_warnings(&self) -> (Vec<String>, Vec<String>) {
         let folder = self.folder.lock().await;
         let set = self.registry.set.load_full();
-        let plugin_warnings = set.plugins.iter().flat_map(|plugin| self.validator.warnings(&plugin.version));
-        let mut errors: Vec<String> = folder.read_error.iter().chain(&folder.logged_mistakes).cloned().collect();
-        let mut warnings: Vec<String> = folder.logged_unused_handlers.iter().cloned().chain(plugin_warnings).collect();
+        let plugin_warnings =
+            set.plugins.iter().flat_map(|plugin| self.validator.warnings(&plugin.version));
+        let mut errors: Vec<String> =
+            folder.read_error.iter().chain(&folder.logged_mistakes).cloned().collect();
+        let mut warnings: Vec<String> =
+            folder.logged_unused_handlers.iter().cloned().chain(plugin_warnings).collect();
         let rejected = self.problems.files_by_plugin();
-        let unloaded_code =
-            unloaded_code_warnings(&self.dir, |name| set.find(name).is_some() || rejected.contains_key(name));
+        let unloaded_code = unloaded_code_warnings(&self.dir, |name| {
+            set.find(name).is_some() || rejected.contains_key(name)
+        });
         // These are files of code that no plugin uses. If nothing runs at all, they were probably
         // meant to be plugins.
         if set.plugins.is_empty() {
@@ -178,12 +184,19 @@ impl Loader {
 
     /// Scans the folder on a blocking thread. It doesn't read unchanged files again, unless the
     /// scope is `All` or a retry of their load is due.
-    async fn read_folder(self: &Arc<Self>, folder: &Folder, scope: ScanScope) -> std::io::Result<Scan> {
+    async fn read_folder(
+        self: &Arc<Self>,
+        folder: &Folder,
+        scope: ScanScope,
+    ) -> std::io::Result<Scan> {
         let mut known = BTreeMap::new();
         for (name, entry) in &folder.plugins {
             let must_read_again = scope == ScanScope::All || entry.state.due_retry().is_some();
             if !must_read_again {
-                known.insert(name.clone(), KnownFiles { stamps: entry.stamps, test_cases_hash: entry.test_cases_hash });
+                known.insert(
+                    name.clone(),
+                    KnownFiles { stamps: entry.stamps, test_cases_hash: entry.test_cases_hash },
+                );
             }
         }
         let loader = self.clone();
@@ -192,24 +205,36 @@ impl Loader {
             // A source file that has run and now exports no handler is broken, not removed.
             let ran_from_source = |name: &str| match registry.set.load().find(name) {
                 Some(plugin) if is_source(&plugin.file) => true,
-                _ => validator.cache.last_good(dir, name).is_some_and(|content| content.source_file.is_some()),
+                _ => validator
+                    .cache
+                    .last_good(dir, name)
+                    .is_some_and(|content| content.source_file.is_some()),
             };
-            scan_folder(dir, &known, (&validator.rules, &validator.sandbox.secrets), ran_from_source)
+            scan_folder(
+                dir,
+                &known,
+                (&validator.rules, &validator.sandbox.secrets),
+                ran_from_source,
+            )
         });
         scan.await?
     }
 
     /// Acts on a scan: it updates the subscribers, starts loads, and unloads the removed plugins.
-    async fn apply(self: &Arc<Self>, folder: &mut Folder, mut scan: Scan, scope: ScanScope) -> NextScan {
+    async fn apply(
+        self: &Arc<Self>,
+        folder: &mut Folder,
+        mut scan: Scan,
+        scope: ScanScope,
+    ) -> NextScan {
         self.log_findings(folder, &scan);
         // Update the subscribers before any plugin is activated. Otherwise a subscriber that loads
         // more slowly than the others would miss copies.
         self.update_subscriptions(folder, &scan);
         folder.unused_overrides = UnusedOverrides::of(&scan, &self.validator.sandbox.secrets);
-        let settings_of_valid_manifests = scan
-            .manifests
-            .iter()
-            .filter_map(|manifest| Some((manifest.name(), &manifest.target_config.as_ref()?.settings)));
+        let settings_of_valid_manifests = scan.manifests.iter().filter_map(|manifest| {
+            Some((manifest.name(), &manifest.target_config.as_ref()?.settings))
+        });
         self.update_override_guard(folder, settings_of_valid_manifests);
 
         // While a subscriber's manifest is missing, `orders.js` would own the topic `orders`. Treat
@@ -217,11 +242,14 @@ impl Loader {
         scan.found.retain(|name, _| !folder.subscriptions.would_take_topic_from_subscribers(name));
         let removed = self.process_removals(folder, &scan);
         self.forget_deleted_files(folder, &scan);
-        self.progress.send_modify(|progress| progress.manifests_without_code = scan.manifests_without_code);
+        self.progress
+            .send_modify(|progress| progress.manifests_without_code = scan.manifests_without_code);
 
         let mut found = Vec::from_iter(scan.found);
         // Start with the smallest, so that it doesn't wait for the compilation of a large one.
-        found.sort_by_key(|(_, found)| found.content.as_ref().map(|content| content.executable.bytes.len()));
+        found.sort_by_key(|(_, found)| {
+            found.content.as_ref().map(|content| content.executable.bytes.len())
+        });
         for (name, found) in found {
             let test_cases_hash = scan.test_case_hashes[&name];
             self.update_plugin(folder, name, found, test_cases_hash, scope);
@@ -243,9 +271,9 @@ impl Loader {
         plugins: impl IntoIterator<Item = (&'a str, &'a BTreeMap<String, String>)>,
     ) {
         let secrets = &self.validator.sandbox.secrets;
-        let suspects = plugins
-            .into_iter()
-            .map(|(name, settings)| (name.into(), folder.unused_overrides.lost_by(name, settings, secrets)));
+        let suspects = plugins.into_iter().map(|(name, settings)| {
+            (name.into(), folder.unused_overrides.lost_by(name, settings, secrets))
+        });
         self.registry.override_guard.send_modify(|guard| guard.update_suspects(suspects.collect()));
     }
 
@@ -263,7 +291,9 @@ impl Loader {
         mistakes.difference(&folder.logged_mistakes).for_each(|mistake| warn!("{mistake}"));
         folder.logged_mistakes = mistakes;
 
-        scan.unused_handlers.difference(&folder.logged_unused_handlers).for_each(|note| info!("{note}"));
+        scan.unused_handlers
+            .difference(&folder.logged_unused_handlers)
+            .for_each(|note| info!("{note}"));
         folder.logged_unused_handlers.clone_from(&scan.unused_handlers);
         scan.ignored_sources
             .difference(&folder.logged_ignored_sources)
@@ -283,9 +313,10 @@ impl Loader {
     ) {
         let Found { file, stamps, content } = found;
         if folder.plugins.get(&name).is_some_and(|before| stamps.lost_a_file(&before.stamps)) {
-            // Wait for the file to reappear. Without its manifest, the plugin would handle a different topic and have no
-            // grants.
-            let lost_since = folder.file_lost_since.entry(name.clone()).or_insert_with(Instant::now);
+            // Wait for the file to reappear. Without its manifest, the plugin would handle a
+            // different topic and have no grants.
+            let lost_since =
+                folder.file_lost_since.entry(name.clone()).or_insert_with(Instant::now);
             if lost_since.elapsed() < GRACE_PERIOD {
                 return;
             }
@@ -301,7 +332,9 @@ impl Loader {
         }
         let code_sha256 = content.component_sha256;
         // The earlier state means nothing if the configuration or the test cases may have changed.
-        let has_same_checks = |before: &Entry| scope == ScanScope::Changed && before.test_cases_hash == test_cases_hash;
+        let has_same_checks = |before: &Entry| {
+            scope == ScanScope::Changed && before.test_cases_hash == test_cases_hash
+        };
         let state = match before.filter(has_same_checks).map(|before| before.state) {
             // The files were only touched, or copied again, so their load continues.
             Some(State::Loading(load)) if load.files.content == content => State::Loading(load),
@@ -314,14 +347,22 @@ impl Loader {
     }
 
     /// Returns the state for files that were just read, and starts loading them if necessary.
-    fn next_state(self: &Arc<Self>, name: &str, path: &Path, content: Content, retry: Option<Retry>) -> State {
+    fn next_state(
+        self: &Arc<Self>,
+        name: &str,
+        path: &Path,
+        content: Content,
+        retry: Option<Retry>,
+    ) -> State {
         let digest = content.digest.clone();
         // If this very version was rejected, its error stays listed until a load succeeds.
         let was_rejected = self.problems.is_rejected(name, &digest);
         if !was_rejected {
             self.problems.clear(name);
         }
-        let files = match self.check_not_rolled_back(name, &digest).and_then(|()| self.parse_files(name, path, content))
+        let files = match self
+            .check_not_rolled_back(name, &digest)
+            .and_then(|()| self.parse_files(name, path, content))
         {
             Ok(files) => files,
             Err(error) => {
@@ -347,7 +388,12 @@ impl Loader {
     }
 
     /// Parses the manifest of a version that was just read.
-    pub(super) fn parse_files(&self, name: &str, path: &Path, content: Content) -> Result<VersionFiles, String> {
+    pub(super) fn parse_files(
+        &self,
+        name: &str,
+        path: &Path,
+        content: Content,
+    ) -> Result<VersionFiles, String> {
         let manifest = self.validator.manifest(name, &content)?;
         let history = if self.validator.cache.is_last_good(&self.dir, name, &content) {
             RunHistory::HasServed
@@ -367,7 +413,9 @@ impl Loader {
         let loader = Arc::downgrade(self);
         State::Loading(Load::start(self.validator.clone(), files, origin, retry, move || {
             if let Some(loader) = loader.upgrade() {
-                let finish = async move { loader.apply_finished_loads(&mut *loader.folder.lock().await, &[]).await };
+                let finish = async move {
+                    loader.apply_finished_loads(&mut *loader.folder.lock().await, &[]).await
+                };
                 tokio::spawn(finish.with_current_subscriber());
             }
         }))
@@ -377,7 +425,9 @@ impl Loader {
     /// another version is forgotten.
     fn check_not_rolled_back(&self, name: &str, digest: &str) -> Result<(), String> {
         let mut rolled_back = self.registry.rolled_back.lock();
-        if let Some((_, why)) = rolled_back.get(name).filter(|(rolled_back_digest, _)| rolled_back_digest == digest) {
+        if let Some((_, why)) =
+            rolled_back.get(name).filter(|(rolled_back_digest, _)| rolled_back_digest == digest)
+        {
             return Err(why.clone());
         }
         rolled_back.remove(name);
@@ -393,13 +443,17 @@ impl Loader {
     fn process_removals(&self, folder: &mut Folder, scan: &Scan) -> Vec<String> {
         let set = self.registry.set.load();
         // A plugin exists if it has a file, even an unreadable one. A subscriber also exists while
-        // the end of its subscriptions is deferred, so that it can deliver its last copies afterwards.
+        // the end of its subscriptions is deferred, so that it can deliver its last copies
+        // afterwards.
         let names = scan.names();
         let deferred = &folder.subscriptions.deferred;
         let exists = |name: &str| names.contains(name) || deferred.contains(name);
         let mut removed = vec![];
-        for name in set.plugins.iter().map(|plugin| &*plugin.version.name).filter(|name| !exists(name)) {
-            let missing_since = folder.code_missing_since.entry(name.into()).or_insert_with(Instant::now);
+        for name in
+            set.plugins.iter().map(|plugin| &*plugin.version.name).filter(|name| !exists(name))
+        {
+            let missing_since =
+                folder.code_missing_since.entry(name.into()).or_insert_with(Instant::now);
             if missing_since.elapsed() < GRACE_PERIOD {
                 continue;
             }
@@ -436,8 +490,9 @@ impl Loader {
 
 impl Folder {
     fn next_scan(&self) -> NextScan {
-        let needs_polling =
-            |entry: &Entry| entry.stamps.has_imports_in_subfolders() || !matches!(entry.state, State::Live);
+        let needs_polling = |entry: &Entry| {
+            entry.stamps.has_imports_in_subfolders() || !matches!(entry.state, State::Live)
+        };
         let has_grace_period = !self.code_missing_since.is_empty()
             || !self.file_lost_since.is_empty()
             || !self.subscriptions.deferred.is_empty();

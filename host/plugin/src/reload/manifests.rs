@@ -74,7 +74,9 @@ pub enum Flaw {
 pub(super) type FileIdentity = (u64, u64, u64, i64, i64);
 
 pub(super) fn identity_of(path: &Path) -> Option<FileIdentity> {
-    fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino(), meta.size(), meta.mtime(), meta.mtime_nsec()))
+    fs::metadata(path)
+        .ok()
+        .map(|meta| (meta.dev(), meta.ino(), meta.size(), meta.mtime(), meta.mtime_nsec()))
 }
 
 impl ManifestFile {
@@ -107,7 +109,9 @@ impl ManifestRules {
     /// Like [`Self::read`], but applies the plugin's overrides, which are stored in `secrets`.
     pub fn read_for(&self, path: &Path, secrets: &Secrets) -> Option<ManifestFile> {
         let file = path.file_name()?.to_string_lossy();
-        let stem = file.strip_suffix(".toml").filter(|stem| !stem.is_empty() && !stem.starts_with(['.', '_']))?;
+        let stem = file
+            .strip_suffix(".toml")
+            .filter(|stem| !stem.is_empty() && !stem.starts_with(['.', '_']))?;
         let invalid = |why: String| Flaw::Invalid(format!("{}: {why}", one_line(&file, 300)));
         let identity = identity_of(path);
         let is_broken_link = || identity.is_none() && path.is_symlink();
@@ -122,8 +126,12 @@ impl ManifestRules {
                 };
                 (text, manifest)
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => return None,
-            Err(error) if is_broken_link() => (String::new(), Err(invalid(format!("broken symbolic link: {error}")))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {
+                return None;
+            }
+            Err(error) if is_broken_link() => {
+                (String::new(), Err(invalid(format!("broken symbolic link: {error}"))))
+            }
             Err(error) => (String::new(), Err(invalid(error.to_string()))),
         };
         let declaration = match &manifest {
@@ -135,7 +143,13 @@ impl ManifestRules {
             settings: manifest.settings.clone(),
             hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
         });
-        Some(ManifestFile { path: path.into(), flaw: manifest.err(), declaration, identity, target_config })
+        Some(ManifestFile {
+            path: path.into(),
+            flaw: manifest.err(),
+            declaration,
+            identity,
+            target_config,
+        })
     }
 }
 
@@ -158,7 +172,8 @@ fn why_not_a_manifest(text: &str, has_code_beside_it: bool) -> Option<Flaw> {
     }
 }
 
-/// Tells a manifest with mistakes from another program's file, such as `Cargo.toml` or `outboxd.toml`.
+/// Tells a manifest with mistakes from another program's file, such as `Cargo.toml` or
+/// `outboxd.toml`.
 fn resembles_a_manifest(table: &Table) -> bool {
     // These count even if they are misspelled, which `nearest` detects.
     const MAIN_KEYS: [&str; 3] = ["component", "topics", "subscribe"];
@@ -171,25 +186,31 @@ fn resembles_a_manifest(table: &Table) -> bool {
             _ => key == "subscribe",
         })
     }
-    let is_known = |key: &String| nearest(key, MAIN_KEYS.into_iter()).is_some() || OTHER_KEYS.contains(&key.as_str());
+    let is_known = |key: &String| {
+        nearest(key, MAIN_KEYS.into_iter()).is_some() || OTHER_KEYS.contains(&key.as_str())
+    };
     table.keys().any(is_known) || mentions_subscribe_or_builtin(table)
 }
 
 /// Guesses what an invalid manifest declares. If the file doesn't parse as TOML, each line is
 /// parsed on its own.
 fn guess_declaration(name: String, text: &str) -> Declaration {
-    // Keep only the keys that are needed. The parser's limits apply to each line separately here, so
-    // they would not bound a table of all the keys.
-    let is_used = |(key, _): &(String, Value)| matches!(key.as_str(), "subscribe" | "topics" | "ordered" | "on_dead");
+    // Keep only the keys that are needed. The parser's limits apply to each line separately here,
+    // so they would not bound a table of all the keys.
+    let is_used = |(key, _): &(String, Value)| {
+        matches!(key.as_str(), "subscribe" | "topics" | "ordered" | "on_dead")
+    };
     let by_line = || text.lines().filter_map(plain_table).flatten().filter(is_used).collect();
     let table: Table = plain_table(text).unwrap_or_else(by_line);
     let patterns = table.get("subscribe").and_then(Value::as_array).into_iter().flatten();
-    let subscriptions: Vec<_> =
-        patterns.filter_map(|pattern| TopicPattern::parse(pattern.as_str()?).ok().map(Subscription)).collect();
+    let subscriptions: Vec<_> = patterns
+        .filter_map(|pattern| TopicPattern::parse(pattern.as_str()?).ok().map(Subscription))
+        .collect();
     // The guessed order also applies to fan-out, where it makes the healthy subscribers wait. So
     // ignore the `ordered` of an owner, which is meant only for its own topics.
     let is_owner = table.contains_key("topics") && !table.contains_key("subscribe");
-    let is_ordered = !is_owner && table.get("ordered").is_some_and(|ordered| ordered.as_bool() != Some(false));
+    let is_ordered =
+        !is_owner && table.get("ordered").is_some_and(|ordered| ordered.as_bool() != Some(false));
     let skips_dead_letters = table.get("on_dead").and_then(Value::as_str) == Some("skip");
     let on_dead = if skips_dead_letters { OnDead::Skip } else { OnDead::Block };
     let order = if is_ordered { Order::ByKey { on_dead } } else { Order::None };
@@ -218,10 +239,16 @@ mod tests {
     #[test]
     fn files_of_other_programs_and_disabled_manifests_are_ignored() {
         for (file, text) in [
-            ("Cargo.toml", "[package]\nname = \"x\"\n[lints]\n[dependencies]\ntracing-subscriber = \"0.3\""),
+            (
+                "Cargo.toml",
+                "[package]\nname = \"x\"\n[lints]\n[dependencies]\ntracing-subscriber = \"0.3\"",
+            ),
             ("rust-toolchain.toml", "[toolchain]\ncomponents = [\"clippy\"]"),
             ("pyproject.toml", "[project]\nname = \"x\"\n[tool.ruff]\nline-length = 120"),
-            ("outboxd.toml", "database = \"sqlite:a.db\"\nplugins = \".\"\n[retry]\nbase = \"1s\"\n[secrets]"),
+            (
+                "outboxd.toml",
+                "database = \"sqlite:a.db\"\nplugins = \".\"\n[retry]\nbase = \"1s\"\n[secrets]",
+            ),
             ("_crm.toml", "subscribe = [\"orders\"]"),
             (".#crm.toml", ""),
             ("crm.toml~", "subscribe = [\"orders\"]"),

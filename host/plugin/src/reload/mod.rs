@@ -1,11 +1,12 @@
 //! Hot reload: turns the files in the plugin folder into running plugins.
 //!
-//! [`watch`] decides when the [`loader`] runs, and [`scan`] reads the files. Each changed plugin has a [`state`], and
-//! loads in its own task: the [`validator`] checks it against the [`Trust`] policy and runs its test cases. [`activation`]
-//! waits for [`related`] plugins, and [`swap`] resolves conflicts. Rejected files are listed in [`problems`].
+//! [`watch`] decides when the [`loader`] runs, and [`scan`] reads the files. Each changed plugin
+//! has a [`state`], and loads in its own task: the [`validator`] checks it against the [`Trust`]
+//! policy and runs its test cases. [`activation`] waits for [`related`] plugins, and [`swap`]
+//! resolves conflicts. Rejected files are listed in [`problems`].
 //!
-//! Fan-out follows the [`manifests`], not the plugins that have loaded. [`subscriptions`] decides when a subscription
-//! ends, and [`gaps`] acts on that.
+//! Fan-out follows the [`manifests`], not the plugins that have loaded. [`subscriptions`] decides
+//! when a subscription ends, and [`gaps`] acts on that.
 
 mod activation;
 mod built_in;

@@ -20,7 +20,9 @@ impl ManifestRules {
         text: &str,
         secrets: &Secrets,
     ) -> Result<Manifest, Vec<ConfigError>> {
-        let parse = |file: &str, text: &str| Manifest::parse(file, text, name, &self.ceiling, &self.default_retry);
+        let parse = |file: &str, text: &str| {
+            Manifest::parse(file, text, name, &self.ceiling, &self.default_retry)
+        };
         let Some(overrides) = secrets.overrides().get(name) else { return parse(file, text) };
         // The manifest's own mistakes are found first, because only they have line numbers.
         let without_overrides = parse_without_overrides(file, name, text)?;
@@ -32,38 +34,61 @@ impl ManifestRules {
         let mut merged = plain_table(text).unwrap_or_default();
         merge(&mut merged, plain_table(overrides).unwrap_or_default());
         // Line numbers would refer to the merged text, which the operator never sees.
-        let without_lines =
-            |errors: Vec<ConfigError>| errors.into_iter().map(|error| ConfigError { line: 0, ..error }).collect();
-        parse(&format!("{file} with [plugin.{name}] of outboxd.toml"), &merged.to_string()).map_err(without_lines)
+        let without_lines = |errors: Vec<ConfigError>| {
+            errors.into_iter().map(|error| ConfigError { line: 0, ..error }).collect()
+        };
+        parse(&format!("{file} with [plugin.{name}] of outboxd.toml"), &merged.to_string())
+            .map_err(without_lines)
     }
 }
 
 /// Parses a manifest without its overrides. The limits of `[sandbox]` don't apply, because the
 /// manifest may name another environment's hosts, which this relay need not allow.
-pub(super) fn parse_without_overrides(file: &str, name: &str, text: &str) -> Result<Manifest, Vec<ConfigError>> {
-    // A ceiling holds the limits of `[sandbox]`. This one allows the TCP peers that the manifest names.
-    let tcp =
-        plain_table(text).and_then(|table| table.get("grants")?.get("tcp")?.as_array().cloned()).unwrap_or_default();
+pub(super) fn parse_without_overrides(
+    file: &str,
+    name: &str,
+    text: &str,
+) -> Result<Manifest, Vec<ConfigError>> {
+    // A ceiling holds the limits of `[sandbox]`. This one allows the TCP peers that the manifest
+    // names.
+    let tcp = plain_table(text)
+        .and_then(|table| table.get("grants")?.get("tcp")?.as_array().cloned())
+        .unwrap_or_default();
     let permissive_ceiling = Ceiling {
-        private_networks: ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect(),
-        tcp: tcp.iter().filter_map(|peer| outboxd_egress::TcpPeer::parse(peer.as_str()?).ok()).collect(),
+        private_networks: ["0.0.0.0/0", "::/0"]
+            .iter()
+            .filter_map(|network| network.parse().ok())
+            .collect(),
+        tcp: tcp
+            .iter()
+            .filter_map(|peer| outboxd_egress::TcpPeer::parse(peer.as_str()?).ok())
+            .collect(),
         cpu: Duration::MAX,
         deadline: Duration::MAX,
         ..Ceiling::default()
     };
     // Use the widest default delays, so that none conflicts with a delay that the manifest sets.
     let default_retry = outboxd_core::RetryPolicy::default();
-    let backoff = outboxd_core::Backoff { base: Duration::ZERO, max: Duration::MAX, ..default_retry.backoff };
-    Manifest::parse(file, text, name, &permissive_ceiling, &outboxd_core::RetryPolicy { backoff, ..default_retry })
+    let backoff =
+        outboxd_core::Backoff { base: Duration::ZERO, max: Duration::MAX, ..default_retry.backoff };
+    Manifest::parse(
+        file,
+        text,
+        name,
+        &permissive_ceiling,
+        &outboxd_core::RetryPolicy { backoff, ..default_retry },
+    )
 }
 
 fn merge(table: &mut Table, overrides: Table) {
     for (key, value) in overrides {
         match (table.get_mut(&key), value) {
             (Some(Value::Table(inner)), Value::Table(overrides)) => merge(inner, overrides),
-            // A credential's grant is either a list of hosts, or a table with `hosts` and other keys.
-            // A list that overrides such a table replaces only its hosts.
-            (Some(Value::Table(grant)), hosts @ Value::Array(_)) => drop(grant.insert("hosts".into(), hosts)),
+            // A credential's grant is either a list of hosts, or a table with `hosts` and other
+            // keys. A list that overrides such a table replaces only its hosts.
+            (Some(Value::Table(grant)), hosts @ Value::Array(_)) => {
+                drop(grant.insert("hosts".into(), hosts))
+            }
             (_, value) => drop(table.insert(key, value)),
         }
     }
@@ -73,26 +98,36 @@ fn merge(table: &mut Table, overrides: Table) {
 mod tests {
     use super::*;
 
-    const LAPTOP: &str =
-        "grants.hosts = ['http://127.0.0.1:9000']\nsettings = { url = 'http://127.0.0.1:9000', method = 'PUT' }";
+    const LAPTOP: &str = "grants.hosts = ['http://127.0.0.1:9000']\nsettings = { url = 'http://127.0.0.1:9000', method = 'PUT' }";
 
     fn parse(text: &str, overrides: &str) -> Result<Manifest, String> {
-        let secrets = Secrets::default().with_overrides([("shop".into(), overrides.into())].into(), vec![]);
-        ManifestRules::default().parse_with("shop.toml", "shop", text, &secrets).map_err(|errors| errors[0].to_string())
+        let secrets =
+            Secrets::default().with_overrides([("shop".into(), overrides.into())].into(), vec![]);
+        ManifestRules::default()
+            .parse_with("shop.toml", "shop", text, &secrets)
+            .map_err(|errors| errors[0].to_string())
     }
 
     #[test]
     fn overrides_replace_single_keys_and_only_the_result_must_fit_the_sandbox() {
-        let manifest =
-            parse(LAPTOP, "settings.url = 'https://a.example/x'\ngrants.hosts = ['https://a.example']").unwrap();
+        let manifest = parse(
+            LAPTOP,
+            "settings.url = 'https://a.example/x'\ngrants.hosts = ['https://a.example']",
+        )
+        .unwrap();
 
         assert_eq!(Vec::from_iter(manifest.settings.values()), ["PUT", "https://a.example/x"]);
-        assert_eq!(Vec::from_iter(manifest.grants.hosts.iter().map(ToString::to_string)), ["https://a.example"]);
+        assert_eq!(
+            Vec::from_iter(manifest.grants.hosts.iter().map(ToString::to_string)),
+            ["https://a.example"]
+        );
         assert!(
             parse(LAPTOP, "settings.a = 'b'")
                 .unwrap_err()
                 .starts_with("shop.toml with [plugin.shop] of outboxd.toml: ")
         );
-        assert!(parse("\ntopcs = []", "settings.a = 'b'").unwrap_err().starts_with("shop.toml:2: "));
+        assert!(
+            parse("\ntopcs = []", "settings.a = 'b'").unwrap_err().starts_with("shop.toml:2: ")
+        );
     }
 }

@@ -17,7 +17,8 @@ pub(crate) struct Problems(Mutex<BTreeMap<String, Problem>>);
 /// Why a file was not loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
-    /// The file to show: the component, the source file, or the manifest if the component is built in.
+    /// The file to show: the component, the source file, or the manifest if the component is built
+    /// in.
     pub(crate) file: String,
     /// `None` if the file was skipped before it could be hashed.
     pub(crate) digest: Option<String>,
@@ -36,11 +37,19 @@ pub(super) const SKIPPED_LINES_MAX: usize = 20;
 
 impl Problems {
     /// Records a rejected file. The same content is logged only once.
-    pub(super) fn reject(&self, name: &str, file: &Path, digest: &str, error: String, fallback: Fallback) {
+    pub(super) fn reject(
+        &self,
+        name: &str,
+        file: &Path,
+        digest: &str,
+        error: String,
+        fallback: Fallback,
+    ) {
         let key = format!("{name}.wasm");
         let file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut problems = self.0.lock();
-        let was_logged = problems.get(&key).is_some_and(|known| known.digest.as_deref() == Some(digest));
+        let was_logged =
+            problems.get(&key).is_some_and(|known| known.digest.as_deref() == Some(digest));
         if !was_logged {
             let fallback = match fallback {
                 Fallback::EarlierVersion => "; the previous version keeps running",
@@ -74,7 +83,10 @@ impl Problems {
 
     /// Returns whether exactly this version of the plugin was rejected.
     pub(super) fn is_rejected(&self, name: &str, digest: &str) -> bool {
-        self.0.lock().get(&format!("{name}.wasm")).is_some_and(|known| known.digest.as_deref() == Some(digest))
+        self.0
+            .lock()
+            .get(&format!("{name}.wasm"))
+            .is_some_and(|known| known.digest.as_deref() == Some(digest))
     }
 
     /// Returns the rejected or skipped file of each plugin that has one.

@@ -21,7 +21,8 @@ pub(super) struct Change<'a> {
 
 /// Returns the names of the changes that can be activated now.
 pub(super) fn ready(changes: Vec<Change>) -> BTreeSet<String> {
-    let (mut waiting, mut ready): (Vec<_>, Vec<_>) = changes.into_iter().partition(|change| change.is_loading);
+    let (mut waiting, mut ready): (Vec<_>, Vec<_>) =
+        changes.into_iter().partition(|change| change.is_loading);
     // Waiting is transitive: a change that waits makes the changes that are related to it wait too.
     while let Some(awaited) = waiting.pop() {
         waiting.extend(ready.extract_if(.., |change| change.waits_for(&awaited)));
@@ -39,8 +40,8 @@ impl Change<'_> {
         let moves_a_topic = self.running.is_some_and(|running| compete(running, other.new))
             || other.running.is_some_and(|running| compete(running, self.new));
         // An old version may not understand a new one's follow-ups, and vice versa.
-        let would_mix_versions =
-            other.running.is_some() && (publishes_to(self.new, other.new) || publishes_to(other.new, self.new));
+        let would_mix_versions = other.running.is_some()
+            && (publishes_to(self.new, other.new) || publishes_to(other.new, self.new));
         // Competing versions wait for each other, or whichever compiles faster would win the topic.
         compete(self.new, other.new) || moves_a_topic || would_mix_versions
     }
@@ -48,7 +49,8 @@ impl Change<'_> {
 
 /// Returns whether one owns a topic that the other wants too.
 fn compete(a: &Manifest, b: &Manifest) -> bool {
-    a.topics.iter().any(|topic| receives(b, topic)) || b.topics.iter().any(|topic| receives(a, topic))
+    a.topics.iter().any(|topic| receives(b, topic))
+        || b.topics.iter().any(|topic| receives(a, topic))
 }
 
 fn publishes_to(publisher: &Manifest, handler: &Manifest) -> bool {
@@ -70,9 +72,9 @@ mod tests {
     fn ready_while_first_loads(manifests: &[(Option<&str>, &str)]) -> String {
         let parse = |name, text| ManifestRules::default().parse(name, text).unwrap();
         let parsed = ["a", "b", "c"].into_iter().zip(manifests);
-        let parsed = Vec::from_iter(
-            parsed.map(|(name, (running, new))| (name, running.map(|text| parse(name, text)), parse(name, new))),
-        );
+        let parsed = Vec::from_iter(parsed.map(|(name, (running, new))| {
+            (name, running.map(|text| parse(name, text)), parse(name, new))
+        }));
         let changes = parsed.iter().map(|(name, running, new)| Change {
             name,
             new,
@@ -89,7 +91,10 @@ mod tests {
 
     #[test]
     fn at_startup_only_a_conflict_makes_a_plugin_wait() {
-        assert_eq!(ready_while_first_loads(&[(None, SUBSCRIBES), (None, SUBSCRIBES), (None, PUBLISHES)]), "bc");
+        assert_eq!(
+            ready_while_first_loads(&[(None, SUBSCRIBES), (None, SUBSCRIBES), (None, PUBLISHES)]),
+            "bc"
+        );
         assert_eq!(ready_while_first_loads(&[(None, SUBSCRIBES), (None, OWNS), (None, "")]), "c");
     }
 
@@ -101,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_chain_of_follow_ups_switches_together() {
-        let chain = [OWNS, PUBLISHES, "grants.publish = ['b']"].map(|manifest| (Some(manifest), manifest));
+        let chain =
+            [OWNS, PUBLISHES, "grants.publish = ['b']"].map(|manifest| (Some(manifest), manifest));
 
         assert_eq!(ready_while_first_loads(&chain), "");
     }

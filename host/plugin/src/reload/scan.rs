@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use outboxd_core::one_line;
 use outboxd_egress::secrets::Secrets;
 use outboxd_files::{
-    Found, Stamps, check_name, has_code, is_ignored_source, is_plugin, is_source, plugin_name, read_plugin,
+    Found, Stamps, check_name, has_code, is_ignored_source, is_plugin, is_source, plugin_name,
+    read_plugin,
 };
 
 use super::manifests::{FileIdentity, Flaw, ManifestFile, ManifestRules, identity_of};
@@ -51,7 +52,8 @@ pub(crate) struct Scan {
     pub(crate) manifests_without_code: Vec<PathBuf>,
     /// All manifests, whether their plugins load or not.
     pub(crate) manifests: Vec<ManifestFile>,
-    /// A file changed while it was read, so `found` may lack a plugin. The scan must be repeated soon.
+    /// A file changed while it was read, so `found` may lack a plugin. The scan must be repeated
+    /// soon.
     pub(crate) may_be_incomplete: bool,
 }
 
@@ -76,7 +78,8 @@ impl Scan {
             return;
         }
         if self.found.len() >= PLUGINS_MAX {
-            self.skipped.insert(file_name, format!("the limit of {PLUGINS_MAX} plugins is reached"));
+            self.skipped
+                .insert(file_name, format!("the limit of {PLUGINS_MAX} plugins is reached"));
             return;
         }
         let test_cases_hash = hash_test_case_metadata(path);
@@ -89,7 +92,9 @@ impl Scan {
             // A file changed during the read.
             Ok(None) => self.may_be_incomplete = true,
             // The file was removed after the listing.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && path.symlink_metadata().is_err() => {
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound && path.symlink_metadata().is_err() =>
+            {
                 self.may_be_incomplete = true
             }
             Err(error) if path.is_symlink() && path.metadata().is_err() => {
@@ -108,7 +113,9 @@ impl Scan {
         match &manifest.flaw {
             Some(Flaw::Invalid(error)) => drop(self.skipped.insert(file_name, error.clone())),
             Some(Flaw::Empty) => drop(self.skipped.insert(file_name, "the file is empty".into())),
-            None | Some(Flaw::OnlyComments) => self.manifests_without_code.push(manifest.path.clone()),
+            None | Some(Flaw::OnlyComments) => {
+                self.manifests_without_code.push(manifest.path.clone())
+            }
             // The TOML file seems to belong to another program.
             Some(Flaw::Foreign) => {}
         }
@@ -127,10 +134,12 @@ pub(crate) fn scan_folder(
     ran_from_source: impl Fn(&str) -> bool,
 ) -> io::Result<Scan> {
     let mut scan = Scan::default();
-    // A partial listing is an error, since the rest would seem removed. Listing before reading keeps a file that is
-    // renamed meanwhile from being read under both names.
-    let paths = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
-    scan.unused_handlers = paths.iter().filter_map(|path| why_unused(path)).take(UNUSED_MAX).collect();
+    // A partial listing is an error, since the rest would seem removed. Listing before reading
+    // keeps a file that is renamed meanwhile from being read under both names.
+    let paths =
+        fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
+    scan.unused_handlers =
+        paths.iter().filter_map(|path| why_unused(path)).take(UNUSED_MAX).collect();
     for path in paths {
         let file_name = one_line(&path.file_name().unwrap_or_default().to_string_lossy(), 300);
         if let Some(name) = file_name.strip_prefix('_').and_then(|rest| rest.strip_suffix(".toml"))
@@ -158,24 +167,36 @@ pub(crate) fn scan_folder(
 /// Hashes the metadata of a plugin's test cases, so that a later scan can detect a change.
 fn hash_test_case_metadata(plugin: &Path) -> u64 {
     let metadata_of = |path: PathBuf| {
-        (fs::metadata(&path).ok().map(|meta| (meta.ino(), meta.size(), meta.ctime(), meta.ctime_nsec())), path)
+        (
+            fs::metadata(&path)
+                .ok()
+                .map(|meta| (meta.ino(), meta.size(), meta.ctime(), meta.ctime_nsec())),
+            path,
+        )
     };
-    let stamps = test_case_paths(plugin).map(|paths| Vec::from_iter(paths.into_iter().map(metadata_of)));
+    let stamps =
+        test_case_paths(plugin).map(|paths| Vec::from_iter(paths.into_iter().map(metadata_of)));
     BuildHasherDefault::<DefaultHasher>::default().hash_one(stamps)
 }
 
-/// Says why a handler at or directly below `path` is not loaded, although its author probably expects that.
+/// Says why a handler at or directly below `path` is not loaded, although its author probably
+/// expects that.
 fn why_unused(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str().filter(|name| !name.starts_with(['.', '_']))?;
     if !path.is_dir() {
         let component = path.with_extension("wasm");
         let is_shadowed = is_source(path) && component.exists() && outboxd_files::has_handler(path);
-        return is_shadowed
-            .then(|| format!("{name:?} is not loaded, because {component:?} takes precedence; remove one of them"));
+        return is_shadowed.then(|| {
+            format!(
+                "{name:?} is not loaded, because {component:?} takes precedence; remove one of them"
+            )
+        });
     }
     // These subfolders are not meant to be loaded: plugins for dry runs, test cases, and a project
     // whose built component is beside it.
-    let is_built = |folder: &Path| is_plugin(&folder.with_extension("wasm")) && folder.with_extension("wasm").exists();
+    let is_built = |folder: &Path| {
+        is_plugin(&folder.with_extension("wasm")) && folder.with_extension("wasm").exists()
+    };
     if name == crate::candidates::FOLDER || name.ends_with(".tests") || is_built(path) {
         return None;
     }

@@ -75,9 +75,11 @@ impl Load {
         let (sender, result) = oneshot::channel();
         let validated = files.clone();
         let validation = async move {
-            let result = AssertUnwindSafe(validator.validate(&validated, origin)).catch_unwind().await;
+            let result =
+                AssertUnwindSafe(validator.validate(&validated, origin)).catch_unwind().await;
             let result = result.unwrap_or_else(|panic| {
-                Err(format!("outboxd itself failed, please report it: {}", panic_text(&*panic)).into())
+                Err(format!("outboxd itself failed, please report it: {}", panic_text(&*panic))
+                    .into())
             });
             sender.send(result).ok();
             on_end();
@@ -85,12 +87,21 @@ impl Load {
         // `plugin check` turns the log off, since it prints the findings itself.
         let task = tokio::spawn(validation.with_current_subscriber());
         let retries = retry.map_or(0, |retry| retry.number);
-        Load { files, started: Instant::now(), retries, result, _task: AbortOnDropHandle::new(task) }
+        Load {
+            files,
+            started: Instant::now(),
+            retries,
+            result,
+            _task: AbortOnDropHandle::new(task),
+        }
     }
 
     fn next_retry(&self) -> Retry {
         let delay = self.started.elapsed() * 2u32.pow(self.retries.min(RETRY_DOUBLINGS_MAX));
-        Retry { at: Instant::now() + delay.max(RETRY_DELAY_MIN), number: self.retries.saturating_add(1) }
+        Retry {
+            at: Instant::now() + delay.max(RETRY_DELAY_MIN),
+            number: self.retries.saturating_add(1),
+        }
     }
 }
 
@@ -102,7 +113,8 @@ pub(super) struct LoadResult {
 }
 
 impl State {
-    /// If a load has ended, moves on to the state that follows from its result, and returns that result.
+    /// If a load has ended, moves on to the state that follows from its result, and returns that
+    /// result.
     pub(super) fn finish(&mut self) -> Option<LoadResult> {
         let State::Loading(load) = self else { return None };
         let result = load.result.try_recv().ok()?;

@@ -14,8 +14,8 @@
 //! - An invalid manifest may be meant to subscribe to anything, so it gets a copy of every event
 //!   that has subscribers.
 //!
-//! In each update, `before` holds the manifests of the previous scan. `tracked` starts with those of
-//! the new scan, and then gets back the earlier ones that still count.
+//! In each update, `before` holds the manifests of the previous scan. `tracked` starts with those
+//! of the new scan, and then gets back the earlier ones that still count.
 
 #[cfg(test)]
 mod tests;
@@ -121,7 +121,8 @@ impl Subscriptions {
             if self.tracked.contains_key(&name) {
                 self.handle_still_present(name, old, now);
             } else {
-                let is_disabled = listing.disabled.get(&name).is_some_and(|file| old.is_disabled_by(*file));
+                let is_disabled =
+                    listing.disabled.get(&name).is_some_and(|file| old.is_disabled_by(*file));
                 events.extend(self.handle_absent(name, old, is_disabled, now));
             }
         }
@@ -162,7 +163,9 @@ impl Subscriptions {
                 roster.fully_known.insert(name.clone());
             }
             // A former name has no subscriptions left either.
-            roster.fully_known.extend(declaration.former_names.iter().map(|former| former.name.clone()));
+            roster
+                .fully_known
+                .extend(declaration.former_names.iter().map(|former| former.name.clone()));
         }
         roster
     }
@@ -171,8 +174,10 @@ impl Subscriptions {
     /// missing. Without a manifest, `orders.js` owns the topic `orders`. If that topic has
     /// subscribers, the code would take their messages.
     pub(super) fn would_take_topic_from_subscribers(&self, name: &str) -> bool {
-        let is_in_gap =
-            self.tracked.get(name).is_some_and(|manifest| matches!(manifest.presence, Presence::Missing { .. }));
+        let is_in_gap = self
+            .tracked
+            .get(name)
+            .is_some_and(|manifest| matches!(manifest.presence, Presence::Missing { .. }));
         is_in_gap && self.tracked.values().any(|manifest| manifest.declaration.subscribes_to(name))
     }
 
@@ -184,7 +189,8 @@ impl Subscriptions {
             // A file that looks like another program's is ignored, unless it used to subscribe.
             let is_foreign = *flaw == Some(Flaw::Foreign) && !was_subscriber(before, name);
             // After a rename, Kubernetes leaves a broken link under the former name for a moment.
-            let is_leftover = is_broken_link && before.values().any(|old| old.declaration.was_named(name));
+            let is_leftover =
+                is_broken_link && before.values().any(|old| old.declaration.was_named(name));
             // An invalid file name is mapped to the closest valid one, such as `a b` to `a-b`. That
             // file must not replace the manifest of a real plugin `a-b`.
             let is_name_clash = !declaration.is_valid && self.tracked.contains_key(name);
@@ -204,8 +210,13 @@ impl Subscriptions {
     }
 
     /// Lets each new subscriber that is a missing one under a new name take over its copies. The
-    /// names that this settles are removed from `before`, so that `update` doesn't handle them again.
-    fn apply_renames(&mut self, before: &mut BTreeMap<String, TrackedManifest>, now: Instant) -> Vec<Event> {
+    /// names that this settles are removed from `before`, so that `update` doesn't handle them
+    /// again.
+    fn apply_renames(
+        &mut self,
+        before: &mut BTreeMap<String, TrackedManifest>,
+        now: Instant,
+    ) -> Vec<Event> {
         let mut events = vec![];
         for (evidence, from, to) in self.possible_renames(before) {
             // Skip the pair if a stronger one has already used either name.
@@ -233,9 +244,12 @@ impl Subscriptions {
         events
     }
 
-    /// Pairs each subscriber that is gone with each new one that resembles it. Returns the evidence,
-    /// the old name and the new name, with the strongest evidence first.
-    fn possible_renames(&self, before: &BTreeMap<String, TrackedManifest>) -> Vec<(RenameEvidence, String, String)> {
+    /// Pairs each subscriber that is gone with each new one that resembles it. Returns the
+    /// evidence, the old name and the new name, with the strongest evidence first.
+    fn possible_renames(
+        &self,
+        before: &BTreeMap<String, TrackedManifest>,
+    ) -> Vec<(RenameEvidence, String, String)> {
         let mut pairs = vec![];
         for (from, old) in before {
             let is_gone = self.tracked.get(from).is_none_or(TrackedManifest::is_broken_link);
@@ -326,7 +340,10 @@ impl Subscriptions {
     fn keep_during_grace_period(&mut self, name: String, old: TrackedManifest, now: Instant) {
         let since = if let Presence::Ending { since } = old.presence { since } else { now };
         if now < since + GRACE_PERIOD {
-            self.tracked.insert(name.clone(), TrackedManifest { presence: Presence::Ending { since }, ..old });
+            self.tracked.insert(
+                name.clone(),
+                TrackedManifest { presence: Presence::Ending { since }, ..old },
+            );
             self.deferred.insert(name);
         }
     }
@@ -353,7 +370,8 @@ impl TrackedManifest {
         let target_config = self.target_config.as_ref()?;
         let has_same_subscriptions = self.declaration.keeps_subscriptions_of(&old.declaration)
             && old.declaration.keeps_subscriptions_of(&self.declaration);
-        let has_other_settings = old.target_config.as_ref().is_some_and(|old| old.settings != target_config.settings);
+        let has_other_settings =
+            old.target_config.as_ref().is_some_and(|old| old.settings != target_config.settings);
         if !has_same_subscriptions || has_other_settings {
             return None;
         }

@@ -49,11 +49,17 @@ impl Swap {
     /// Replaces the current plugins by their candidates, and leaves out the `removed` ones. If two
     /// plugins want the same topic, a version that has never run loses, and its plugin keeps the
     /// version that it had.
-    pub(super) fn new(current: &PluginSet, removed: &[String], mut candidates: BTreeMap<String, Candidate>) -> Swap {
+    pub(super) fn new(
+        current: &PluginSet,
+        removed: &[String],
+        mut candidates: BTreeMap<String, Candidate>,
+    ) -> Swap {
         let mut wanted: BTreeMap<&str, Arc<Plugin>> =
             current.plugins.iter().map(|plugin| (&*plugin.version.name, plugin.clone())).collect();
         wanted.retain(|name, _| !removed.iter().any(|removed| removed == name));
-        wanted.extend(candidates.iter().map(|(name, candidate)| (name.as_str(), candidate.plugin.clone())));
+        wanted.extend(
+            candidates.iter().map(|(name, candidate)| (name.as_str(), candidate.plugin.clone())),
+        );
         let mut plugins: Vec<Arc<Plugin>> = wanted.into_values().collect();
         let mut conflicts = BTreeMap::new();
         // Each round takes out at least one version, so the loop ends.
@@ -61,7 +67,10 @@ impl Swap {
             for index in choose_losers(i, j, &plugins, &candidates) {
                 let name = plugins[index].version.name.to_string();
                 // The loser gives way to the version that it was to replace, if there is one.
-                let earlier = current.find(&name).filter(|running| !Arc::ptr_eq(running, &plugins[index])).cloned();
+                let earlier = current
+                    .find(&name)
+                    .filter(|running| !Arc::ptr_eq(running, &plugins[index]))
+                    .cloned();
                 if candidates.remove(&name).is_some() {
                     conflicts.insert(name, error.clone());
                 }
@@ -77,9 +86,16 @@ impl Swap {
 
 /// Decides whether `plugins[i]`, `plugins[j]` or both lose their conflict, and returns the indexes.
 /// `j` is the higher one. It comes first, so that removing it doesn't shift `i`.
-fn choose_losers(i: usize, j: usize, plugins: &[Arc<Plugin>], candidates: &BTreeMap<String, Candidate>) -> Vec<usize> {
+fn choose_losers(
+    i: usize,
+    j: usize,
+    plugins: &[Arc<Plugin>],
+    candidates: &BTreeMap<String, Candidate>,
+) -> Vec<usize> {
     let candidate = |index: &usize| candidates.get(&*plugins[*index].version.name);
-    let is_new = |index: &usize| candidate(index).is_some_and(|candidate| candidate.history == RunHistory::IsNew);
+    let is_new = |index: &usize| {
+        candidate(index).is_some_and(|candidate| candidate.history == RunHistory::IsNew)
+    };
     let is_tentative = |index: &usize| candidate(index).is_some_and(Candidate::is_tentative);
     let mut losers: Vec<usize> = [j, i].into_iter().filter(is_new).collect();
     // If both are new, a tentative one loses alone, so that it doesn't hold up the other.
@@ -98,7 +114,8 @@ fn choose_losers(i: usize, j: usize, plugins: &[Arc<Plugin>], candidates: &BTree
 fn find_conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
     for (i, a) in plugins.iter().enumerate() {
         for (j, b) in plugins.iter().enumerate().skip(i + 1) {
-            if let Some(error) = subscription_conflict(a, b).or_else(|| subscription_conflict(b, a)) {
+            if let Some(error) = subscription_conflict(a, b).or_else(|| subscription_conflict(b, a))
+            {
                 return Some((i, j, error));
             }
             for topic in a.topics() {
@@ -110,7 +127,9 @@ fn find_conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
                     } else {
                         format!("topics \"{topic}\" and \"{other}\"")
                     };
-                    let error = format!("{topics}: handled by both \"{a}\" and \"{b}\"; remove it from one manifest");
+                    let error = format!(
+                        "{topics}: handled by both \"{a}\" and \"{b}\"; remove it from one manifest"
+                    );
                     return Some((i, j, error));
                 }
             }
@@ -135,7 +154,13 @@ fn subscription_conflict(subscriber: &Plugin, owner: &Plugin) -> Option<String> 
 pub(super) fn log_changes(before: &[Arc<Plugin>], after: &[Arc<Plugin>]) {
     for plugin in after.iter().filter(|plugin| !before.iter().any(|old| Arc::ptr_eq(old, plugin))) {
         let version = &plugin.version;
-        for warning in plugin.newest().manifest.schedules.iter().filter_map(|schedule| schedule.timetable.warning()) {
+        for warning in plugin
+            .newest()
+            .manifest
+            .schedules
+            .iter()
+            .filter_map(|schedule| schedule.timetable.warning())
+        {
             tracing::warn!(plugin = %version.name, "the schedule of plugin {}: {warning}", version.name);
         }
         if let Some(canary) = &plugin.canary {

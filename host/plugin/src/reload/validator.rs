@@ -1,4 +1,5 @@
-//! Validates a plugin version before it is activated: manifest, privileges, trust, compilation and test cases.
+//! Validates a plugin version before it is activated: manifest, privileges, trust, compilation and
+//! test cases.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,11 +27,13 @@ use crate::runtime::{GuestCode, Reuse, Sandbox, script};
 use crate::serving::{Proof, Version};
 use crate::test_cases::read_test_cases;
 
-/// Returns the `grant` statement that the relay's role needs to insert messages, or `None` if it has the privilege.
+/// Returns the `grant` statement that the relay's role needs to insert messages, or `None` if it
+/// has the privilege.
 pub type MissingInsert = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
 
 /// The most versions whose code is checked at once, counted separately for source files and
-/// components. Such a check runs the code and its test cases, in an instance from the sandbox's pool.
+/// components. Such a check runs the code and its test cases, in an instance from the sandbox's
+/// pool.
 const CHECKS_MAX: usize = 4;
 /// A check that takes longer no longer counts toward [`CHECKS_MAX`], since it may hang.
 const SLOW_CHECK: Duration = Duration::from_secs(1);
@@ -78,7 +81,11 @@ impl Validator {
     }
 
     pub(super) fn manifest(&self, name: &str, content: &Content) -> Result<Manifest, String> {
-        self.rules.parse_for(name, content.manifest.as_deref().unwrap_or_default(), &self.sandbox.secrets)
+        self.rules.parse_for(
+            name,
+            content.manifest.as_deref().unwrap_or_default(),
+            &self.sandbox.secrets,
+        )
     }
 
     /// Returns a version that is ready to be called.
@@ -98,12 +105,17 @@ impl Validator {
         self.check_privileges_and_trust(files).await?;
         let component = compile(&self.sandbox, &self.cache, content).await?;
 
-        let permits = if content.source_file.is_some() { &self.source_file_permits } else { &self.component_permits };
+        let permits = if content.source_file.is_some() {
+            &self.source_file_permits
+        } else {
+            &self.component_permits
+        };
         let permit = permits.acquire().await;
         let started = Instant::now();
         // `while_loading` keeps these calls at normal priority, even if they compute for long.
         let mut check = pin!(while_loading(async {
-            let version = instantiate(&self.sandbox, component, name, content, manifest.clone()).await?;
+            let version =
+                instantiate(&self.sandbox, component, name, content, manifest.clone()).await?;
             if origin == VersionOrigin::Folder {
                 smoke_test(&self.sandbox, &version, content).await?;
             }
@@ -121,17 +133,23 @@ impl Validator {
                 check.await
             }
         };
-        // A busy host can make a good version fail, by its deadline or for lack of an instance. Such
-        // a rejection is retried later.
-        let may_be_overload =
-            started.elapsed() >= manifest.limits.deadline || is_nearly_full(&self.sandbox.engine, self.sandbox.slots);
+        // A busy host can make a good version fail, by its deadline or for lack of an instance.
+        // Such a rejection is retried later.
+        let may_be_overload = started.elapsed() >= manifest.limits.deadline
+            || is_nearly_full(&self.sandbox.engine, self.sandbox.slots);
         checked.map_err(if may_be_overload { Rejection::Transient } else { Rejection::Permanent })
     }
 
-    /// Returns warnings about the manifest, and about grants that name a secret or a credential that the plugin cannot use.
+    /// Returns warnings about the manifest, and about grants that name a secret or a credential
+    /// that the plugin cannot use.
     pub(super) fn warnings(&self, Version { name, manifest, .. }: &Version) -> Vec<String> {
         let mut warnings = vec![];
-        for secret in manifest.grants.secrets.keys().filter(|secret| self.sandbox.secrets.get(secret).is_none()) {
+        for secret in manifest
+            .grants
+            .secrets
+            .keys()
+            .filter(|secret| self.sandbox.secrets.get(secret).is_none())
+        {
             warnings.push(format!(
                 "is granted the secret {secret:?}, but it is not in [secrets] of outboxd.toml; add it, and send the relay SIGHUP"
             ));
@@ -143,9 +161,7 @@ impl Validator {
         }
         // A plugin's *overrides* are `[plugin.NAME]` in outboxd.toml, which changes its manifest.
         if self.sandbox.secrets.skips_overrides(name) {
-            warnings.push(
-                "is checked without its overrides, because a variable or file that they name is missing".to_owned(),
-            );
+            warnings.push("is checked without its overrides, because a variable or file that they name is missing".to_owned());
         }
         warnings.extend(manifest.warnings());
         warnings.iter().map(|warning| format!("plugin {name} {warning}")).collect()
@@ -162,8 +178,9 @@ impl Validator {
             && let Some(missing_insert) = &self.missing_insert
             && let Some(statement) = missing_insert().await
         {
-            let error =
-                format!("{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{statement}\"");
+            let error = format!(
+                "{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{statement}\""
+            );
             return Err(Rejection::Transient(error));
         }
         let trust = self.trust.clone();
@@ -188,21 +205,38 @@ pub(crate) async fn prepare(
     Ok(version)
 }
 
-async fn compile(sandbox: &Sandbox, cache: &Arc<Cache>, content: &Content) -> Result<Arc<Component>, Rejection> {
+async fn compile(
+    sandbox: &Sandbox,
+    cache: &Arc<Cache>,
+    content: &Content,
+) -> Result<Arc<Component>, Rejection> {
     let bytes = content.executable.bytes.clone();
-    tokio::task::spawn_blocking(move || check_kind(&bytes)).await.map_err(|error| error.to_string())??;
+    tokio::task::spawn_blocking(move || check_kind(&bytes))
+        .await
+        .map_err(|error| error.to_string())??;
     cache.component(&sandbox.engine, &content.executable).await
 }
 
 /// Runs the checks that need no real message: the top-level code of a script, the type of the batch
 /// handler, and the settings of a built-in plugin.
-async fn smoke_test(sandbox: &Arc<Sandbox>, version: &Version, content: &Content) -> Result<(), String> {
-    script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(&version.name)).await?;
+async fn smoke_test(
+    sandbox: &Arc<Sandbox>,
+    version: &Version,
+    content: &Content,
+) -> Result<(), String> {
+    script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(&version.name))
+        .await?;
     version.code.check_batch_handler(sandbox).await?;
     // A built-in plugin's settings are checked by calling it with an empty message against mocks.
     // `builtin:print` has no settings, and would log that message.
-    let is_print_plugin = || Some(&content.component) == builtin::component_of("component = 'builtin:print'").as_ref();
-    if content.is_built_in && !is_print_plugin() { built_in::check(sandbox, version).await } else { Ok(()) }
+    let is_print_plugin = || {
+        Some(&content.component) == builtin::component_of("component = 'builtin:print'").as_ref()
+    };
+    if content.is_built_in && !is_print_plugin() {
+        built_in::check(sandbox, version).await
+    } else {
+        Ok(())
+    }
 }
 
 /// Links and instantiates one component or source file.
@@ -220,14 +254,17 @@ async fn instantiate(
         let source = content.component.clone();
         let source_map = None;
         interpreted_code =
-            script::compile(sandbox, component.clone(), file, source, source_map, &content.code).await?.into();
+            script::compile(sandbox, component.clone(), file, source, source_map, &content.code)
+                .await?
+                .into();
         // The profile restricts what a component may import. A source file runs in the JavaScript
         // engine, whose imports the plugin's author can't choose.
         manifest.profile = Profile::Std;
     }
     let text = content.manifest.as_deref().unwrap_or_default();
     let extras = ManifestExtras::of(text);
-    let mut code = GuestCode::link(sandbox, component, &interpreted_code, name, &content.digest, &manifest)?;
+    let mut code =
+        GuestCode::link(sandbox, component, &interpreted_code, name, &content.digest, &manifest)?;
     apply_extras(&mut code, sandbox, name, &manifest, &extras, text)?;
     let code = Arc::new(code);
     code.test_start(sandbox).await?;
@@ -260,7 +297,9 @@ fn apply_extras(
         code.setup.gateway = code.setup.gateway.with_full_records();
     }
     if extras.at_most_once {
-        let resends = |broker: &&String| sandbox.protocol_of(broker).is_some_and(|protocol| protocol != Protocol::Smtp);
+        let resends = |broker: &&String| {
+            sandbox.protocol_of(broker).is_some_and(|protocol| protocol != Protocol::Smtp)
+        };
         if let Some(broker) = manifest.grants.brokers.keys().find(resends) {
             return Err(format!(
                 "{name}.toml: retry.at_most_once doesn't work with the broker {broker:?}, because only the email client never resends by itself; remove one of them"
@@ -273,11 +312,17 @@ fn apply_extras(
     }
     // An explicit `ordered = false` turns off the warnings about order.
     if !extras.declines_order {
-        code.setup.order_check = Some(OrderCheck::new(name, manifest.order, &sandbox.order_warnings));
+        code.setup.order_check =
+            Some(OrderCheck::new(name, manifest.order, &sandbox.order_warnings));
     }
     code.setup.setting_types = Arc::new(setting_types(text));
     code.setup.secrets.readable = extras.read_secrets.clone().into();
-    if let Some(secret) = code.setup.secrets.readable.iter().find(|secret| !sandbox.secrets.readable().contains(secret))
+    if let Some(secret) = code
+        .setup
+        .secrets
+        .readable
+        .iter()
+        .find(|secret| !sandbox.secrets.readable().contains(secret))
     {
         return Err(format!(
             "{name}.toml: reading the secret {secret:?} is not allowed; to allow it, add it to [sandbox] read_secrets of outboxd.toml and restart the relay"

@@ -16,26 +16,32 @@ use super::scan::Scan;
 /// The fix for a source file without a handler.
 pub(super) const EXPORT_ADVICE: &str = "write \"export function handle(message) { … }\"";
 
-/// Returns warnings about files that are probably missing by mistake. Without them, a relay with no plugins would look
-/// just like an idle one.
+/// Returns warnings about files that are probably missing by mistake. Without them, a relay with no
+/// plugins would look just like an idle one.
 pub(super) fn missing_file_warnings(dir: &Path, scan: &Scan) -> BTreeSet<String> {
     let names = scan.names();
     let mut warnings = BTreeSet::new();
     for manifest in &scan.manifests_without_code {
-        let has_plugin_file = names.contains(&*manifest.file_stem().unwrap_or_default().to_string_lossy());
+        let has_plugin_file =
+            names.contains(&*manifest.file_stem().unwrap_or_default().to_string_lossy());
         if has_plugin_file {
             continue;
         }
         let component = absolute(&manifest.with_extension("wasm"));
         let manifest = absolute(manifest);
         let why = match sources_beside(&manifest).next() {
-            Some(source) => format!("{source:?} is unreadable or does not export \"handle\"; {EXPORT_ADVICE}"),
+            Some(source) => {
+                format!("{source:?} is unreadable or does not export \"handle\"; {EXPORT_ADVICE}")
+            }
             None => format!(
                 "{component:?} is missing, and so is a .ts or .js file of that name; name the manifest after {}",
-                likely_code(&manifest, scan).map_or_else(|| "its handler".to_owned(), |file| format!("{file:?}"))
+                likely_code(&manifest, scan)
+                    .map_or_else(|| "its handler".to_owned(), |file| format!("{file:?}"))
             ),
         };
-        warnings.insert(format!("the manifest {manifest:?} has no component, so its topics wait: {why}"));
+        warnings.insert(format!(
+            "the manifest {manifest:?} has no component, so its topics wait: {why}"
+        ));
     }
     // `found` has the plugins, and `skipped` has the files that were rejected with a reason.
     if scan.found.is_empty() && scan.skipped.is_empty() && !scan.may_be_incomplete {
@@ -72,12 +78,20 @@ pub(super) fn unloaded_code_warnings(dir: &Path, is_plugin: impl Fn(&str) -> boo
         let file = path.file_name()?.to_str()?;
         let (name, extension) = file.rsplit_once('.')?;
         let is_for_tools = [".config", ".spec", ".test"].into_iter().any(|end| name.ends_with(end));
-        if is_for_tools || name.starts_with(['.', '_']) || imported.contains(file) || is_plugin(name) {
+        if is_for_tools
+            || name.starts_with(['.', '_'])
+            || imported.contains(file)
+            || is_plugin(name)
+        {
             return None;
         }
         let why = match extension {
-            "c" | "go" | "py" | "rs" => "it needs a build; create a project with \"outboxd plugin new\"".to_owned(),
-            "cjs" | "cts" | "jsx" | "tsx" => "a source file must end with .ts or .js; rename it".to_owned(),
+            "c" | "go" | "py" | "rs" => {
+                "it needs a build; create a project with \"outboxd plugin new\"".to_owned()
+            }
+            "cjs" | "cts" | "jsx" | "tsx" => {
+                "a source file must end with .ts or .js; rename it".to_owned()
+            }
             _ if is_source(path) => format!("it does not export \"handle\"; {EXPORT_ADVICE}"),
             _ => return None,
         };
@@ -88,11 +102,16 @@ pub(super) fn unloaded_code_warnings(dir: &Path, is_plugin: impl Fn(&str) -> boo
 
 /// Returns warnings about each `[plugin.NAME]` in outboxd.toml that matches no plugin. If the name
 /// is misspelled, the intended plugin runs with another environment's settings.
-pub(super) fn unknown_override_warnings<'a>(scan: &'a Scan, secrets: &'a Secrets) -> impl Iterator<Item = String> {
+pub(super) fn unknown_override_warnings<'a>(
+    scan: &'a Scan,
+    secrets: &'a Secrets,
+) -> impl Iterator<Item = String> {
     let names = scan.names();
     // An incomplete scan may have missed the plugin.
-    let unknown =
-        secrets.overrides().keys().filter(move |name| !scan.may_be_incomplete && !names.contains(name.as_str()));
+    let unknown = secrets
+        .overrides()
+        .keys()
+        .filter(move |name| !scan.may_be_incomplete && !names.contains(name.as_str()));
     unknown.map(|name| {
         format!("[plugin.{name}] of outboxd.toml names no plugin in the folder; correct its name, or remove it")
     })
@@ -107,9 +126,12 @@ impl UnusedOverrides {
     pub(super) fn of(scan: &Scan, secrets: &Secrets) -> UnusedOverrides {
         let names = scan.names();
         let unused = secrets.overrides().iter().filter(|(name, _)| !names.contains(name.as_str()));
-        let setting_names =
-            |text: &str| Some(plain_table(text)?.get("settings")?.as_table()?.keys().cloned().collect());
-        UnusedOverrides(unused.filter_map(|(name, text)| Some((name.clone(), setting_names(text)?))).collect())
+        let setting_names = |text: &str| {
+            Some(plain_table(text)?.get("settings")?.as_table()?.keys().cloned().collect())
+        };
+        UnusedOverrides(
+            unused.filter_map(|(name, text)| Some((name.clone(), setting_names(text)?))).collect(),
+        )
     }
 
     /// Returns the name of the override that `plugin` may have lost by being renamed. That is the
@@ -123,8 +145,9 @@ impl UnusedOverrides {
         if secrets.overrides().contains_key(plugin) {
             return None;
         }
-        let (name, _) =
-            self.0.iter().find(|(_, keys)| !keys.is_empty() && keys.iter().all(|key| settings.contains_key(key)))?;
+        let (name, _) = self.0.iter().find(|(_, keys)| {
+            !keys.is_empty() && keys.iter().all(|key| settings.contains_key(key))
+        })?;
         Some(name.clone())
     }
 }
@@ -132,12 +155,12 @@ impl UnusedOverrides {
 /// Returns warnings about invalid manifests. Each might be a subscriber, so it gets a copy of every
 /// event that has subscribers. Without any subscriber, there is nothing to warn about.
 pub(super) fn invalid_manifest_warnings(scan: &Scan) -> impl Iterator<Item = String> {
-    let has_fan_out = scan.manifests.iter().any(|manifest| !manifest.declaration.subscriptions.is_empty());
+    let has_fan_out =
+        scan.manifests.iter().any(|manifest| !manifest.declaration.subscriptions.is_empty());
     // A `Foreign` TOML file seems to belong to another program, so it doesn't count.
-    let gets_copies = scan
-        .manifests
-        .iter()
-        .filter(move |manifest| has_fan_out && !matches!(manifest.flaw, None | Some(Flaw::Foreign)));
+    let gets_copies = scan.manifests.iter().filter(move |manifest| {
+        has_fan_out && !matches!(manifest.flaw, None | Some(Flaw::Foreign))
+    });
     gets_copies.map(|manifest| {
         let path = absolute(&manifest.path);
         let name = &manifest.declaration.name;
@@ -148,7 +171,8 @@ pub(super) fn invalid_manifest_warnings(scan: &Scan) -> impl Iterator<Item = Str
     })
 }
 
-/// Makes a path absolute for a log line, since the working directory may not be what the operator expects.
+/// Makes a path absolute for a log line, since the working directory may not be what the operator
+/// expects.
 pub(super) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.into())
 }
@@ -162,21 +186,32 @@ mod tests {
     fn warnings_about_an_empty_folder_and_a_missing_component_have_absolute_paths() {
         let dir = tempfile::tempdir().expect("a folder");
         let found = || {
-            let scan =
-                scan_folder(dir.path(), &Default::default(), (&Default::default(), &Default::default()), |_| false);
+            let scan = scan_folder(
+                dir.path(),
+                &Default::default(),
+                (&Default::default(), &Default::default()),
+                |_| false,
+            );
             missing_file_warnings(dir.path(), &scan.expect("readable"))
         };
         let path = |name: &str| format!("{:?}", dir.path().join(name));
 
-        assert!(found().iter().any(|line| line.contains(&format!("{:?}", dir.path()))), "{:?}", found());
+        assert!(
+            found().iter().any(|line| line.contains(&format!("{:?}", dir.path()))),
+            "{:?}",
+            found()
+        );
 
         std::fs::write(dir.path().join("orders.toml"), "topics = [\"orders\"]\n").expect("written");
-        std::fs::write(dir.path().join("Cargo.toml"), "[package]\nname = \"x\"\n").expect("written");
-        let lines: Vec<String> = found().into_iter().filter(|line| line.contains("manifest")).collect();
+        std::fs::write(dir.path().join("Cargo.toml"), "[package]\nname = \"x\"\n")
+            .expect("written");
+        let lines: Vec<String> =
+            found().into_iter().filter(|line| line.contains("manifest")).collect();
         assert!(lines.len() == 1 && lines[0].contains(&path("orders.toml")), "{lines:?}");
         assert!(lines[0].contains(&path("orders.wasm")), "{lines:?}");
 
-        std::fs::write(dir.path().join("order.js"), "export function handle() {}").expect("written");
+        std::fs::write(dir.path().join("order.js"), "export function handle() {}")
+            .expect("written");
         assert!(found().iter().any(|line| line.ends_with("after \"order.js\"")), "{:?}", found());
 
         std::fs::write(dir.path().join("orders.wasm"), "no component").expect("written");

@@ -21,7 +21,8 @@ const DEBOUNCE: Duration = Duration::from_millis(300);
 const DEBOUNCE_MAX: Duration = Duration::from_secs(2);
 /// The delay before the next scan if a file was changing.
 const RESCAN_DELAY: Duration = Duration::from_millis(500);
-/// The polling interval. Events can be lost, so regular scans are what guarantees that a change is found.
+/// The polling interval. Events can be lost, so regular scans are what guarantees that a change is
+/// found.
 const PERIOD: Duration = Duration::from_secs(30);
 /// The polling interval if events are unavailable, incomplete or disabled.
 const PERIOD_WITHOUT_EVENTS: Duration = Duration::from_secs(2);
@@ -32,8 +33,8 @@ const REPEAT_MAX: Duration = Duration::from_secs(10);
 /// How changes in the folder are detected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Watch {
-    /// By events, plus a scan every 30 s. If events are unavailable or incomplete, as on a network share, a scan every
-    /// 2 s.
+    /// By events, plus a scan every 30 s. If events are unavailable or incomplete, as on a network
+    /// share, a scan every 2 s.
     #[default]
     Auto,
     /// By a scan every 2 s.
@@ -76,7 +77,8 @@ impl Loader {
         let mut next = NextScan::Soon;
         loop {
             // Start watching before the scan, so that no later change is missed.
-            let may_have_missed_changes = mode == Watch::Auto && folder_watch.renew(&self.dir, &event_sender);
+            let may_have_missed_changes =
+                mode == Watch::Auto && folder_watch.renew(&self.dir, &event_sender);
             if may_have_missed_changes {
                 next = self.scan(ScanScope::Changed).await;
             }
@@ -96,7 +98,8 @@ impl Loader {
     }
 }
 
-/// The watch on the folder. It follows the inode, so it must be renewed if the path leads to another folder.
+/// The watch on the folder. It follows the inode, so it must be renewed if the path leads to
+/// another folder.
 #[derive(Default)]
 struct FolderWatch {
     watcher: Option<RecommendedWatcher>,
@@ -113,10 +116,11 @@ impl FolderWatch {
         self.watcher.is_some() && !self.is_on_network_share
     }
 
-    /// Watches the folder that is at `dir` now. Returns true if the watch is new or the folder was replaced, since
-    /// changes may have been missed.
+    /// Watches the folder that is at `dir` now. Returns true if the watch is new or the folder was
+    /// replaced, since changes may have been missed.
     fn renew(&mut self, dir: &Path, event_sender: &mpsc::Sender<()>) -> bool {
-        let folder_id = std::fs::metadata(dir).ok().map(|meta| (meta.dev(), meta.ino(), meta.created().ok()));
+        let folder_id =
+            std::fs::metadata(dir).ok().map(|meta| (meta.dev(), meta.ino(), meta.created().ok()));
         let is_other_folder = folder_id != self.folder_id;
         if !is_other_folder && self.watcher.is_some() {
             return false;
@@ -131,7 +135,9 @@ impl FolderWatch {
         if is_other_folder {
             self.is_on_network_share = is_on_network_share(dir);
             if self.is_on_network_share {
-                info!("the plugin folder {dir:?} is on a network share; polling it every {period} s");
+                info!(
+                    "the plugin folder {dir:?} is on a network share; polling it every {period} s"
+                );
             }
         }
         // Retry on each scan, since the cause may be temporary, such as the inotify limit.
@@ -143,7 +149,9 @@ impl FolderWatch {
             }
             Err(error) => {
                 if !self.has_warned {
-                    warn!("the plugin folder {dir:?} cannot be watched: {error}; polling it every {period} s");
+                    warn!(
+                        "the plugin folder {dir:?} cannot be watched: {error}; polling it every {period} s"
+                    );
                     self.has_warned = true;
                 }
                 // Nothing is watched now, so only a replaced folder calls for an extra scan.
@@ -189,8 +197,8 @@ fn may_have_changed(event: notify::Result<notify::Event>) -> bool {
     }
 }
 
-/// Watches the folder rather than its files, because a rename replaces a file's inode. If the folder is a symbolic
-/// link, its parent is watched too, to notice when the link is repointed.
+/// Watches the folder rather than its files, because a rename replaces a file's inode. If the
+/// folder is a symbolic link, its parent is watched too, to notice when the link is repointed.
 fn watcher(dir: &Path, event_sender: mpsc::Sender<()>) -> notify::Result<RecommendedWatcher> {
     let on_event = move |event| {
         if may_have_changed(event) {
@@ -219,14 +227,17 @@ mod tests {
     #[test]
     fn a_folder_that_is_created_again_is_watched_again() {
         // Unlike one in memory, a file system on disk reuses inodes.
-        let parent = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        let parent =
+            tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
         let dir = parent.path().join("plugins");
         let (event_sender, _events) = mpsc::channel(1);
         let mut folder_watch = FolderWatch::default();
 
         for _ in 0..2 {
             std::fs::create_dir(&dir).unwrap();
-            assert!(folder_watch.renew(&dir, &event_sender) && !folder_watch.renew(&dir, &event_sender));
+            assert!(
+                folder_watch.renew(&dir, &event_sender) && !folder_watch.renew(&dir, &event_sender)
+            );
             // File times are as coarse as the kernel's tick.
             std::thread::sleep(Duration::from_millis(20));
             std::fs::remove_dir(&dir).unwrap();

@@ -64,7 +64,9 @@ impl BatchReport {
     /// Turns the report on a batch of one into that of an ordinary call.
     pub(super) fn into_single(mut self) -> Report {
         match self.per_message.pop() {
-            Some(MessageReport { verdict, unredacted, clues }) => Report { verdict, unredacted, clues, ..self.call },
+            Some(MessageReport { verdict, unredacted, clues }) => {
+                Report { verdict, unredacted, clues, ..self.call }
+            }
             None => self.call,
         }
     }
@@ -73,7 +75,11 @@ impl BatchReport {
 impl MessageReport {
     /// Gives a message the verdict of the call as a whole.
     fn from_call(call: &Report) -> MessageReport {
-        MessageReport { verdict: call.verdict.clone(), unredacted: call.unredacted.clone(), clues: call.clues.clone() }
+        MessageReport {
+            verdict: call.verdict.clone(),
+            unredacted: call.unredacted.clone(),
+            clues: call.clues.clone(),
+        }
     }
 }
 
@@ -99,21 +105,26 @@ impl GuestCode {
         }
         let code = self.clone();
         let shared_sandbox = sandbox.clone();
-        let work =
-            |cpu| async move { run_batch_handler(&shared_sandbox, &code, handle, claims, control, cpu, gateway).await };
+        let work = |cpu| async move {
+            run_batch_handler(&shared_sandbox, &code, handle, claims, control, cpu, gateway).await
+        };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))
     }
 
     /// Checks that the batch handler has the right type. An interpreter always exports one, so this
     /// also asks it whether its script handles batches.
-    pub(crate) async fn check_batch_handler(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<(), String> {
+    pub(crate) async fn check_batch_handler(
+        self: &Arc<Self>,
+        sandbox: &Arc<Sandbox>,
+    ) -> Result<(), String> {
         // `handle` is the exported batch handler, and `accepts` the export that answers that
         // question.
         let Some(BatchHandler { accepts, handle, .. }) = self.batch else { return Ok(()) };
         let handles_batches = self.with_instance(sandbox, move |store, instance| {
             async move {
                 instance.get_typed_func::<(&[Message<'_>],), BatchResults>(&mut *store, handle)?;
-                let accepts_batches = instance.get_typed_func::<(), (bool,)>(&mut *store, accepts)?;
+                let accepts_batches =
+                    instance.get_typed_func::<(), (bool,)>(&mut *store, accepts)?;
                 Ok(accepts_batches.call_async(&mut *store, ()).await?.0)
             }
             .boxed()
@@ -145,8 +156,10 @@ async fn run_batch_handler(
         pacing: control.pacing.clone(),
     };
     let input = CallInput::of_batch(claims.clone(), bounds.clone(), control);
-    let ids_and_headers: Vec<_> =
-        claims.iter().map(|claim| (claim.message.shown_id().to_string(), headers_of(claim))).collect();
+    let ids_and_headers: Vec<_> = claims
+        .iter()
+        .map(|claim| (claim.message.shown_id().to_string(), headers_of(claim)))
+        .collect();
     let messages: Vec<Message<'_>> = claims
         .iter()
         .zip(&ids_and_headers)
@@ -167,7 +180,8 @@ async fn run_batch_handler(
         let host_call = instance.store.data().host_call.clone();
         let work = pin!(async {
             let (store, started) = instance.start_untyped(&code.linked).await?;
-            let function = started.get_typed_func::<(&[Message<'_>],), BatchResults>(&mut *store, handle)?;
+            let function =
+                started.get_typed_func::<(&[Message<'_>],), BatchResults>(&mut *store, handle)?;
             let (returned,) = function.call_async(store, (messages.as_slice(),)).await?;
             // An empty list is how a handler rejects the batch as a whole.
             if returned.is_empty() && messages.len() > 1 {
@@ -178,7 +192,11 @@ async fn run_batch_handler(
                 );
             }
             if returned.len() != messages.len() {
-                wasmtime::bail!("returned {} outcomes for a batch of {}", returned.len(), messages.len());
+                wasmtime::bail!(
+                    "returned {} outcomes for a batch of {}",
+                    returned.len(),
+                    messages.len()
+                );
             }
             results = Some(returned);
             // The call as a whole has succeeded, whatever the results are.
@@ -197,8 +215,8 @@ async fn run_batch_handler(
     // A *write* is a request or a broker message that may have changed something at its target.
     let has_no_write_to_duplicate = match egress.writes() {
         Some(0) => true,
-        // A handler that sends one request per message may have used up its budget halfway. If every
-        // write belongs to a delivered message, the failed ones were never sent.
+        // A handler that sends one request per message may have used up its budget halfway. If
+        // every write belongs to a delivered message, the failed ones were never sent.
         Some(writes) => host_refused_something && writes == delivered,
         // The call may have used raw TCP, whose writes can't be counted.
         None => false,
@@ -222,11 +240,15 @@ async fn run_batch_handler(
         None => {
             let may_be_caused_by_one_message =
                 matches!(call.verdict.outcome, Outcome::Fault { blame: Blame::Message, .. });
-            (claims.iter().map(|_| MessageReport::from_call(&call)).collect(), may_be_caused_by_one_message)
+            (
+                claims.iter().map(|_| MessageReport::from_call(&call)).collect(),
+                may_be_caused_by_one_message,
+            )
         }
     };
 
-    let may_reuse = has_returned && !is_dry_run && !host_refused_something && !call.paced.is_held_back();
+    let may_reuse =
+        has_returned && !is_dry_run && !host_refused_something && !call.paced.is_held_back();
     if may_reuse {
         code.idle.put_back(sandbox, setup.reuse, instance);
     } else {

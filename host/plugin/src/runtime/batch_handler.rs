@@ -8,8 +8,7 @@ use crate::manifest::Manifest;
 
 /// wasmtime also matches this name to later compatible versions of the interface.
 const INTERFACE: &str = "outboxd:plugin/batch-handler@1.2.0";
-pub(super) const NO_BATCH_HANDLER: &str =
-    "its manifest has [batch], but it has no batch handler; add one (see docs/guides/batches.md), or remove [batch]";
+pub(super) const NO_BATCH_HANDLER: &str = "its manifest has [batch], but it has no batch handler; add one (see docs/guides/batches.md), or remove [batch]";
 
 /// The batch handler of a plugin whose manifest has `[batch]`.
 pub(crate) struct BatchHandler {
@@ -22,10 +21,15 @@ pub(crate) struct BatchHandler {
 
 impl BatchHandler {
     /// Finds the exports that the manifest's `[batch]` needs, if it has one.
-    pub(super) fn find(sandbox: &Sandbox, component: &Component, manifest: &Manifest) -> Result<Option<Self>, String> {
+    pub(super) fn find(
+        sandbox: &Sandbox,
+        component: &Component,
+        manifest: &Manifest,
+    ) -> Result<Option<Self>, String> {
         let Some(limits) = manifest.batch else { return Ok(None) };
         let interface = component.get_export_index(None, INTERFACE).ok_or(NO_BATCH_HANDLER)?;
-        let function = |name: &str| component.get_export_index(Some(&interface), name).ok_or(NO_BATCH_HANDLER);
+        let function =
+            |name: &str| component.get_export_index(Some(&interface), name).ok_or(NO_BATCH_HANDLER);
         let concurrency = manifest.concurrency.unwrap_or(1).min(sandbox.slots).max(1);
         let accepts = function("accepts-batches")?;
         let handle = function("handle-batch")?;

@@ -88,17 +88,24 @@ impl GuestCode {
         // A plugin with a batch handler gets even a single message through it.
         if self.batch.is_some() {
             // Boxed, so that this large future doesn't enlarge the future of every other call.
-            return Ok(Box::pin(self.call_batch(sandbox, [claim].into(), control, gateway)).await?.into_single());
+            return Ok(Box::pin(self.call_batch(sandbox, [claim].into(), control, gateway))
+                .await?
+                .into_single());
         }
         let code = self.clone();
         let shared_sandbox = sandbox.clone();
-        let work = |cpu| async move { run_handler(&shared_sandbox, &code, &claim, control, cpu, gateway).await };
+        let work = |cpu| async move {
+            run_handler(&shared_sandbox, &code, &claim, control, cpu, gateway).await
+        };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))
     }
 
     /// Starts an instance and drops it, to find a component that cannot start before it gets a
     /// message. Returns how long the start took.
-    pub(crate) async fn test_start(self: &Arc<Self>, sandbox: &Arc<Sandbox>) -> Result<Duration, String> {
+    pub(crate) async fn test_start(
+        self: &Arc<Self>,
+        sandbox: &Arc<Sandbox>,
+    ) -> Result<Duration, String> {
         let code = self.clone();
         let shared_sandbox = sandbox.clone();
         let work = |cpu| async move {
@@ -108,22 +115,29 @@ impl GuestCode {
                 async move { HostSide::new(store, &instance).map(drop) }.boxed()
             })
             .await;
-            ran.map(|()| started.elapsed()).map_err(|error| format!("it cannot be started: {error}"))
+            ran.map(|()| started.elapsed())
+                .map_err(|error| format!("it cannot be started: {error}"))
         };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))?
     }
 
-    /// Starts an instance without a message and passes it to `use_instance`, within the limits of a call.
+    /// Starts an instance without a message and passes it to `use_instance`, within the limits of a
+    /// call.
     pub(crate) async fn with_instance<T: Send + 'static>(
         self: &Arc<Self>,
         sandbox: &Arc<Sandbox>,
-        use_instance: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>>
+        use_instance: impl for<'a> FnOnce(
+            &'a mut Store<CallState>,
+            WasmInstance,
+        ) -> BoxFuture<'a, wasmtime::Result<T>>
         + Send
         + 'static,
     ) -> Result<T, String> {
         let code = self.clone();
         let shared_sandbox = sandbox.clone();
-        let work = |cpu| async move { run_without_message(&shared_sandbox, &code, cpu, use_instance).await };
+        let work = |cpu| async move {
+            run_without_message(&shared_sandbox, &code, cpu, use_instance).await
+        };
         sandbox.threads.run(self.meter(), work).await.map_err(|error| host_failed(&error))?
     }
 
@@ -217,7 +231,10 @@ async fn run_without_message<T>(
     sandbox: &Sandbox,
     code: &GuestCode,
     cpu: Arc<CpuMeter>,
-    use_instance: impl for<'a> FnOnce(&'a mut Store<CallState>, WasmInstance) -> BoxFuture<'a, wasmtime::Result<T>>,
+    use_instance: impl for<'a> FnOnce(
+        &'a mut Store<CallState>,
+        WasmInstance,
+    ) -> BoxFuture<'a, wasmtime::Result<T>>,
 ) -> Result<T, String> {
     let setup = &code.setup;
     let deadline = CallDeadline::after(setup.limits.deadline, cpu.clone());
@@ -352,7 +369,11 @@ pub(super) fn build_report(
 }
 
 /// Collects what the host observed during the call.
-pub(super) fn observe(state: &CallState, has_saved_checkpoint: bool, time_limit: Duration) -> Observations {
+pub(super) fn observe(
+    state: &CallState,
+    has_saved_checkpoint: bool,
+    time_limit: Duration,
+) -> Observations {
     let call = &state.call;
     Observations {
         interrupted: call.interrupted,
@@ -362,7 +383,9 @@ pub(super) fn observe(state: &CallState, has_saved_checkpoint: bool, time_limit:
         had_effects: call.egress.had_effects(),
         message_is_to_blame: call.egress.message_is_to_blame(),
         // `has_asked` means that the guest has contacted a target.
-        has_acted: call.egress.has_asked() || call.context.pause_key.is_some() || has_saved_checkpoint,
+        has_acted: call.egress.has_asked()
+            || call.context.pause_key.is_some()
+            || has_saved_checkpoint,
         failure: call.egress.failure(),
         location: call.diagnostics.location.clone(),
         stderr_tail: state.output.tail(),
@@ -428,8 +451,14 @@ mod tests {
         };
         let sandbox = Sandbox::new(options).unwrap();
         let manifest = "[limits]\ncpu = \"25ms\"\ndeadline = \"100ms\"\n[grants]\nhosts = [\"https://example.com\"]";
-        let manifest =
-            Manifest::parse("guest.toml", manifest, "guest", &Ceiling::default(), &RetryPolicy::default()).unwrap();
+        let manifest = Manifest::parse(
+            "guest.toml",
+            manifest,
+            "guest",
+            &Ceiling::default(),
+            &RetryPolicy::default(),
+        )
+        .unwrap();
         let dir = outboxd_test_support::repository().join("tests/guests/wat");
         let mut guests = 0;
         let mut drops = 0;
@@ -437,9 +466,9 @@ mod tests {
         for entry in std::fs::read_dir(dir).unwrap() {
             let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
             let component = Component::from_binary(&sandbox.engine, &guest::build(&text));
-            let code = component
-                .map_err(|error| error.to_string())
-                .and_then(|component| GuestCode::link(&sandbox, component.into(), &[], "guest", "0", &manifest));
+            let code = component.map_err(|error| error.to_string()).and_then(|component| {
+                GuestCode::link(&sandbox, component.into(), &[], "guest", "0", &manifest)
+            });
             let Ok(code) = code else { continue };
             guests += 1;
             for polls in 1..=POLLS_MAX {

@@ -86,15 +86,18 @@ impl CallSetup {
     pub(crate) fn shown_topic<'a>(&self, message: &'a Message) -> &'a str {
         let topic = &*message.topic;
         // The message is a copy for one of this plugin's subscriptions.
-        if let Some(original) =
-            self.subscriptions.iter().find_map(|subscription| subscription.original(&self.plugin, topic))
+        if let Some(original) = self
+            .subscriptions
+            .iter()
+            .find_map(|subscription| subscription.original(&self.plugin, topic))
         {
             return original;
         }
         // It is a copy for another subscriber, of a topic that this plugin handles.
         if let Lineage::Copy { of: original, .. } = Lineage::of(message) {
-            let handles_original = self.subscriptions.iter().any(|subscription| subscription.matches(original.topic))
-                || self.topics.iter().any(|pattern| pattern.matches(original.topic));
+            let handles_original =
+                self.subscriptions.iter().any(|subscription| subscription.matches(original.topic))
+                    || self.topics.iter().any(|pattern| pattern.matches(original.topic));
             if handles_original {
                 return original.topic;
             }
@@ -103,13 +106,15 @@ impl CallSetup {
     }
 }
 
-/// The data of an instance's store. Everything outside [`Call`] lives as long as the instance, which may be reused.
+/// The data of an instance's store. Everything outside [`Call`] lives as long as the instance,
+/// which may be reused.
 pub(crate) struct CallState {
     /// Created on first use. Many guests never need it, and it costs as much as a short call.
     wasi: Option<Box<WasiCtx>>,
     pub(crate) wall_clock: CoarseWallClock,
     http: WasiHttpCtx,
-    /// Must be dropped before the table, or unfinished request bodies in it would end as if they were complete.
+    /// Must be dropped before the table, or unfinished request bodies in it would end as if they
+    /// were complete.
     pub(crate) call: Call,
     table: ResourceTable,
     pub(crate) limiter: StoreLimiter,
@@ -126,7 +131,8 @@ pub(crate) struct CallState {
     pub(crate) open_sockets: u32,
 }
 
-/// The state of one call. It is replaced whole for each message, so that a reused instance cannot carry any of it over.
+/// The state of one call. It is replaced whole for each message, so that a reused instance cannot
+/// carry any of it over.
 pub(crate) struct Call {
     /// None if the instance is started only to check that it can be.
     pub(crate) claim: Option<Arc<Claim>>,
@@ -162,7 +168,11 @@ pub(crate) struct CallInput {
 }
 
 impl CallInput {
-    pub(crate) fn of_batch(claims: Arc<[Arc<Claim>]>, bounds: CallBounds, control: CallControl) -> CallInput {
+    pub(crate) fn of_batch(
+        claims: Arc<[Arc<Claim>]>,
+        bounds: CallBounds,
+        control: CallControl,
+    ) -> CallInput {
         CallInput {
             claim: claims.first().cloned(),
             batch: Some(claims),
@@ -241,12 +251,19 @@ pub(crate) enum Interrupt {
 
 impl CallState {
     /// `gateway` is the one in `setup`, except in a test case or a dry run.
-    pub(crate) fn new(setup: &CallSetup, gateway: Arc<Gateway>, memory: Arc<MemoryBudget>, input: CallInput) -> Self {
+    pub(crate) fn new(
+        setup: &CallSetup,
+        gateway: Arc<Gateway>,
+        memory: Arc<MemoryBudget>,
+        input: CallInput,
+    ) -> Self {
         let redactor = Redactor::default();
         let log_fields = input.log_fields(setup);
         let output = GuestOutput::new(log_fields, &setup.limits, redactor.clone());
         let wall_clock = match (gateway.replay(), setup.clock_start) {
-            (Some(replay), _) => CoarseWallClock::Replayed { ms: replay.time_ms, step_ms: replay.step_ms },
+            (Some(replay), _) => {
+                CoarseWallClock::Replayed { ms: replay.time_ms, step_ms: replay.step_ms }
+            }
             (None, Some(start)) => CoarseWallClock::StartedAt(start, Instant::now()),
             (None, None) => CoarseWallClock::Real,
         };
@@ -273,11 +290,16 @@ impl CallState {
         }
     }
 
-    /// Prepares a reused instance for its next message. It keeps only the guest's memory and its open sockets.
+    /// Prepares a reused instance for its next message. It keeps only the guest's memory and its
+    /// open sockets.
     pub(crate) fn renew(&mut self, setup: &CallSetup, input: CallInput) {
         // A guest with state may print a secret that it saw in an earlier call, so it keeps the
         // redactor that knows those secrets.
-        let redactor = if setup.reuse == Reuse::Stateless { Redactor::default() } else { self.call.egress.redactor() };
+        let redactor = if setup.reuse == Reuse::Stateless {
+            Redactor::default()
+        } else {
+            self.call.egress.redactor()
+        };
         let log_fields = input.log_fields(setup);
         self.output.renew(log_fields, &setup.limits, redactor.clone());
         self.call = Call::new(setup, setup.gateway.clone(), redactor, input);
@@ -303,7 +325,9 @@ impl CallState {
     /// for a core has extended its deadline. A version with an endless loop would otherwise keep
     /// the slots from its fix until each call has used up its CPU limit.
     fn delays_next_version(&self) -> bool {
-        self.is_replaced.load(Relaxed) && self.call.bounds.deadline.needs_extension() && !self.call.egress.had_effects()
+        self.is_replaced.load(Relaxed)
+            && self.call.bounds.deadline.needs_extension()
+            && !self.call.egress.had_effects()
     }
 
     /// Returns why the guest has to stop, if it has to.
@@ -325,9 +349,11 @@ impl CallState {
         }
     }
 
-    /// Decides whether the guest continues. wasmtime calls this at each *epoch tick*, which pauses a
-    /// computing guest every few milliseconds.
-    pub(crate) fn on_tick(mut store: StoreContextMut<'_, CallState>) -> wasmtime::Result<UpdateDeadline> {
+    /// Decides whether the guest continues. wasmtime calls this at each *epoch tick*, which pauses
+    /// a computing guest every few milliseconds.
+    pub(crate) fn on_tick(
+        mut store: StoreContextMut<'_, CallState>,
+    ) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
         // Bring the call's CPU time and its waiting time up to date.
         state.call.bounds.cpu.start_slice();
@@ -345,22 +371,30 @@ impl CallState {
 
 impl WasiView for CallState {
     fn ctx(&mut self) -> WasiCtxView<'_> {
-        let ctx = self
-            .wasi
-            .get_or_insert_with(|| build_wasi(&self.output, &self.wall_clock, self.current_call.clone()).into());
+        let ctx = self.wasi.get_or_insert_with(|| {
+            build_wasi(&self.output, &self.wall_clock, self.current_call.clone()).into()
+        });
         WasiCtxView { ctx, table: &mut self.table }
     }
 }
 
 impl WasiHttpView for CallState {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
-        WasiHttpCtxView { hooks: &mut self.call.wasi_http, table: &mut self.table, ctx: &mut self.http }
+        WasiHttpCtxView {
+            hooks: &mut self.call.wasi_http,
+            table: &mut self.table,
+            ctx: &mut self.http,
+        }
     }
 }
 
 /// Builds a WASI context without any access: no folders, environment variables, arguments or name
 /// lookups, and no sockets unless TCP is granted.
-fn build_wasi(output: &GuestOutput, clock: &CoarseWallClock, granted_tcp: Option<CurrentCall>) -> WasiCtx {
+fn build_wasi(
+    output: &GuestOutput,
+    clock: &CoarseWallClock,
+    granted_tcp: Option<CurrentCall>,
+) -> WasiCtx {
     let mut wasi = WasiCtx::builder();
     wasi.stdout(output.stdout())
         .stderr(output.stderr())
@@ -372,7 +406,9 @@ fn build_wasi(output: &GuestOutput, clock: &CoarseWallClock, granted_tcp: Option
         .allow_blocking_current_thread(false);
     if let Some(call) = granted_tcp {
         wasi.allow_tcp(true);
-        wasi.socket_addr_check(move |address, usage| Box::pin(std::future::ready(call.admits(address, usage))));
+        wasi.socket_addr_check(move |address, usage| {
+            Box::pin(std::future::ready(call.admits(address, usage)))
+        });
     }
     // When two versions are compared in a replay, both get the same random numbers. That is safe,
     // because neither sends anything.

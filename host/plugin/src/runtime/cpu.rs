@@ -18,8 +18,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// A call that has used more CPU time moves to the background threads.
 const LONG_CALL: Duration = Duration::from_millis(2);
-/// Reading a thread's CPU clock is a system call, so shorter slices are charged by the wall clock. A preempted slice is
-/// overcharged by at most this much.
+/// Reading a thread's CPU clock is a system call, so shorter slices are charged by the wall clock.
+/// A preempted slice is overcharged by at most this much.
 const PRECISION: Duration = Duration::from_micros(250);
 
 thread_local! {
@@ -27,8 +27,8 @@ thread_local! {
     static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
 }
 
-/// The CPU time of a call, measured on the threads that poll it. Time spent waiting for I/O or for a core is not
-/// charged.
+/// The CPU time of a call, measured on the threads that poll it. Time spent waiting for I/O or for
+/// a core is not charged.
 #[derive(Debug)]
 pub(crate) struct CpuMeter {
     budget: Duration,
@@ -59,8 +59,8 @@ impl CpuMeter {
         Arc::new(CpuMeter { budget, slices: Mutex::default() })
     }
 
-    /// Returns the CPU time so far. During a poll, only the call itself may use this, because it reads
-    /// the current thread's clock.
+    /// Returns the CPU time so far. During a poll, only the call itself may use this, because it
+    /// reads the current thread's clock.
     pub(crate) fn spent(&self) -> Duration {
         let slices = self.slices.lock();
         slices.charged + slices.running.map_or(Duration::ZERO, Slice::spent)
@@ -88,7 +88,10 @@ impl CpuMeter {
     }
 
     /// Charges the polls of `future` to this meter.
-    pub(crate) fn measure<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
+    pub(crate) fn measure<F: Future + Unpin>(
+        &self,
+        mut future: F,
+    ) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |cx| {
             self.stop_waiting();
             self.start_slice();
@@ -100,7 +103,10 @@ impl CpuMeter {
 
     /// Counts the time for which the polls of `future` were preempted as waiting, without charging
     /// their CPU time. This covers the host's work for a call, such as TLS.
-    pub(crate) fn count_preemption<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
+    pub(crate) fn count_preemption<F: Future + Unpin>(
+        &self,
+        mut future: F,
+    ) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |cx| {
             self.stop_waiting();
             let waited_before = self.waited();
@@ -115,7 +121,8 @@ impl CpuMeter {
         })
     }
 
-    /// Ends the running slice and starts another, which brings the time waited up to date. Only the call itself may use this.
+    /// Ends the running slice and starts another, which brings the time waited up to date. Only the
+    /// call itself may use this.
     pub(crate) fn start_slice(&self) {
         let mut slices = self.slices.lock();
         slices.end_slice();
@@ -132,8 +139,8 @@ impl Slices {
         let spent = slice.spent();
         self.charged += spent;
         self.waited += lasted.saturating_sub(spent);
-        // If the call was woken during its poll, its wait for the next poll starts only now. The time
-        // until now has just been counted.
+        // If the call was woken during its poll, its wait for the next poll starts only now. The
+        // time until now has just been counted.
         if self.waiting_since.is_some() {
             self.waiting_since = Some(slice.started_at + lasted);
         }

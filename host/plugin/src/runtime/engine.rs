@@ -12,11 +12,12 @@ use crate::limits::{MEMORIES_MAX, MEMORY_BYTES_MAX, TABLE_ELEMENTS_MAX, TABLES_M
 /// The most core instances in one component, including adapters and shims.
 const CORE_INSTANCES_MAX: u32 = 200;
 
-/// The most calls at once. The address space has room for about 2,000 instances, of which some must remain for reloads.
+/// The most calls at once. The address space has room for about 2,000 instances, of which some must
+/// remain for reloads.
 pub const POOLED_CALLS_MAX: usize = 1900;
 
-/// The most idle instances of built-in plugins. They have their own room in the pool, so that they never displace the reuse
-/// that a manifest asks for.
+/// The most idle instances of built-in plugins. They have their own room in the pool, so that they
+/// never displace the reuse that a manifest asks for.
 pub(crate) const IDLE_BUILT_INS_MAX: usize = 64;
 
 /// The most instances for which the address space has room.
@@ -24,7 +25,8 @@ const INSTANCES_MAX: usize = 2064;
 /// Room for the instances that check a new version, and those that are being dropped.
 const SPARE_INSTANCES: usize = 16;
 
-/// The most memory that all unused slots together may keep, so that their next instances need no page faults.
+/// The most memory that all unused slots together may keep, so that their next instances need no
+/// page faults.
 const RESIDENT_BYTES_MAX: usize = 2 << 30;
 /// Once this many unused slots are warm, a plugin takes over another plugin's warm slot instead of
 /// a cold one.
@@ -40,8 +42,13 @@ pub enum Pooling {
     Off,
 }
 
-/// Builds the engine for all guests of this process. `calls` is the maximum number of concurrent calls.
-pub(crate) fn guest_engine(pooling: Pooling, calls: usize, compiler: &Compiler) -> wasmtime::Result<Engine> {
+/// Builds the engine for all guests of this process. `calls` is the maximum number of concurrent
+/// calls.
+pub(crate) fn guest_engine(
+    pooling: Pooling,
+    calls: usize,
+    compiler: &Compiler,
+) -> wasmtime::Result<Engine> {
     let build = |pool: Option<&PoolingAllocationConfig>| {
         let mut config = strict_config();
         // Trimming the pool compiles an empty module, which must not start a thread per core.
@@ -75,7 +82,8 @@ fn pool_size(calls: usize) -> u32 {
     let idle_for_reuse = calls;
     let idle_built_ins = calls.min(IDLE_BUILT_INS_MAX);
     let partial_batches = calls / 2;
-    (calls + idle_for_reuse + idle_built_ins + partial_batches + SPARE_INSTANCES).min(INSTANCES_MAX) as u32
+    (calls + idle_for_reuse + idle_built_ins + partial_batches + SPARE_INSTANCES).min(INSTANCES_MAX)
+        as u32
 }
 
 pub(super) fn warm_slots_max(calls: usize) -> u32 {
@@ -92,7 +100,8 @@ pub(crate) fn is_nearly_full(engine: &Engine, calls: usize) -> bool {
 fn pool(calls: usize) -> PoolingAllocationConfig {
     let mut pool = PoolingAllocationConfig::default();
     let slots = pool_size(calls);
-    let resident_bytes = resident_bytes(slots, PoolingAllocationConfig::is_pagemap_scan_available());
+    let resident_bytes =
+        resident_bytes(slots, PoolingAllocationConfig::is_pagemap_scan_available());
     pool.total_component_instances(slots)
         .total_core_instances(slots.saturating_mul(CORE_INSTANCES_MAX))
         .total_memories(slots.saturating_mul(MEMORIES_MAX))

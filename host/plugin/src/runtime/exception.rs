@@ -1,6 +1,7 @@
 //! Reorders the end of a guest's stderr so that an error message starts with the exception.
 
-/// Moves the exception and the lines after it to the front. The earlier lines are less informative, and follow.
+/// Moves the exception and the lines after it to the front. The earlier lines are less informative,
+/// and follow.
 pub(crate) fn exception_first(mut lines: Vec<&str>) -> Vec<&str> {
     let exception_at = lines.iter().rposition(|line| is_exception(line));
     let panic_at = lines.iter().rposition(|line| is_panic(line));
@@ -24,7 +25,8 @@ pub(crate) fn starts_with_exception(text: &str) -> bool {
 /// Recognizes lines such as `TypeError: …` or `shop.NoCustomerError`.
 fn is_exception(line: &str) -> bool {
     let name = line.split(':').next().unwrap_or_default();
-    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'_');
+    let is_name =
+        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'_');
     is_name && (name.ends_with("Error") || name.ends_with("Exception"))
 }
 
@@ -75,7 +77,9 @@ mod tests {
 
     #[test]
     fn lines_without_an_exception_stay_as_they_are() {
-        for text in ["", "one\ntwo", "handle returned 7: return nothing\n  two", "the last Error: none"] {
+        for text in
+            ["", "one\ntwo", "handle returned 7: return nothing\n  two", "the last Error: none"]
+        {
             assert_eq!(ordered(text), text);
         }
     }

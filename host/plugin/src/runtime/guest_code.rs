@@ -51,7 +51,8 @@ pub(crate) struct GuestCode {
 /// An error's text may contain anything, so there could be endlessly many.
 const LOGGED_KINDS_MAX: usize = 20;
 
-/// The allowance for what a handler adds to each message of a batch, such as an ID and a destination.
+/// The allowance for what a handler adds to each message of a batch, such as an ID and a
+/// destination.
 const BATCH_ENTRY_BYTES: usize = 1 << 10;
 
 /// The export that marks the JavaScript engine, which is the component that runs source files.
@@ -73,9 +74,16 @@ impl GuestCode {
         check_world(&component)?;
         let limits = limits_for(&component, script, &manifest.limits);
         check_resources(&component, &limits)?;
-        let linked = sandbox.linker(manifest.profile).instantiate_pre(&component).and_then(HostSidePre::new).map_err(
-            |error| format!("it imports something that this relay does not provide: {}", error_chain(&error)),
-        )?;
+        let linked = sandbox
+            .linker(manifest.profile)
+            .instantiate_pre(&component)
+            .and_then(HostSidePre::new)
+            .map_err(|error| {
+                format!(
+                    "it imports something that this relay does not provide: {}",
+                    error_chain(&error)
+                )
+            })?;
         let batch = BatchHandler::find(sandbox, &component, manifest)?;
         let secret_names = manifest.grants.secrets.keys().cloned().collect();
         let setup = CallSetup {
@@ -85,10 +93,16 @@ impl GuestCode {
             limits,
             max_attempts: manifest.retry.max_attempts,
             reuse: Reuse::Configured(manifest.reuse),
-            batch_bytes: manifest.batch.map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
+            batch_bytes: manifest
+                .batch
+                .map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
             settings: Arc::new(manifest.settings.clone()),
             setting_types: Arc::default(),
-            secrets: GrantedSecrets { names: secret_names, readable: Arc::default(), all: sandbox.secrets.clone() },
+            secrets: GrantedSecrets {
+                names: secret_names,
+                readable: Arc::default(),
+                all: sandbox.secrets.clone(),
+            },
             gateway: sandbox.gateway(manifest, sandbox.secrets.clone()),
             clock_start: None,
             order_check: None,
@@ -115,9 +129,21 @@ impl GuestCode {
     }
 
     /// Links the same code with another manifest and other secrets, for calls that send nothing.
-    pub(crate) fn relink(&self, sandbox: &Sandbox, manifest: &Manifest, secrets: Secrets) -> Result<GuestCode, String> {
+    pub(crate) fn relink(
+        &self,
+        sandbox: &Sandbox,
+        manifest: &Manifest,
+        secrets: Secrets,
+    ) -> Result<GuestCode, String> {
         let CallSetup { script, plugin, .. } = &self.setup;
-        let mut code = GuestCode::link(sandbox, self.component.clone(), script, plugin, &self.digest, manifest)?;
+        let mut code = GuestCode::link(
+            sandbox,
+            self.component.clone(),
+            script,
+            plugin,
+            &self.digest,
+            manifest,
+        )?;
         code.setup.gateway = sandbox.gateway(manifest, secrets.clone());
         code.setup.secrets.all = secrets;
         code.setup.secrets.readable = self.setup.secrets.readable.clone();
@@ -178,8 +204,10 @@ impl GuestCode {
 /// memory: earlier engines fit into 2 MiB, and a source file with that limit must keep running
 /// after an upgrade.
 fn limits_for(component: &Component, script: &[u8], limits: &Limits) -> Limits {
-    let runs_in_engine = !script.is_empty() && component.get_export_index(None, ENGINE_EXPORT).is_some();
-    let memory = if runs_in_engine { limits.memory.max(ENGINE_MEMORY_BYTES_MIN) } else { limits.memory };
+    let runs_in_engine =
+        !script.is_empty() && component.get_export_index(None, ENGINE_EXPORT).is_some();
+    let memory =
+        if runs_in_engine { limits.memory.max(ENGINE_MEMORY_BYTES_MIN) } else { limits.memory };
     Limits { memory, ..limits.clone() }
 }
 

@@ -77,7 +77,8 @@ mod tests {
             yield_now().await;
             1
         };
-        let mut sum_of_calls = pin!(async { host_call.run(slow).await + host_call.run(|| async { 2 }).await });
+        let mut sum_of_calls =
+            pin!(async { host_call.run(slow).await + host_call.run(|| async { 2 }).await });
         let guest = poll_fn(|cx| {
             polls += 1;
             sum_of_calls.poll_unpin(cx)

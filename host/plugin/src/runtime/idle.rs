@@ -56,9 +56,11 @@ impl IdleInstances {
         instance.calls_served += 1;
         // `Stateless` is the default of built-in plugins, whose manifests don't ask for reuse.
         let is_built_in = reuse == Reuse::Stateless;
-        let is_too_large = is_built_in && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
-        let is_within_limits =
-            instance.calls_served < instance.calls_max && instance.created_at.elapsed() <= AGE_MAX && !is_too_large;
+        let is_too_large =
+            is_built_in && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
+        let is_within_limits = instance.calls_served < instance.calls_max
+            && instance.created_at.elapsed() <= AGE_MAX
+            && !is_too_large;
         // `buffers_too_much` is about the data that the host still holds for the guest.
         if !is_within_limits || instance.store.data_mut().buffers_too_much() {
             return instance.dispose();
@@ -81,11 +83,14 @@ impl IdleInstances {
 /// is left.
 async fn expire(state: Weak<Mutex<State>>, pool_pressure: Arc<Notify>) {
     loop {
-        let needs_room = tokio::time::timeout(EXPIRY_INTERVAL, pool_pressure.notified()).await.is_ok();
+        let needs_room =
+            tokio::time::timeout(EXPIRY_INTERVAL, pool_pressure.notified()).await.is_ok();
         let Some(state) = state.upgrade() else { return };
         let (expired, is_empty) = {
             let mut state = state.lock();
-            let count = state.instances.partition_point(|idle| needs_room || idle.since.elapsed() >= IDLE_MAX);
+            let count = state
+                .instances
+                .partition_point(|idle| needs_room || idle.since.elapsed() >= IDLE_MAX);
             let expired: Vec<IdleInstance> = state.instances.drain(..count).collect();
             let is_empty = state.instances.is_empty();
             state.has_expiry_task = !is_empty;

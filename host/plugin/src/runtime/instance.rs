@@ -32,7 +32,12 @@ pub(crate) struct Instance {
 
 impl Instance {
     /// Creates a store for a call. No guest code runs before [`Instance::start`].
-    pub(crate) fn new(sandbox: &Sandbox, setup: &CallSetup, gateway: Arc<Gateway>, input: CallInput) -> Self {
+    pub(crate) fn new(
+        sandbox: &Sandbox,
+        setup: &CallSetup,
+        gateway: Arc<Gateway>,
+        input: CallInput,
+    ) -> Self {
         // Make room in the pool of instances, by telling all plugins to drop their idle ones.
         if is_nearly_full(&sandbox.engine, sandbox.slots) {
             sandbox.pool_pressure.notify_waiters();
@@ -43,14 +48,22 @@ impl Instance {
         // Set this before instantiation, because start functions and `cabi_realloc` are guest code.
         store.set_epoch_deadline(1);
         store.epoch_deadline_callback(CallState::on_tick);
-        // wasmtime's "fuel" is the bytes that one host call may copy out of the guest. Allow twice the
-        // largest input, or the upload limit if that is more, and a margin of 1 MiB.
+        // wasmtime's "fuel" is the bytes that one host call may copy out of the guest. Allow twice
+        // the largest input, or the upload limit if that is more, and a margin of 1 MiB.
         let input_bytes_max = sandbox.payload_bytes_max.max(setup.batch_bytes);
-        let fuel = input_bytes_max.saturating_mul(2).max(setup.limits.upload).saturating_add(1 << 20);
+        let fuel =
+            input_bytes_max.saturating_mul(2).max(setup.limits.upload).saturating_add(1 << 20);
         store.set_hostcall_fuel(usize::try_from(fuel).unwrap_or(usize::MAX));
         store.set_max_component_handles(HANDLES_MAX);
         let calls_max = setup.reuse.messages() - fastrand::u32(0..=setup.reuse.messages() / 8);
-        Instance { plugin: None, untyped: None, store, calls_served: 0, calls_max, created_at: Instant::now() }
+        Instance {
+            plugin: None,
+            untyped: None,
+            store,
+            calls_served: 0,
+            calls_max,
+            created_at: Instant::now(),
+        }
     }
 
     /// Returns the instance, and instantiates it on first use.
@@ -68,7 +81,8 @@ impl Instance {
         }
     }
 
-    /// Like [`Instance::start`], for the batch handler. Not every plugin exports it, so the typed bindings leave it out.
+    /// Like [`Instance::start`], for the batch handler. Not every plugin exports it, so the typed
+    /// bindings leave it out.
     pub(crate) async fn start_untyped(
         &mut self,
         code: &HostSidePre<CallState>,

@@ -33,7 +33,13 @@ pub(crate) struct StoreLimiter {
 impl StoreLimiter {
     pub(crate) fn new(memory_max: u64, budget: Arc<MemoryBudget>) -> Self {
         let memory_max = usize::try_from(memory_max).unwrap_or(usize::MAX);
-        StoreLimiter { memory_max, memory_used: 0, table_elements_used: 0, budget, exceeded_limit: None }
+        StoreLimiter {
+            memory_max,
+            memory_used: 0,
+            table_elements_used: 0,
+            budget,
+            exceeded_limit: None,
+        }
     }
 
     /// Returns the peak memory, which equals the current size because memories never shrink. Bytes.
@@ -49,7 +55,12 @@ impl Drop for StoreLimiter {
 }
 
 impl ResourceLimiter for StoreLimiter {
-    fn memory_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
+    fn memory_growing(
+        &mut self,
+        current: usize,
+        desired: usize,
+        _maximum: Option<usize>,
+    ) -> wasmtime::Result<bool> {
         let grown = desired.saturating_sub(current);
         if self.memory_used.saturating_add(grown) > self.memory_max {
             self.exceeded_limit = Some(ExceededLimit::Memory);
@@ -63,9 +74,16 @@ impl ResourceLimiter for StoreLimiter {
         Ok(true)
     }
 
-    fn table_growing(&mut self, current: usize, desired: usize, _maximum: Option<usize>) -> wasmtime::Result<bool> {
+    fn table_growing(
+        &mut self,
+        current: usize,
+        desired: usize,
+        _maximum: Option<usize>,
+    ) -> wasmtime::Result<bool> {
         let grown = desired.saturating_sub(current);
-        if desired > TABLE_ELEMENTS_MAX || self.table_elements_used.saturating_add(grown) > TABLE_ELEMENTS_SUM_MAX {
+        if desired > TABLE_ELEMENTS_MAX
+            || self.table_elements_used.saturating_add(grown) > TABLE_ELEMENTS_SUM_MAX
+        {
             self.exceeded_limit = Some(ExceededLimit::Table);
             return Ok(false);
         }
@@ -94,7 +112,9 @@ pub(crate) struct MemoryBudget {
 
 impl MemoryBudget {
     pub(crate) fn new(bytes: u64) -> Arc<Self> {
-        Arc::new(MemoryBudget { left: AtomicUsize::new(usize::try_from(bytes).unwrap_or(usize::MAX)) })
+        Arc::new(MemoryBudget {
+            left: AtomicUsize::new(usize::try_from(bytes).unwrap_or(usize::MAX)),
+        })
     }
 
     /// Returns the unused part. Bytes.
@@ -104,7 +124,9 @@ impl MemoryBudget {
     }
 
     fn take(&self, bytes: usize) -> bool {
-        self.left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes)).is_ok()
+        self.left
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes))
+            .is_ok()
     }
 
     fn release(&self, bytes: usize) {

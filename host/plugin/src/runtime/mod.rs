@@ -1,10 +1,10 @@
 //! Runs one call of a guest within its limits.
 //!
-//! [`guest_code`] links a compiled component. [`call`] takes an [`instance`] of it and passes it the message, on
-//! [`threads`] that the relay does not use. [`call_state`] is the host's side of the call. [`limiter`], [`cpu`] and a
-//! deadline bound it, [`output`] logs what the guest prints, and [`host_call`] runs its requests. [`verdict`] turns the
-//! way the call ended into an outcome; only the host can name the reason for a fault. [`batch`] is a call with many
-//! messages.
+//! [`guest_code`] links a compiled component. [`call`] takes an [`instance`] of it and passes it
+//! the message, on [`threads`] that the relay does not use. [`call_state`] is the host's side of
+//! the call. [`limiter`], [`cpu`] and a deadline bound it, [`output`] logs what the guest prints,
+//! and [`host_call`] runs its requests. [`verdict`] turns the way the call ended into an outcome;
+//! only the host can name the reason for a fault. [`batch`] is a call with many messages.
 
 pub(crate) mod batch;
 pub(crate) mod batch_handler;

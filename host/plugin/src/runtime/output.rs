@@ -103,7 +103,8 @@ impl GuestOutput {
         GuestOutput(Arc::new(Mutex::new(State::new(log_fields, limits, redactor))))
     }
 
-    /// Resets the state for another message. Streams that the guest has kept write to the new state.
+    /// Resets the state for another message. Streams that the guest has kept write to the new
+    /// state.
     pub(crate) fn renew(&self, log_fields: LogFields, limits: &Limits, redactor: Redactor) {
         *self.0.lock() = State::new(log_fields, limits, redactor);
     }
@@ -122,7 +123,8 @@ impl GuestOutput {
         GuestStream { output: self.clone(), origin: Origin::Stderr }
     }
 
-    /// Logs an entry of `wasi:logging`. Its context becomes a prefix of the text, so that a guest can't choose the log target.
+    /// Logs an entry of `wasi:logging`. Its context becomes a prefix of the text, so that a guest
+    /// can't choose the log target.
     pub(crate) fn log(&self, level: Level, context: &str, message: &str) {
         let mut state = self.0.lock();
         let kept_context = truncate(context, CONTEXT_BYTES_MAX);
@@ -164,12 +166,14 @@ impl GuestOutput {
         exception_first(self.0.lock().stderr_tail.iter().map(String::as_str).collect()).join("\n")
     }
 
-    /// Returns the last lines that were logged. They are redacted again, since a later request may have revealed a
-    /// credential in them.
+    /// Returns the last lines that were logged. They are redacted again, since a later request may
+    /// have revealed a credential in them.
     pub(crate) fn last_lines(&self) -> Option<String> {
         let State { last_lines, redactor, is_over_budget, .. } = &*self.0.lock();
-        let mut lines: Vec<String> =
-            last_lines.iter().map(|line| safe_text(&redactor.redact(line), LAST_LINE_BYTES_MAX)).collect();
+        let mut lines: Vec<String> = last_lines
+            .iter()
+            .map(|line| safe_text(&redactor.redact(line), LAST_LINE_BYTES_MAX))
+            .collect();
         if *is_over_budget {
             lines.push("(later lines exceeded limits.log_lines or limits.log_bytes)".to_owned());
         }
@@ -182,8 +186,11 @@ impl GuestOutput {
         let mut state = self.0.lock();
         if state.is_over_budget {
             // Over budget, only the end of stderr is scanned, since it may contain a panic message.
-            let skipped =
-                if origin == Origin::Stderr { bytes.len().saturating_sub(LINE_BYTES_MAX) } else { bytes.len() };
+            let skipped = if origin == Origin::Stderr {
+                bytes.len().saturating_sub(LINE_BYTES_MAX)
+            } else {
+                bytes.len()
+            };
             state.dropped += skipped as u64;
             bytes = &bytes[skipped..];
         }
@@ -223,11 +230,13 @@ impl State {
 
     /// Logs one line if the budget allows, and adds it to the excerpts.
     fn add_line(&mut self, origin: Origin, bytes: &[u8]) {
-        let fits_budget = !self.is_over_budget && self.lines_left > 0 && self.bytes_left >= bytes.len() as u64;
+        let fits_budget =
+            !self.is_over_budget && self.lines_left > 0 && self.bytes_left >= bytes.len() as u64;
         if !fits_budget {
             self.is_over_budget = true;
             self.dropped += bytes.len() as u64;
-            // Keep updating the tail, so that a panic message still reaches the error after a flood of output.
+            // Keep updating the tail, so that a panic message still reaches the error after a flood
+            // of output.
             if origin != Origin::Stderr {
                 return;
             }
@@ -279,7 +288,8 @@ fn truncate(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 
-/// A guest's stdout or stderr. It replaces wasmtime's own adapter, which lets empty writes grow the host's memory (GHSA-5m8g).
+/// A guest's stdout or stderr. It replaces wasmtime's own adapter, which lets empty writes grow the
+/// host's memory (GHSA-5m8g).
 #[derive(Clone)]
 pub(crate) struct GuestStream {
     output: GuestOutput,
@@ -341,7 +351,9 @@ mod tests {
         for _ in 0..10_000 {
             stderr.write(Bytes::from_static(b"noise noise noise\n")).unwrap();
         }
-        stderr.write(Bytes::from_static(b"thread 'main' panicked at src/lib.rs:5:9:\nboom")).unwrap();
+        stderr
+            .write(Bytes::from_static(b"thread 'main' panicked at src/lib.rs:5:9:\nboom"))
+            .unwrap();
 
         output.finish();
 

@@ -56,8 +56,8 @@ impl Trimmer {
         if self.steps_left == 0 {
             return Ok(());
         }
-        // `free_oldest_slot` reaches the old slots only once it has filled the list of unused slots,
-        // so a pass covers at least the capacity of that list.
+        // `free_oldest_slot` reaches the old slots only once it has filled the list of unused
+        // slots, so a pass covers at least the capacity of that list.
         let slots_per_pass = pool.unused_warm_memories().max(warm_slots_max(self.calls));
         (0..slots_per_pass.div_ceil(STEPS)).try_for_each(|_| free_oldest_slot(engine))
     }
@@ -68,7 +68,8 @@ impl Trimmer {
 /// This relies on three details of the pool. If wasmtime changes one of them, the memory is not
 /// freed, and the tests below fail.
 ///
-/// 1. A new module gets the least recently used slot. If the list of unused slots isn't full yet, it adds an empty one.
+/// 1. A new module gets the least recently used slot. If the list of unused slots isn't full yet,
+///    it adds an empty one.
 /// 2. A slot whose instance failed to start is mapped anew when the module is dropped.
 /// 3. The pool has up to 16 shards, and each new thread uses the next one.
 fn free_oldest_slot(engine: &Engine) -> wasmtime::Result<()> {
@@ -91,11 +92,14 @@ mod tests {
 
     const PAGE: usize = 64 << 10;
 
-    /// The threads of all pools take turns on the shards, so two trimmers could each keep missing the same ones.
+    /// The threads of all pools take turns on the shards, so two trimmers could each keep missing
+    /// the same ones.
     static ONE_TRIMMER: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
     fn module(engine: &Engine) -> Module {
-        let wasm = wat::parse_str(r#"(module (memory (export "memory") 1) (data (i32.const 0) "x"))"#).unwrap();
+        let wasm =
+            wat::parse_str(r#"(module (memory (export "memory") 1) (data (i32.const 0) "x"))"#)
+                .unwrap();
         Module::from_binary(engine, &wasm).unwrap()
     }
 
@@ -103,7 +107,10 @@ mod tests {
     fn call(module: &Module) -> (Store<()>, [usize; 2]) {
         let mut store = Store::new(module.engine(), ());
         store.set_epoch_deadline(1);
-        let memory = Instance::new(&mut store, module, &[]).unwrap().get_memory(&mut store, "memory").unwrap();
+        let memory = Instance::new(&mut store, module, &[])
+            .unwrap()
+            .get_memory(&mut store, "memory")
+            .unwrap();
         memory.grow(&mut store, 1).unwrap();
         let bytes = memory.data_mut(&mut store);
         assert_eq!([bytes[0], bytes[PAGE]], [b'x', 0]);
@@ -123,9 +130,11 @@ mod tests {
             let (_store, running) = call(&bursty);
             for _ in 0..2 {
                 let mut reused = call(&steady);
-                let on_a_new_thread = |_| thread::scope(|scope| scope.spawn(|| call(&bursty)).join().unwrap());
+                let on_a_new_thread =
+                    |_| thread::scope(|scope| scope.spawn(|| call(&bursty)).join().unwrap());
                 let instances = Vec::from_iter((0..burst).map(on_a_new_thread));
-                let unused = Vec::from_iter(instances.into_iter().flat_map(|(_, addresses)| addresses));
+                let unused =
+                    Vec::from_iter(instances.into_iter().flat_map(|(_, addresses)| addresses));
                 assert_eq!(resident_pages(&unused), unused.len());
 
                 for _ in 0..passes * STEPS {
@@ -136,7 +145,9 @@ mod tests {
                     reused = call(&steady);
                 }
 
-                let unused = Vec::from_iter(unused.into_iter().filter(|address| !reused.1.contains(address)));
+                let unused = Vec::from_iter(
+                    unused.into_iter().filter(|address| !reused.1.contains(address)),
+                );
                 assert_eq!([resident_pages(&unused), resident_pages(&running)], [0, 2]);
             }
         }

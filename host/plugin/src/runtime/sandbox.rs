@@ -7,7 +7,8 @@ use outboxd_brokers::{Brokers, Protocol};
 use outboxd_core::connection::SeenAddresses;
 use outboxd_egress::secrets::Secrets;
 use outboxd_egress::{
-    Connector, Credentials, Gateway, Lookups, Pools, Proxies, Resolve, SystemResolver, TlsRoots, client_config,
+    Connector, Credentials, Gateway, Lookups, Pools, Proxies, Resolve, SystemResolver, TlsRoots,
+    client_config,
 };
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
@@ -44,7 +45,8 @@ pub struct SandboxOptions {
     pub resolver: Arc<dyn Resolve>,
     /// The largest payload of a message. Bytes; default 1 MiB.
     pub payload_bytes_max: u64,
-    /// The memory that all guests may hold together. Bytes; default: no limit beyond those of each call.
+    /// The memory that all guests may hold together. Bytes; default: no limit beyond those of each
+    /// call.
     pub memory_total_max: Option<u64>,
     pub compiler: Compiler,
     /// The number of threads in each of the two main pools for guests: one for short calls, and one
@@ -99,8 +101,9 @@ pub(crate) struct Sandbox {
     pub(crate) idle_built_ins: Arc<Semaphore>,
     /// Tells all plugins to drop their idle instances, when the pool of instances is nearly full.
     pub(crate) pool_pressure: Arc<Notify>,
-    /// Permits for batch calls beyond each plugin's first. The relay counts a full batch as one slot, but its messages
-    /// may go out in several partial ones, which must not exhaust the pool of instances.
+    /// Permits for batch calls beyond each plugin's first. The relay counts a full batch as one
+    /// slot, but its messages may go out in several partial ones, which must not exhaust the pool
+    /// of instances.
     pub(crate) extra_batch_calls: Semaphore,
     /// Warns if a plugin seems to rely on an order that outboxd doesn't guarantee.
     pub(crate) order_warnings: Arc<OrderWarnings>,
@@ -113,9 +116,11 @@ impl Sandbox {
     pub(crate) fn new(options: SandboxOptions) -> Result<Sandbox, String> {
         let engine = guest_engine(options.pooling, options.slots, &options.compiler)
             .map_err(|error| format!("no sandbox: {error:#}"))?;
-        pool_trim::start(&engine, options.slots)
-            .map_err(|error| format!("cannot start the thread that frees plugins' memory: {error}"))?;
-        let link = |profile| linker(&engine, profile).map_err(|error| format!("no sandbox: {error:#}"));
+        pool_trim::start(&engine, options.slots).map_err(|error| {
+            format!("cannot start the thread that frees plugins' memory: {error}")
+        })?;
+        let link =
+            |profile| linker(&engine, profile).map_err(|error| format!("no sandbox: {error:#}"));
         let cores = || std::thread::available_parallelism().map_or(2, |cores| cores.get());
         let threads = options.threads.unwrap_or_else(cores).max(1);
         Ok(Sandbox {
@@ -140,8 +145,9 @@ impl Sandbox {
             extra_batch_calls: Semaphore::new(options.slots / 2),
             threads: GuestThreads::start(threads)
                 .map_err(|error| format!("cannot start the threads for plugins: {error}"))?,
-            ticker: Ticker::start(&engine)
-                .map_err(|error| format!("cannot start the thread that interrupts plugins: {error}"))?,
+            ticker: Ticker::start(&engine).map_err(|error| {
+                format!("cannot start the thread that interrupts plugins: {error}")
+            })?,
             engine,
         })
     }
@@ -178,6 +184,14 @@ impl Sandbox {
         };
         let pools = self.pools.clone();
         let brokers = self.brokers.clone();
-        Gateway::new(grants.policy(), secrets, self.credentials.clone(), &manifest.settings, connector, pools, brokers)
+        Gateway::new(
+            grants.policy(),
+            secrets,
+            self.credentials.clone(),
+            &manifest.settings,
+            connector,
+            pools,
+            brokers,
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! Calls the JavaScript engine's functions that prepare a source for deliveries. `wit/script/script.wit` describes them.
+//! Calls the JavaScript engine's functions that prepare a source for deliveries.
+//! `wit/script/script.wit` describes them.
 //!
 //! The source is untrusted, so it is parsed only inside the sandbox. Each call can fail in two
 //! ways, and so has a nested result. The outer error means that the engine crashed or exceeded a
@@ -29,7 +30,8 @@ mod bindings {
 }
 
 /// The error for a source that is not a plugin.
-pub(crate) const NO_HANDLER: &str = "it does not export a handler; write \"export function handle(message) { … }\"";
+pub(crate) const NO_HANDLER: &str =
+    "it does not export a handler; write \"export function handle(message) { … }\"";
 
 /// The functions that expose a component's memories and globals. Wizer, the tool that takes
 /// snapshots of initialized components, adds them.
@@ -40,7 +42,8 @@ const CPU_MAX: Duration = Duration::from_secs(30);
 /// The result of each of Wizer's accessors, by its name. Numbers are little-endian.
 pub type EngineState = BTreeMap<String, Vec<u8>>;
 
-/// Compiles a module to the engine's bytecode, and runs none of it. `imports` has the files that it may import.
+/// Compiles a module to the engine's bytecode, and runs none of it. `imports` has the files that it
+/// may import.
 pub(crate) async fn compile(
     sandbox: &Arc<Sandbox>,
     engine: Arc<Component>,
@@ -56,19 +59,28 @@ pub(crate) async fn compile(
             // Raise the limit on bytes copied out of the guest, so that any bytecode fits.
             store.set_hostcall_fuel(MEMORY_BYTES_MAX as usize);
             let exports = Script::new(&mut *store, &instance)?;
-            exports.outboxd_script_engine().call_compile(store, &name, &source, source_map.as_deref()).await
+            exports
+                .outboxd_script_engine()
+                .call_compile(store, &name, &source, source_map.as_deref())
+                .await
         }
         .boxed()
     });
-    let compiled = compiled.await.map_err(|error| format!("it cannot be compiled: {}", without_limit_hints(&error)))?;
+    let compiled = compiled
+        .await
+        .map_err(|error| format!("it cannot be compiled: {}", without_limit_hints(&error)))?;
     compiled.map_err(|rejection| describe(file, rejection))
 }
 
 /// Runs a script's top-level code as each delivery will, with the plugin's settings and limits. It
 /// does nothing for a component that is not the JavaScript engine.
-pub(crate) async fn check(sandbox: &Arc<Sandbox>, code: &Arc<GuestCode>, file: &str) -> Result<(), String> {
-    let runs_in_engine =
-        !code.setup.script.is_empty() && code.component.get_export_index(None, ENGINE_EXPORT).is_some();
+pub(crate) async fn check(
+    sandbox: &Arc<Sandbox>,
+    code: &Arc<GuestCode>,
+    file: &str,
+) -> Result<(), String> {
+    let runs_in_engine = !code.setup.script.is_empty()
+        && code.component.get_export_index(None, ENGINE_EXPORT).is_some();
     if !runs_in_engine {
         return Ok(());
     }
@@ -79,9 +91,10 @@ pub(crate) async fn check(sandbox: &Arc<Sandbox>, code: &Arc<GuestCode>, file: &
             // The exception may quote a setting.
             let redactor = store.data().call.egress.redactor();
             Ok(checked.map_err(|rejection| match rejection {
-                Rejection::Invalid(problem) => {
-                    Rejection::Invalid(Problem { message: redactor.redact(&problem.message), ..problem })
-                }
+                Rejection::Invalid(problem) => Rejection::Invalid(Problem {
+                    message: redactor.redact(&problem.message),
+                    ..problem
+                }),
                 other => other,
             }))
         }
@@ -111,7 +124,9 @@ pub(crate) async fn preload(
         }
         .boxed()
     });
-    let loaded = loaded.await.map_err(|error| format!("its top-level code failed: {}", without_limit_hints(&error)))?;
+    let loaded = loaded
+        .await
+        .map_err(|error| format!("its top-level code failed: {}", without_limit_hints(&error)))?;
     loaded.map_err(|rejection| describe(file, rejection))
 }
 
@@ -122,15 +137,21 @@ async fn read_state(
     instance: Instance,
 ) -> wasmtime::Result<EngineState> {
     let mut state = EngineState::new();
-    let Some((ComponentItem::ComponentInstance(accessors), index)) = engine.get_export(None, ACCESSORS) else {
+    let Some((ComponentItem::ComponentInstance(accessors), index)) =
+        engine.get_export(None, ACCESSORS)
+    else {
         return Ok(state);
     };
     // Raise the limit on bytes copied out of the guest, so that a whole memory fits.
     store.set_hostcall_fuel(2 * MEMORY_BYTES_MAX as usize);
-    let names: Vec<String> = accessors.exports(engine.engine()).map(|(name, _)| name.to_owned()).collect();
+    let names: Vec<String> =
+        accessors.exports(engine.engine()).map(|(name, _)| name.to_owned()).collect();
     for name in names {
         let accessor = engine.get_export_index(Some(&index), &*name);
-        let Some(accessor) = accessor.and_then(|index| instance.get_func(&mut *store, index)) else { continue };
+        let Some(accessor) = accessor.and_then(|index| instance.get_func(&mut *store, index))
+        else {
+            continue;
+        };
         let bytes = if let Ok(memory) = accessor.typed::<(), (Vec<u8>,)>(&*store) {
             memory.call_async(&mut *store, ()).await?.0
         } else {
@@ -152,7 +173,8 @@ async fn read_state(
 
 /// Links the engine for `compile` and `preload`, which don't use the plugin's manifest. It gets no
 /// grants, no settings, and generous limits.
-/// `input` is what the engine reads as its code: bytecode to run, or the files that a source may import.
+/// `input` is what the engine reads as its code: bytecode to run, or the files that a source may
+/// import.
 fn link_without_grants(
     sandbox: &Sandbox,
     engine: Arc<Component>,
@@ -162,24 +184,39 @@ fn link_without_grants(
     let manifest_file = "";
     let empty_text = "";
     let plugin_name = "engine";
-    let mut manifest =
-        Manifest::parse(manifest_file, empty_text, plugin_name, &Ceiling::default(), &RetryPolicy::default())
-            .map_err(|_| "the empty manifest is invalid, please report it")?;
+    let mut manifest = Manifest::parse(
+        manifest_file,
+        empty_text,
+        plugin_name,
+        &Ceiling::default(),
+        &RetryPolicy::default(),
+    )
+    .map_err(|_| "the empty manifest is invalid, please report it")?;
     // Long work runs at a low priority, so it may take much longer than its CPU time.
-    manifest.limits = Limits { memory: MEMORY_BYTES_MAX, cpu: CPU_MAX, deadline: 10 * CPU_MAX, ..Limits::default() };
+    manifest.limits = Limits {
+        memory: MEMORY_BYTES_MAX,
+        cpu: CPU_MAX,
+        deadline: 10 * CPU_MAX,
+        ..Limits::default()
+    };
     let no_digest = "";
     GuestCode::link(sandbox, engine, input, file, no_digest, &manifest).map(Arc::new)
 }
 
 /// Removes hints such as "(limits.cpu)" from an error about limits that no manifest can change.
 fn without_limit_hints(error: &str) -> String {
-    ["cpu", "memory", "deadline"].iter().fold(error.into(), |error, key| error.replace(&format!(" (limits.{key})"), ""))
+    ["cpu", "memory", "deadline"]
+        .iter()
+        .fold(error.into(), |error, key| error.replace(&format!(" (limits.{key})"), ""))
 }
 
 /// Formats a rejection as `FILE:LINE:COLUMN: message`, on one line.
 fn describe(file: &str, rejection: Rejection) -> String {
-    let Rejection::Invalid(Problem { line, column, message }) = rejection else { return NO_HANDLER.into() };
-    let message = redact::text_with_urls(&message).lines().map(str::trim).collect::<Vec<_>>().join(" ");
+    let Rejection::Invalid(Problem { line, column, message }) = rejection else {
+        return NO_HANDLER.into();
+    };
+    let message =
+        redact::text_with_urls(&message).lines().map(str::trim).collect::<Vec<_>>().join(" ");
     // Zero means unknown.
     let location = match (line, column) {
         (0, _) => String::new(),

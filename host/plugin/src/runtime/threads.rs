@@ -15,8 +15,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::cpu::CpuMeter;
 
-/// The `nice` value of the background threads, which gives them about a tenth of a core on a busy machine. At the
-/// lowest priority they would starve while holding locks that others need.
+/// The `nice` value of the background threads, which gives them about a tenth of a core on a busy
+/// machine. At the lowest priority they would starve while holding locks that others need.
 const BACKGROUND_NICE: i32 = 10;
 
 tokio::task_local! {
@@ -30,11 +30,12 @@ pub(crate) async fn while_loading<F: Future>(load: F) -> F::Output {
     LOADING.scope((), load).await
 }
 
-/// Guests have their own threads, so that a CPU-bound guest never delays a lease renewal. A whole attempt runs there,
-/// which avoids switching threads for each call.
+/// Guests have their own threads, so that a CPU-bound guest never delays a lease renewal. A whole
+/// attempt runs there, which avoids switching threads for each call.
 ///
-/// Every call starts on the foreground threads. One that uses much CPU time moves to the low-priority background
-/// threads, so that it barely delays short calls, the relay, or a database on the same machine.
+/// Every call starts on the foreground threads. One that uses much CPU time moves to the
+/// low-priority background threads, so that it barely delays short calls, the relay, or a database
+/// on the same machine.
 pub(crate) struct GuestThreads {
     /// `None` only during drop.
     runtimes: Option<Runtimes>,
@@ -50,9 +51,10 @@ struct Runtimes {
 impl GuestThreads {
     /// Starts the three runtimes. The foreground and the background one get `threads` threads each.
     pub(crate) fn start(threads: usize) -> std::io::Result<GuestThreads> {
-        // A guest can hold its thread for a whole epoch tick, so tokio's default of checking timers and I/O every 61
-        // polls is too slow. Checking every second poll would cost a webhook 10% more. The global queue, in which
-        // calls from other threads arrive, is checked before every poll.
+        // A guest can hold its thread for a whole epoch tick, so tokio's default of checking timers
+        // and I/O every 61 polls is too slow. Checking every second poll would cost a webhook 10%
+        // more. The global queue, in which calls from other threads arrive, is checked before every
+        // poll.
         let foreground = Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name("guests")
@@ -60,7 +62,8 @@ impl GuestThreads {
             .event_interval(16)
             .global_queue_interval(1)
             .build()?;
-        // This runtime has no timer or I/O driver. Calls keep using those of the foreground runtime.
+        // This runtime has no timer or I/O driver. Calls keep using those of the foreground
+        // runtime.
         let background = Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name("guests-patient")
@@ -78,13 +81,14 @@ impl GuestThreads {
         Ok(GuestThreads { runtimes: Some(Runtimes { foreground, background, loading }) })
     }
 
-    /// Returns the runtime on which calls start. A call that is made from it does not switch threads.
+    /// Returns the runtime on which calls start. A call that is made from it does not switch
+    /// threads.
     pub(crate) fn foreground_handle(&self) -> Handle {
         self.runtimes().foreground.handle().clone()
     }
 
-    /// Runs the call that `build_call` returns to completion, measured by `cpu`. Dropping the future aborts the call. An error is a panic's
-    /// message.
+    /// Runs the call that `build_call` returns to completion, measured by `cpu`. Dropping the
+    /// future aborts the call. An error is a panic's message.
     pub(crate) async fn run<F>(
         &self,
         cpu: Arc<CpuMeter>,
@@ -107,24 +111,31 @@ impl GuestThreads {
             }
         });
         let foreground_part = AssertUnwindSafe(foreground_part).catch_unwind();
-        let is_on_foreground = Handle::try_current().is_ok_and(|current| current.id() == foreground.handle().id());
+        let is_on_foreground =
+            Handle::try_current().is_ok_and(|current| current.id() == foreground.handle().id());
         let foreground_result = if is_on_foreground {
             foreground_part.await
         } else {
-            AbortOnDropHandle::new(foreground.spawn(foreground_part)).await.map_err(|error| error.to_string())?
+            AbortOnDropHandle::new(foreground.spawn(foreground_part))
+                .await
+                .map_err(|error| error.to_string())?
         };
         let (work, cpu) = match foreground_result.map_err(|panic| panic_text(panic.as_ref()))? {
             Ok(output) => return Ok(output),
             Err(unfinished) => unfinished,
         };
 
-        // Move the rest of the call to the threads for long calls. It waits for a core until they poll it.
+        // Move the rest of the call to the threads for long calls. It waits for a core until they
+        // poll it.
         cpu.start_waiting();
         let waker = Arc::new(MeteredWaker { cpu, task: AtomicWaker::new() });
-        let background_part = BackgroundCall { work, waker, foreground: foreground.handle().clone() };
+        let background_part =
+            BackgroundCall { work, waker, foreground: foreground.handle().clone() };
         let is_loading = LOADING.try_get().is_ok();
         let runtime = if is_loading { loading } else { background };
-        AbortOnDropHandle::new(runtime.spawn(background_part)).await.map_err(|error| error.to_string())
+        AbortOnDropHandle::new(runtime.spawn(background_part))
+            .await
+            .map_err(|error| error.to_string())
     }
 
     fn runtimes(&self) -> &Runtimes {
@@ -138,8 +149,8 @@ pub(super) fn pin_in_place<F>(build: impl FnOnce() -> F) -> Pin<Box<F>> {
     Box::into_pin(Box::write(Box::new_uninit(), build()))
 }
 
-/// The remainder of a call on the background threads. It enters the foreground runtime when it is polled or dropped, so
-/// that its timers and tasks are registered there.
+/// The remainder of a call on the background threads. It enters the foreground runtime when it is
+/// polled or dropped, so that its timers and tasks are registered there.
 struct BackgroundCall<F> {
     /// `None` only during drop.
     work: Option<Pin<Box<F>>>,
@@ -244,8 +255,11 @@ mod tests {
 
         let from_elsewhere = threads.run(meter(), panics).await;
         let there = threads.clone();
-        let from_there =
-            threads.foreground_handle().spawn(async move { there.run(meter(), panics).await }).await.unwrap();
+        let from_there = threads
+            .foreground_handle()
+            .spawn(async move { there.run(meter(), panics).await })
+            .await
+            .unwrap();
 
         assert_eq!(from_elsewhere, Err::<(), _>("the host is wrong".into()));
         assert_eq!(from_there, Err("the host is wrong".into()));

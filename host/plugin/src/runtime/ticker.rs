@@ -14,7 +14,8 @@ const EPOCH_TICK: Duration = Duration::from_millis(2);
 /// How often the parked thread checks whether its engine has been dropped.
 const PARK_MAX: Duration = Duration::from_secs(1);
 
-/// Ticks while calls are running, and parks otherwise, since its wakeups would dominate an idle relay's CPU use.
+/// Ticks while calls are running, and parks otherwise, since its wakeups would dominate an idle
+/// relay's CPU use.
 pub(crate) struct Ticker {
     calls: Arc<AtomicUsize>,
     thread: Thread,
@@ -30,7 +31,8 @@ impl Ticker {
         let running = calls.clone();
         let tick = move || {
             loop {
-                // If a call starts between the check and the park, its unpark makes the park return immediately.
+                // If a call starts between the check and the park, its unpark makes the park return
+                // immediately.
                 if running.load(SeqCst) == 0 {
                     thread::park_timeout(PARK_MAX);
                 }

@@ -71,7 +71,8 @@ pub(crate) enum Evidence {
     None,
 }
 
-/// An outcome with its evidence. If the evidence is a fault, the version's health decides the blame.
+/// An outcome with its evidence. If the evidence is a fault, the version's health decides the
+/// blame.
 #[derive(Clone)]
 pub(crate) struct Verdict {
     pub(crate) outcome: Outcome,
@@ -81,7 +82,8 @@ pub(crate) struct Verdict {
 /// Decides the outcome. The reason comes from the host's observations, so a guest cannot forge it.
 pub(crate) fn judge(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict {
     let mut verdict = classify(ended, observed, limits);
-    // A call that had effects uses an attempt, whoever is at fault. Otherwise it could be repeated without end.
+    // A call that had effects uses an attempt, whoever is at fault. Otherwise it could be repeated
+    // without end.
     if let Outcome::Fault { reason, blame, .. } = &mut verdict.outcome
         && observed.had_effects
         && *reason != Reason::Interrupted
@@ -100,7 +102,9 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
         return host_fault(Reason::Denied, why.clone());
     }
     match ended {
-        CallEnd::Returned(Ok(())) => Verdict { outcome: Outcome::Success, evidence: Evidence::Success },
+        CallEnd::Returned(Ok(())) => {
+            Verdict { outcome: Outcome::Success, evidence: Evidence::Success }
+        }
         CallEnd::Returned(Err(Failure::Retry(retry))) => {
             let after = retry.after_ms.map(Duration::from_millis);
             // A retry with a delay is deliberate.
@@ -113,7 +117,10 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
             } else {
                 Evidence::UnexplainedRetry(Reason::Retry)
             };
-            Verdict { outcome: Outcome::Retry { error: observed.with_host_errors(&retry.reason), after }, evidence }
+            Verdict {
+                outcome: Outcome::Retry { error: observed.with_host_errors(&retry.reason), after },
+                evidence,
+            }
         }
         CallEnd::Returned(Err(Failure::Cancel(reason))) => {
             without_evidence(Outcome::Cancel { error: observed.with_host_errors(&reason) })
@@ -131,7 +138,10 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
 /// Decides the verdict on a call that ended with an error instead of returning.
 fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Limits) -> Verdict {
     if observed.exceeded_limit == Some(ExceededLimit::HostMemory) {
-        return host_fault(Reason::Overload, "the memory limit for all plugins together is reached".into());
+        return host_fault(
+            Reason::Overload,
+            "the memory limit for all plugins together is reached".into(),
+        );
     }
     if error.downcast_ref::<Trap>() == Some(&Trap::Interrupt) {
         return classify_interrupt(error, observed, limits);
@@ -142,8 +152,12 @@ fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Lim
         return match halt {
             Halt::Denied(_) => plugin_fault(Reason::Denied, observed, error),
             // Other messages may stay within the limit, so this says nothing about the plugin.
-            Halt::OverLimit(_) => without_evidence(plugin_fault(Reason::Denied, observed, error).outcome),
-            Halt::TooManyHops(_) => without_evidence(Outcome::Refused { reason: Reason::Denied, error }),
+            Halt::OverLimit(_) => {
+                without_evidence(plugin_fault(Reason::Denied, observed, error).outcome)
+            }
+            Halt::TooManyHops(_) => {
+                without_evidence(Outcome::Refused { reason: Reason::Denied, error })
+            }
             Halt::Unavailable(_) => host_fault(Reason::Overload, error),
             Halt::LeaseLost => interrupted(),
         };
@@ -152,7 +166,10 @@ fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Lim
         return host_fault(Reason::Overload, format!("no room for another call: {error}"));
     }
     if let Some(bug) = error.downcast_ref::<WasmtimeBug>() {
-        return host_fault(Reason::Panic, format!("the sandbox has a bug, please report it: {bug}"));
+        return host_fault(
+            Reason::Panic,
+            format!("the sandbox has a bug, please report it: {bug}"),
+        );
     }
     let description = describe_crash(error, observed, limits);
     let suffix = if description.is_empty() { String::new() } else { format!("; {description}") };
@@ -165,9 +182,11 @@ fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Lim
                 format!("asked for more than its {limit} MiB of memory (limits.memory){suffix}"),
             )
         }
-        Some(ExceededLimit::Table) => {
-            plugin_fault(Reason::Memory, observed, format!("asked for larger tables than any plugin may have{suffix}"))
-        }
+        Some(ExceededLimit::Table) => plugin_fault(
+            Reason::Memory,
+            observed,
+            format!("asked for larger tables than any plugin may have{suffix}"),
+        ),
         Some(ExceededLimit::HostMemory) => host_fault(Reason::Overload, description),
         None if observed.refusal.is_some() => plugin_fault(Reason::Denied, observed, description),
         None => plugin_fault(Reason::Trap, observed, description),
@@ -175,25 +194,42 @@ fn classify_error(error: &wasmtime::Error, observed: &Observations, limits: &Lim
 }
 
 /// Decides the verdict on a call that the host has interrupted while the guest was running.
-fn classify_interrupt(error: &wasmtime::Error, observed: &Observations, limits: &Limits) -> Verdict {
+fn classify_interrupt(
+    error: &wasmtime::Error,
+    observed: &Observations,
+    limits: &Limits,
+) -> Verdict {
     match observed.interrupted {
         Some(Interrupt::Stop) => interrupted(),
         Some(Interrupt::Deadline) => deadline_exceeded(observed),
-        Some(Interrupt::Replaced) => {
-            host_fault(Reason::Overload, "its plugin was replaced while the call waited for a CPU core".into())
-        }
+        Some(Interrupt::Replaced) => host_fault(
+            Reason::Overload,
+            "its plugin was replaced while the call waited for a CPU core".into(),
+        ),
         Some(Interrupt::Buffers) => {
             let limit = BUFFERED_BYTES_MAX >> 20;
-            let description = format!("holds more than {limit} MiB of headers and requests that it does not send");
-            plugin_fault(Reason::Memory, observed, format!("{description}{}", in_failed_function(error)))
+            let description = format!(
+                "holds more than {limit} MiB of headers and requests that it does not send"
+            );
+            plugin_fault(
+                Reason::Memory,
+                observed,
+                format!("{description}{}", in_failed_function(error)),
+            )
         }
         Some(Interrupt::Cpu) | None => {
             let location = match &observed.location {
-                Some(location) => format!(", last seen at {location}; end the loop, or raise the limit"),
+                Some(location) => {
+                    format!(", last seen at {location}; end the loop, or raise the limit")
+                }
                 None => in_failed_function(error),
             };
             let budget = format_duration_ms(limits.cpu);
-            plugin_fault(Reason::Cpu, observed, format!("spent its CPU budget of {budget} (limits.cpu){location}"))
+            plugin_fault(
+                Reason::Cpu,
+                observed,
+                format!("spent its CPU budget of {budget} (limits.cpu){location}"),
+            )
         }
     }
 }
@@ -256,9 +292,14 @@ fn plugin_fault(reason: Reason, observed: &Observations, description: String) ->
     let stderr = &observed.stderr_tail;
     let separator = if stderr.is_empty() || description.is_empty() { "" } else { "\n" };
     let text = format!("{stderr}{separator}{description}");
-    let outcome = Outcome::Fault { reason, error: observed.with_host_errors(&text), blame: Blame::Message };
-    let is_caused_by_message = observed.message_is_to_blame && matches!(reason, Reason::Denied | Reason::Trap);
-    Verdict { outcome, evidence: if is_caused_by_message { Evidence::None } else { Evidence::Fault } }
+    let outcome =
+        Outcome::Fault { reason, error: observed.with_host_errors(&text), blame: Blame::Message };
+    let is_caused_by_message =
+        observed.message_is_to_blame && matches!(reason, Reason::Denied | Reason::Trap);
+    Verdict {
+        outcome,
+        evidence: if is_caused_by_message { Evidence::None } else { Evidence::Fault },
+    }
 }
 
 fn deadline_exceeded(observed: &Observations) -> Verdict {
@@ -273,16 +314,21 @@ fn deadline_exceeded(observed: &Observations) -> Verdict {
 pub(crate) fn interrupted() -> Verdict {
     host_fault(
         Reason::Interrupted,
-        "the relay stopped the call, because it is shutting down or lost the message's lease".into(),
+        "the relay stopped the call, because it is shutting down or lost the message's lease"
+            .into(),
     )
 }
 
 fn host_fault(reason: Reason, error: String) -> Verdict {
-    without_evidence(Outcome::Fault { reason, error: safe_text(&error, ERROR_BYTES_MAX), blame: Blame::Host })
+    without_evidence(Outcome::Fault {
+        reason,
+        error: safe_text(&error, ERROR_BYTES_MAX),
+        blame: Blame::Host,
+    })
 }
 
-/// Returns " in NAME" for the function that failed, or nothing if it is unknown. That function is the
-/// first frame that is not part of the language's panic handling.
+/// Returns " in NAME" for the function that failed, or nothing if it is unknown. That function is
+/// the first frame that is not part of the language's panic handling.
 fn in_failed_function(error: &wasmtime::Error) -> String {
     const PANIC_HANDLING: [&str; 9] = [
         "panic",
@@ -298,21 +344,29 @@ fn in_failed_function(error: &wasmtime::Error) -> String {
     let Some(backtrace) = error.downcast_ref::<WasmBacktrace>() else { return String::new() };
     // A frame is shown as `INDEX: ADDRESS - MODULE!FUNCTION`.
     let shown = backtrace.to_string();
-    let names: Vec<&str> =
-        shown.lines().filter_map(|line| line.split_once(" - ").map(|(_, name)| name.trim())).collect();
-    let mut named = names.iter().filter(|name| !name.contains("<unknown>") && !name.contains("<wasm function"));
+    let names: Vec<&str> = shown
+        .lines()
+        .filter_map(|line| line.split_once(" - ").map(|(_, name)| name.trim()))
+        .collect();
+    let mut named =
+        names.iter().filter(|name| !name.contains("<unknown>") && !name.contains("<wasm function"));
     let first = named.clone().next();
     let informative = named.find(|name| !PANIC_HANDLING.iter().any(|word| name.contains(word)));
     match informative.or(first) {
-        Some(name) => format!(" in {}", safe_text(name.rsplit_once('!').map_or(name, |(_, function)| function), 200)),
+        Some(name) => format!(
+            " in {}",
+            safe_text(name.rsplit_once('!').map_or(name, |(_, function)| function), 200)
+        ),
         None => String::new(),
     }
 }
 
 fn format_duration_ms(duration: Duration) -> String {
     // Truncate to milliseconds, since the remaining time of a deadline has nanosecond noise.
-    humantime::format_duration(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
-        .to_string()
+    humantime::format_duration(Duration::from_millis(
+        u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
+    ))
+    .to_string()
 }
 
 #[cfg(test)]
@@ -349,33 +403,47 @@ mod tests {
 
     #[test]
     fn the_reason_for_a_trap_is_the_memory_or_request_that_was_refused_before() {
-        let grown = Observations { exceeded_limit: Some(ExceededLimit::Memory), ..Observations::default() };
-        let refused = Observations { refusal: Some("denied: no".into()), ..Observations::default() };
+        let grown =
+            Observations { exceeded_limit: Some(ExceededLimit::Memory), ..Observations::default() };
+        let refused =
+            Observations { refusal: Some("denied: no".into()), ..Observations::default() };
 
         assert_eq!(fault_of(trapped(Trap::UnreachableCodeReached), &grown).0, Reason::Memory);
         assert_eq!(fault_of(trapped(Trap::UnreachableCodeReached), &refused).0, Reason::Denied);
-        assert_eq!(fault_of(trapped(Trap::UnreachableCodeReached), &Observations::default()).0, Reason::Trap);
+        assert_eq!(
+            fault_of(trapped(Trap::UnreachableCodeReached), &Observations::default()).0,
+            Reason::Trap
+        );
     }
 
     #[test]
     fn a_retry_without_a_request_counts_against_the_version_unless_it_has_a_delay() {
         let evidence = |after_ms, has_acted, refusal: Option<&str>| {
-            let observed = Observations { has_acted, refusal: refusal.map(str::to_owned), ..Observations::default() };
+            let observed = Observations {
+                has_acted,
+                refusal: refusal.map(str::to_owned),
+                ..Observations::default()
+            };
             let retry = Failure::Retry(Retry { reason: "later".into(), after_ms });
             judge(CallEnd::Returned(Err(retry)), &observed, &Limits::default()).evidence
         };
 
         assert_eq!(evidence(None, true, None), Evidence::None);
         assert_eq!(evidence(None, false, None), Evidence::UnexplainedRetry(Reason::Retry));
-        assert_eq!(evidence(None, true, Some("denied: no")), Evidence::UnexplainedRetry(Reason::Denied));
+        assert_eq!(
+            evidence(None, true, Some("denied: no")),
+            Evidence::UnexplainedRetry(Reason::Denied)
+        );
         assert_eq!(evidence(Some(5), false, None), Evidence::None);
     }
 
     #[test]
     fn no_failure_after_a_missing_token_uses_an_attempt() {
-        let observed = Observations { unavailable: Some("no token".into()), ..Observations::default() };
+        let observed =
+            Observations { unavailable: Some("no token".into()), ..Observations::default() };
         let outcome = |ended| judge(ended, &observed, &Limits::default()).outcome;
-        let released = Outcome::Fault { reason: Reason::Denied, error: "no token".into(), blame: Blame::Host };
+        let released =
+            Outcome::Fault { reason: Reason::Denied, error: "no token".into(), blame: Blame::Host };
 
         assert_eq!(outcome(CallEnd::Returned(Err(Failure::Cancel("denied".into())))), released);
         assert_eq!(outcome(trapped(Trap::UnreachableCodeReached)), released);
@@ -385,7 +453,8 @@ mod tests {
 
     #[test]
     fn exit_is_never_a_success() {
-        let (reason, error, _) = fault_of(CallEnd::Failed(I32Exit(0).into()), &Observations::default());
+        let (reason, error, _) =
+            fault_of(CallEnd::Failed(I32Exit(0).into()), &Observations::default());
 
         assert_eq!(reason, Reason::Trap);
         assert_eq!(error, "called exit(0) before returning");
@@ -397,8 +466,10 @@ mod tests {
             ("thread 'x' panicked at src/lib.rs:3:5:\nboom", trapped(Trap::UnreachableCodeReached)),
             ("TypeError: no total\n    at handle (crm.ts:4)", CallEnd::Failed(I32Exit(1).into())),
         ] {
-            let (reason, error, _) =
-                fault_of(ended, &Observations { stderr_tail: stderr_tail.into(), ..Observations::default() });
+            let (reason, error, _) = fault_of(
+                ended,
+                &Observations { stderr_tail: stderr_tail.into(), ..Observations::default() },
+            );
 
             assert_eq!((reason, &*error), (Reason::Trap, stderr_tail));
         }
@@ -406,24 +477,31 @@ mod tests {
 
     #[test]
     fn a_call_with_effects_uses_an_attempt_unless_the_relay_stopped_it() {
-        let observed =
-            Observations { had_effects: true, unavailable: Some("no token".into()), ..Observations::default() };
+        let observed = Observations {
+            had_effects: true,
+            unavailable: Some("no token".into()),
+            ..Observations::default()
+        };
         let blame = |ended| match judge(ended, &observed, &Limits::default()).outcome {
             Outcome::Fault { blame, .. } => blame,
             other => panic!("{other:?}"),
         };
 
-        let blamed = [CallEnd::TimedOut, CallEnd::Panicked("bug".into()), CallEnd::Stopped].map(blame);
+        let blamed =
+            [CallEnd::TimedOut, CallEnd::Panicked("bug".into()), CallEnd::Stopped].map(blame);
 
         assert_eq!(blamed, [Blame::Message, Blame::Message, Blame::Host]);
     }
 
     #[test]
     fn a_refusal_is_added_to_the_guests_error_once() {
-        let observed =
-            Observations { refusal: Some("denied: https://a is not granted".into()), ..Observations::default() };
-        let retry =
-            |reason: &str| CallEnd::Returned(Err(Failure::Retry(Retry { reason: reason.into(), after_ms: None })));
+        let observed = Observations {
+            refusal: Some("denied: https://a is not granted".into()),
+            ..Observations::default()
+        };
+        let retry = |reason: &str| {
+            CallEnd::Returned(Err(Failure::Retry(Retry { reason: reason.into(), after_ms: None })))
+        };
         let error = |ended| match judge(ended, &observed, &Limits::default()).outcome {
             Outcome::Retry { error, .. } => error,
             other => panic!("{other:?}"),

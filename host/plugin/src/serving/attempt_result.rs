@@ -22,7 +22,14 @@ impl AttemptResult {
 
     /// The result of a call that pacing has held back before its first request.
     pub(super) fn held_back(paced: Paced) -> AttemptResult {
-        let outcome = Outcome::Fault { reason: Reason::Overload, error: HELD_BACK.into(), blame: Blame::Host };
-        AttemptResult { result: CallResult { paced, ..Handled::new(outcome).into() }, evidence: Evidence::None }
+        let outcome = Outcome::Fault {
+            reason: Reason::Overload,
+            error: HELD_BACK.into(),
+            blame: Blame::Host,
+        };
+        AttemptResult {
+            result: CallResult { paced, ..Handled::new(outcome).into() },
+            evidence: Evidence::None,
+        }
     }
 }

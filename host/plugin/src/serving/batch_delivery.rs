@@ -53,13 +53,24 @@ pub(super) struct Member {
 }
 
 /// Delivers a batch, and sends each member its result.
-pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut members: Vec<Member>, opened: Instant) {
+pub(super) async fn deliver(
+    sandbox: &Arc<Sandbox>,
+    version: &Version,
+    mut members: Vec<Member>,
+    opened: Instant,
+) {
     // Sorting means that the same messages always make the same call, with the same idempotency
     // key.
     members.sort_by_cached_key(|member| member.claim.message.shown_id());
     let bisection = Bisection::new(members);
-    let mut delivery =
-        Delivery { sandbox, version, bisection, lone_failures: vec![], has_succeeded: false, has_split: false };
+    let mut delivery = Delivery {
+        sandbox,
+        version,
+        bisection,
+        lone_failures: vec![],
+        has_succeeded: false,
+        has_split: false,
+    };
     while let Some(mut part) = delivery.bisection.next_part() {
         if opened.elapsed() > UNCHECKED_WAIT_MAX {
             release_cancelled(&mut part).await;
@@ -73,8 +84,11 @@ pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut membe
 /// outbox.
 async fn release_cancelled(members: &mut Vec<Member>) {
     // The handle for checkpoints is also the way to ask the outbox about cancellations.
-    let Some(outbox) = members.first().and_then(|member| member.control.checkpoints.clone()) else { return };
-    let cancelled = outbox.cancelled(members.iter().map(|member| member.claim.message.id).collect()).await;
+    let Some(outbox) = members.first().and_then(|member| member.control.checkpoints.clone()) else {
+        return;
+    };
+    let cancelled =
+        outbox.cancelled(members.iter().map(|member| member.claim.message.id).collect()).await;
     for member in members.extract_if(.., |member| cancelled.contains(&member.claim.message.id)) {
         let error = "it was cancelled while its batch waited".into();
         member.respond(AttemptResult::without_call(Outcome::Fault {
@@ -90,7 +104,8 @@ struct Delivery<'a> {
     sandbox: &'a Arc<Sandbox>,
     version: &'a Version,
     bisection: Bisection<Member>,
-    /// The messages that failed alone. They are recorded last, when it is known whether the plugin delivers others.
+    /// The messages that failed alone. They are recorded last, when it is known whether the plugin
+    /// delivers others.
     lone_failures: Vec<(Member, MessageReport, Arc<Report>)>,
     /// Whether any message of the batch was delivered.
     has_succeeded: bool,
@@ -110,11 +125,15 @@ impl Delivery<'_> {
         let _permit = match &gate {
             Some(gate) => match gate.enter(part.len()).await {
                 Ok(permit) => Some(permit),
-                Err(outcome) => return self.postpone(part, || AttemptResult::without_call(outcome.clone())),
+                Err(outcome) => {
+                    return self.postpone(part, || AttemptResult::without_call(outcome.clone()));
+                }
             },
             None => None,
         };
-        let Some(batch_result) = call_until_stopped(self.sandbox, self.version, &part).await else { return };
+        let Some(batch_result) = call_until_stopped(self.sandbox, self.version, &part).await else {
+            return;
+        };
         match batch_result {
             Ok(report) if report.call.paced.is_held_back() => {
                 self.postpone(part, || AttemptResult::held_back(report.call.paced));
@@ -135,7 +154,8 @@ impl Delivery<'_> {
         // `needs_split` means that one message may have caused the failures of the others, and
         // `is_repeatable` that sending the failed messages again causes no duplicates.
         let BatchReport { call: mut call_report, per_message, needs_split, is_repeatable } = report;
-        let is_success = |message_report: &MessageReport| message_report.verdict.outcome == Outcome::Success;
+        let is_success =
+            |message_report: &MessageReport| message_report.verdict.outcome == Outcome::Success;
         // `PartlyThrottled` means that the target stored some messages of one request, and
         // throttled the others. A success shows that the handler has told the two apart. So the
         // messages that failed were not stored, and count as simply throttled.
@@ -147,15 +167,19 @@ impl Delivery<'_> {
         let call_size = part.len();
         version.usage.record(&part[0].claim.message.topic, call_report.cpu, call_report.memory);
         counter!("outboxd_batch_calls_total", "plugin" => version.name.to_string()).increment(1);
-        counter!("outboxd_batch_messages_total", "plugin" => version.name.to_string()).increment(call_size as u64);
+        counter!("outboxd_batch_messages_total", "plugin" => version.name.to_string())
+            .increment(call_size as u64);
 
-        let (delivered, failed): (Vec<_>, Vec<_>) =
-            part.into_iter().zip(per_message).partition(|(_, message_report)| is_success(message_report));
+        let (delivered, failed): (Vec<_>, Vec<_>) = part
+            .into_iter()
+            .zip(per_message)
+            .partition(|(_, message_report)| is_success(message_report));
         if !delivered.is_empty() {
             self.has_succeeded = true;
             self.bisection.succeeded();
         }
-        // Successes come first, so that the plugin's health counts them before it judges the failures.
+        // Successes come first, so that the plugin's health counts them before it judges the
+        // failures.
         for (member, message_report) in delivered {
             member.record_and_respond(version, message_report, &call_report, call_size);
         }
@@ -182,15 +206,25 @@ impl Delivery<'_> {
     }
 
     /// Handles a message that has failed alone, in a way that would have split a larger batch.
-    fn handle_lone_failure(&mut self, member: Member, message_report: MessageReport, call_report: Arc<Report>) {
+    fn handle_lone_failure(
+        &mut self,
+        member: Member,
+        message_report: MessageReport,
+        call_report: Arc<Report>,
+    ) {
         // If the handler has returned, and neither the target nor the plugin has failed, then the
         // message itself was refused. Its result doesn't depend on how the search ends.
         let has_returned = call_report.verdict.outcome == Outcome::Success;
-        if has_returned && call_report.target != Target::Failed && message_report.verdict.evidence == Evidence::None {
+        if has_returned
+            && call_report.target != Target::Failed
+            && message_report.verdict.evidence == Evidence::None
+        {
             return member.record_and_respond(self.version, message_report, &call_report, 1);
         }
-        // An exception before any request is cheap, so it doesn't count toward giving up the search.
-        let is_exception = matches!(message_report.verdict.outcome, Outcome::Fault { reason: Reason::Trap, .. });
+        // An exception before any request is cheap, so it doesn't count toward giving up the
+        // search.
+        let is_exception =
+            matches!(message_report.verdict.outcome, Outcome::Fault { reason: Reason::Trap, .. });
         if call_report.had_effects || !is_exception {
             self.bisection.failed_alone();
         }
@@ -212,7 +246,11 @@ impl Delivery<'_> {
     /// Handles a batch whose messages all got the same retry. The target may be rejecting the whole
     /// request because of one message, which must not dead-letter the others. So the search
     /// continues with the messages in their final attempt, and the others simply get their retry.
-    fn search_final_attempts(&mut self, failed: Vec<(Member, MessageReport)>, call_report: Arc<Report>) {
+    fn search_final_attempts(
+        &mut self,
+        failed: Vec<(Member, MessageReport)>,
+        call_report: Arc<Report>,
+    ) {
         let call_size = failed.len();
         let mut final_attempts = vec![];
         for (mut member, message_report) in failed {
@@ -248,9 +286,9 @@ impl Delivery<'_> {
     /// on.
     fn finish(self) {
         let Delivery { version, bisection, lone_failures, has_succeeded, .. } = self;
-        let last_failure = lone_failures
-            .last()
-            .map(|(_, message_report, call_report)| (message_report.verdict.clone(), call_report.clone()));
+        let last_failure = lone_failures.last().map(|(_, message_report, call_report)| {
+            (message_report.verdict.clone(), call_report.clone())
+        });
         for (member, message_report, call_report) in lone_failures {
             if has_succeeded {
                 // The plugin has delivered other messages of this batch. Recording a success
@@ -261,12 +299,19 @@ impl Delivery<'_> {
             member.record_and_respond(version, message_report, &call_report, 1);
         }
 
-        // The messages that the search gave up on get their error from the last one that failed alone.
+        // The messages that the search gave up on get their error from the last one that failed
+        // alone.
         let Some((last_verdict, last_call)) = last_failure else { return };
         let (_, cause, _) = last_verdict.outcome.parts();
         let cause = cause.unwrap_or_default();
-        let error = format!("its batch failed, and so did three other messages of it alone; the last one: {cause}");
-        let reason = if let Outcome::Fault { reason, .. } = last_verdict.outcome { reason } else { Reason::Retry };
+        let error = format!(
+            "its batch failed, and so did three other messages of it alone; the last one: {cause}"
+        );
+        let reason = if let Outcome::Fault { reason, .. } = last_verdict.outcome {
+            reason
+        } else {
+            Reason::Retry
+        };
         for mut member in bisection.abandoned() {
             if let Some(retry) = member.last_retry.take() {
                 let (message_report, call_report) = *retry;
@@ -276,10 +321,12 @@ impl Delivery<'_> {
             // If the call had effects, this message may have been sent, which uses an attempt. But
             // only a call with a single message may use the final attempt. A fault that is blamed
             // on the plugin uses none.
-            let uses_attempt = last_call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
+            let uses_attempt =
+                last_call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
             let blame = if uses_attempt { Blame::Message } else { Blame::Plugin };
             let outcome = Outcome::Fault { reason, error: error.clone(), blame };
-            let handled = Handled { digest: Some(version.digest().clone()), ..Handled::new(outcome) };
+            let handled =
+                Handled { digest: Some(version.digest().clone()), ..Handled::new(outcome) };
             let result = CallResult { contacts: last_call.contacts.clone(), ..handled.into() };
             // Use the evidence of the last failure, or a canary would count this as a good call.
             member.respond(AttemptResult { result, evidence: last_verdict.evidence });
@@ -289,29 +336,45 @@ impl Delivery<'_> {
 
 /// Fails the messages of a call that can't be repeated at once, and limits the size of their next
 /// batch unless they were only throttled. The plugin's health counts this as a single fault.
-fn retry_smaller(version: &Version, failed: Vec<(Member, MessageReport)>, call_report: &Report, call_size: usize) {
+fn retry_smaller(
+    version: &Version,
+    failed: Vec<(Member, MessageReport)>,
+    call_report: &Report,
+    call_size: usize,
+) {
     for (index, (member, mut message_report)) in failed.into_iter().enumerate() {
-        // The version's health gets the evidence of the first message only. A canary gets that of each.
+        // The version's health gets the evidence of the first message only. A canary gets that of
+        // each.
         let evidence = message_report.verdict.evidence;
         if index > 0 {
             message_report.verdict.evidence = Evidence::None;
         }
-        let batch_max = (call_report.paced != Paced::Throttled).then(|| BatchLimits::after_failure_of(call_size));
-        let result = CallResult { batch_max, ..member.record_verdict(version, message_report, call_report, call_size) };
+        let batch_max = (call_report.paced != Paced::Throttled)
+            .then(|| BatchLimits::after_failure_of(call_size));
+        let result = CallResult {
+            batch_max,
+            ..member.record_verdict(version, message_report, call_report, call_size)
+        };
         member.respond(AttemptResult { result, evidence });
     }
 }
 
 /// Returns whether all `call_size` messages got the same retry without a delay. A delay would
 /// suggest an overloaded target rather than a bad message.
-fn is_retried_as_a_whole(failed: &[(Member, MessageReport)], call_report: &Report, call_size: usize) -> bool {
+fn is_retried_as_a_whole(
+    failed: &[(Member, MessageReport)],
+    call_report: &Report,
+    call_size: usize,
+) -> bool {
     let outcomes = || failed.iter().map(|(_, message_report)| &message_report.verdict.outcome);
     let Some(first @ Outcome::Retry { after: None, .. }) = outcomes().next() else { return false };
-    failed.len() == call_size && call_report.retry_after.is_none() && outcomes().all(|outcome| outcome == first)
+    failed.len() == call_size
+        && call_report.retry_after.is_none()
+        && outcomes().all(|outcome| outcome == first)
 }
 
-/// Calls the plugin, and stops the call if any member's lease is lost: another relay may be delivering that message,
-/// and the next of its key. Returns `None` if there is no member.
+/// Calls the plugin, and stops the call if any member's lease is lost: another relay may be
+/// delivering that message, and the next of its key. Returns `None` if there is no member.
 async fn call_until_stopped(
     sandbox: &Arc<Sandbox>,
     version: &Version,
@@ -323,7 +386,8 @@ async fn call_until_stopped(
     let control = CallControl { stop: stop.clone(), checkpoints: None, pacing, ..first.clone() };
     let claims = part.iter().map(|member| member.claim.clone()).collect();
     let gateway_override = None;
-    let mut call = std::pin::pin!(version.code.call_batch(sandbox, claims, control, gateway_override));
+    let mut call =
+        std::pin::pin!(version.code.call_batch(sandbox, claims, control, gateway_override));
     let mut stops = FuturesUnordered::new();
     for member in part {
         stops.push(member.control.stop.cancelled());
@@ -366,7 +430,11 @@ impl Member {
         let handled = Handled {
             digest: Some(version.digest().clone()),
             http_status: call_report.http_status,
-            response_excerpt: if is_about_this_message { call_report.response_excerpt.clone() } else { None },
+            response_excerpt: if is_about_this_message {
+                call_report.response_excerpt.clone()
+            } else {
+                None
+            },
             clues,
             target: if is_about_this_message { call_report.target } else { Target::Answered },
             retry_after: call_report.retry_after,

@@ -36,12 +36,18 @@ pub(super) struct CanaryHandler {
 
 #[async_trait]
 impl Handler for CanaryHandler {
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         let id = claim.message.id;
         if !self.canary.progress.should_handle(id, fastrand::f64()) {
             return self.stable.attempt(claim, previous, call).await;
         }
-        let AttemptResult { mut result, evidence } = self.candidate.call(claim, previous, call).await;
+        let AttemptResult { mut result, evidence } =
+            self.candidate.call(claim, previous, call).await;
         // `evidence` is what the call shows about the canary's health. A call that was held back
         // has sent nothing, so it isn't counted.
         if result.paced.is_held_back() {

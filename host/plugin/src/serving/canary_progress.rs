@@ -41,7 +41,9 @@ impl CanaryProgress {
     /// has already failed on the canary goes to the running version.
     pub(crate) fn should_handle(&self, message: MessageId, random: f64) -> bool {
         let counts = self.counts.lock();
-        !counts.is_decided && random < self.rollout.canary && !counts.failed_messages.contains(&message)
+        !counts.is_decided
+            && random < self.rollout.canary
+            && !counts.failed_messages.contains(&message)
     }
 
     /// Records one call. At most one call returns a decision other than `Continue`.
@@ -55,13 +57,14 @@ impl CanaryProgress {
             counts.failed_messages.insert(message);
         }
         let faults = counts.failed_messages.len();
-        let decision = if faults >= FAULTS_MIN && faults as f64 > self.rollout.faults * counts.calls as f64 {
-            Decision::RollBack
-        } else if counts.calls >= self.rollout.calls {
-            Decision::Promote
-        } else {
-            Decision::Continue
-        };
+        let decision =
+            if faults >= FAULTS_MIN && faults as f64 > self.rollout.faults * counts.calls as f64 {
+                Decision::RollBack
+            } else if counts.calls >= self.rollout.calls {
+                Decision::Promote
+            } else {
+                Decision::Continue
+            };
         counts.is_decided = decision != Decision::Continue;
         decision
     }
@@ -91,7 +94,8 @@ mod tests {
     fn a_canary_without_faults_is_promoted_after_enough_calls() {
         let progress = progress(10);
 
-        let decisions: Vec<Decision> = (0..11).map(|n| progress.record(message(n), Evidence::Success)).collect();
+        let decisions: Vec<Decision> =
+            (0..11).map(|n| progress.record(message(n), Evidence::Success)).collect();
 
         assert!(decisions[..9].iter().all(|decision| *decision == Decision::Continue));
         assert_eq!(decisions[9..], [Decision::Promote, Decision::Continue]);

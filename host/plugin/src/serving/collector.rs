@@ -81,7 +81,11 @@ struct Members {
 impl Batch {
     /// Ends the wait for more messages at `due_at`. If `still_joining` is given, it also waits
     /// until the messages that the relay claimed together with this one have joined a batch.
-    async fn end_wait_at(self: Arc<Self>, due_at: tokio::time::Instant, still_joining: Option<TaskTracker>) {
+    async fn end_wait_at(
+        self: Arc<Self>,
+        due_at: tokio::time::Instant,
+        still_joining: Option<TaskTracker>,
+    ) {
         // Skip a timer that has expired, since even that takes up to a millisecond.
         if due_at > tokio::time::Instant::now() {
             tokio::time::sleep_until(due_at).await;
@@ -123,11 +127,20 @@ impl Collector {
             self.version.manifest.retry.max_attempts,
             previous.carryover.batch_max,
         );
-        let key = BatchKey { outbox: control.outbox.clone(), is_retry: previous.past.is_retry, count_max };
-        // The sender is dropped without a result only if the batch's task has panicked or was aborted.
+        let key = BatchKey {
+            outbox: control.outbox.clone(),
+            is_retry: previous.past.is_retry,
+            count_max,
+        };
+        // The sender is dropped without a result only if the batch's task has panicked or was
+        // aborted.
         self.join(key, claim, previous, control).await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
-            AttemptResult::without_call(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host })
+            AttemptResult::without_call(Outcome::Fault {
+                reason: Reason::Panic,
+                error,
+                blame: Blame::Host,
+            })
         })
     }
 
@@ -149,7 +162,9 @@ impl Collector {
                 batch.ready.notify_one();
             }
         };
-        let would_overflow = open.get(&key).is_some_and(|batch| batch.members.lock().bytes + size > self.limits.bytes);
+        let would_overflow = open
+            .get(&key)
+            .is_some_and(|batch| batch.members.lock().bytes + size > self.limits.bytes);
         if would_overflow {
             mark_full(&mut open);
         }
@@ -172,7 +187,14 @@ impl Collector {
         let (respond, response) = oneshot::channel();
         let returning = batch.results.token();
         let past = previous.past.clone();
-        members.all.push(Member { claim: claim.clone(), past, control, respond, returning, last_retry: None });
+        members.all.push(Member {
+            claim: claim.clone(),
+            past,
+            control,
+            respond,
+            returning,
+            last_retry: None,
+        });
         members.bytes += size;
         // The batch is also full if another message of the average size wouldn't fit, since the
         // relay claims no more than that.
@@ -186,14 +208,17 @@ impl Collector {
         response
     }
 
-    /// Creates an empty batch, and spawns the task that delivers it. `control` is that of its first message.
+    /// Creates an empty batch, and spawns the task that delivers it. `control` is that of its first
+    /// message.
     fn start_batch(self: &Arc<Self>, key: &BatchKey, control: &CallControl) -> Arc<Batch> {
         let batch = Arc::<Batch>::default();
         // A tracker has to be closed for a wait on it to end. It still hands out tokens.
         batch.results.close();
         // The relay's gate shortens the wait for more messages if the plugin has a shared limit.
-        let wait_max = control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
-        let wait = control.batch_wait.clone().map(|end_early| (self.limits.wait.min(wait_max), end_early));
+        let wait_max =
+            control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
+        let wait =
+            control.batch_wait.clone().map(|end_early| (self.limits.wait.min(wait_max), end_early));
         self.sandbox.threads().spawn(self.clone().run(key.clone(), batch.clone(), wait));
         batch
     }
@@ -203,7 +228,12 @@ impl Collector {
     ///
     /// `wait` has the longest time to wait for more messages, and a token that ends the wait early:
     /// the [`CallControl::batch_wait`] of the first member.
-    async fn run(self: Arc<Self>, key: BatchKey, batch: Arc<Batch>, wait: Option<(Duration, CancellationToken)>) {
+    async fn run(
+        self: Arc<Self>,
+        key: BatchKey,
+        batch: Arc<Batch>,
+        wait: Option<(Duration, CancellationToken)>,
+    ) {
         let opened = Instant::now();
         if let Some((wait_max, end_early)) = wait {
             tokio::select! {
@@ -215,9 +245,12 @@ impl Collector {
         let _retry_permit = if key.is_retry {
             let is_reduced = key.count_max < self.limits.count;
             let wait_max = if is_reduced { REDUCED_BATCH_WAIT_MAX } else { Duration::MAX };
-            let Ok(permit) = tokio::time::timeout(wait_max, self.retry_calls.acquire()).await else {
-                let error = "released because its smaller batch waited too long for a free slot".into();
-                let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
+            let Ok(permit) = tokio::time::timeout(wait_max, self.retry_calls.acquire()).await
+            else {
+                let error =
+                    "released because its smaller batch waited too long for a free slot".into();
+                let released =
+                    Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
                 for member in self.close(&key, &batch) {
                     member.respond(AttemptResult::without_call(released.clone()));
                 }

@@ -1,7 +1,8 @@
 //! Applies a manifest's `event_type` when a message is delivered.
 //!
-//! Fan-out makes no copies of the types that a subscriber doesn't want. But a relay copies everything for a subscriber whose
-//! manifest it can't read, so the subscriber's own relay checks again.
+//! Fan-out makes no copies of the types that a subscriber doesn't want. But a relay copies
+//! everything for a subscriber whose manifest it can't read, so the subscriber's own relay checks
+//! again.
 
 use std::sync::Arc;
 
@@ -30,7 +31,12 @@ impl TypeCheck {
 
 #[async_trait]
 impl Handler for TypeCheck {
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         let message = &claim.message;
         let header = &self.types.header;
         let topic = self.version.code.setup.shown_topic(message);
@@ -43,8 +49,10 @@ impl Handler for TypeCheck {
         };
         let is_copy = topic != &*message.topic;
         if is_copy && !self.types.wants(topic, &message.headers) {
-            let response_excerpt =
-                Some(format!("not sent, because {:?} is not in subscribe_types", one_line(event_type, 80)));
+            let response_excerpt = Some(format!(
+                "not sent, because {:?} is not in subscribe_types",
+                one_line(event_type, 80)
+            ));
             return Handled { response_excerpt, ..Handled::new(Outcome::Success) }.into();
         }
         if message.header(header) == Some(event_type) {

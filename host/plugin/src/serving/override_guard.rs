@@ -38,7 +38,9 @@ impl OverrideGuard {
                 "it may be the renamed owner of [plugin.{lost_override}] in outboxd.toml, which matches no plugin; rename that to [plugin.{plugin}] or remove it, and restart the relay"
             )
         };
-        blocked.map(|(plugin, lost_override)| (plugin.clone(), error(plugin, lost_override))).collect()
+        blocked
+            .map(|(plugin, lost_override)| (plugin.clone(), error(plugin, lost_override)))
+            .collect()
     }
 
     pub(crate) fn blocks(&self, plugin: &str) -> bool {

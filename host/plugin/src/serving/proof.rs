@@ -25,7 +25,8 @@ pub(crate) struct Proof {
 }
 
 impl Proof {
-    /// The ID covers the plugin's overrides, because a wrong setting in outboxd.toml is a bad deploy too.
+    /// The ID covers the plugin's overrides, because a wrong setting in outboxd.toml is a bad
+    /// deploy too.
     pub(crate) fn of(plugin: &str, digest: &str, overrides: &str) -> Proof {
         let id = hex::encode(Sha256::digest([plugin, digest, overrides].join("\0")));
         Proof { id, is_stored: AtomicBool::new(false), tried_at: Mutex::default() }
@@ -54,7 +55,9 @@ impl Proof {
         let id = self.id.clone();
         match outbox.run(|store| async move { store.add_proof(&name, &id).await }).await {
             Ok(()) => self.is_stored.store(true, Relaxed),
-            Err(error) => tracing::info!(%plugin, "cannot record that plugin {plugin} has delivered: {error}"),
+            Err(error) => {
+                tracing::info!(%plugin, "cannot record that plugin {plugin} has delivered: {error}")
+            }
         }
     }
 }

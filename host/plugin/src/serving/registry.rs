@@ -10,7 +10,9 @@ use arc_swap::ArcSwap;
 use outboxd_base::plugins::{Handler, PluginLimits, PluginStatus, Plugins, Route, Scaling};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::endpoint_rules::TEST_TOPIC;
-use outboxd_core::{Admission, BatchLimits, CopyTopic, Order, RetryPolicy, Subscription, TopicPattern};
+use outboxd_core::{
+    Admission, BatchLimits, CopyTopic, Order, RetryPolicy, Subscription, TopicPattern,
+};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -20,7 +22,9 @@ use super::endpoints::{EndpointDelivery, EndpointFanOut};
 use super::event_types::TypeCheck;
 use super::override_guard::OverrideGuard;
 use super::renamed::AfterFormerNames;
-use super::subscribers::{Declaration, FAN_OUT_PLUGIN, FanOut, is_becoming_subscriber, names_before, renamed_topic};
+use super::subscribers::{
+    Declaration, FAN_OUT_PLUGIN, FanOut, is_becoming_subscriber, names_before, renamed_topic,
+};
 use super::usage::count_reload;
 use super::version::Version;
 use super::version_handler::VersionHandler;
@@ -66,12 +70,14 @@ impl Plugin {
 
     /// Returns the subscriptions of the running version and of its canary.
     pub(crate) fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
-        let candidate = self.canary.iter().flat_map(|canary| &canary.version.manifest.subscriptions);
+        let candidate =
+            self.canary.iter().flat_map(|canary| &canary.version.manifest.subscriptions);
         self.version.manifest.subscriptions.iter().chain(candidate)
     }
 }
 
-/// All running plugins. A reload swaps in a new set, and calls in flight keep the version that they started with.
+/// All running plugins. A reload swaps in a new set, and calls in flight keep the version that they
+/// started with.
 #[derive(Default)]
 pub(crate) struct PluginSet {
     /// Sorted by name.
@@ -80,7 +86,9 @@ pub(crate) struct PluginSet {
 
 impl PluginSet {
     fn owner(&self, topic: &str) -> Option<&Arc<Plugin>> {
-        self.plugins.iter().find(|plugin| plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic)))
+        self.plugins.iter().find(|plugin| {
+            plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic))
+        })
     }
 
     /// Returns the running versions and the canaries. A version may appear twice.
@@ -144,7 +152,11 @@ impl Registry {
 
     /// Creates a plugin without a canary. It gets messages once it is in the set.
     pub(crate) fn plugin(&self, version: Arc<Version>, file: PathBuf) -> Arc<Plugin> {
-        let handler = Arc::new(VersionHandler::new(self.sandbox.clone(), self.outboxes.clone(), version.clone()));
+        let handler = Arc::new(VersionHandler::new(
+            self.sandbox.clone(),
+            self.outboxes.clone(),
+            version.clone(),
+        ));
         let concurrency = version.manifest.concurrency.unwrap_or(self.default_concurrency).max(1);
         Arc::new(Plugin {
             canary: None,
@@ -169,8 +181,16 @@ impl Registry {
             }
         };
         let handler = CanaryHandler {
-            stable: VersionHandler::new(self.sandbox.clone(), self.outboxes.clone(), old.version.clone()),
-            candidate: VersionHandler::new(self.sandbox.clone(), self.outboxes.clone(), canary.version.clone()),
+            stable: VersionHandler::new(
+                self.sandbox.clone(),
+                self.outboxes.clone(),
+                old.version.clone(),
+            ),
+            candidate: VersionHandler::new(
+                self.sandbox.clone(),
+                self.outboxes.clone(),
+                canary.version.clone(),
+            ),
             canary: canary.clone(),
             end: Arc::new(end),
         };
@@ -181,7 +201,10 @@ impl Registry {
             loaded_at: old.loaded_at,
             policy: old.policy.clone(),
             concurrency: old.concurrency,
-            handler: EndpointDelivery::around(TypeCheck::around(Arc::new(handler), &old.version), &old.version),
+            handler: EndpointDelivery::around(
+                TypeCheck::around(Arc::new(handler), &old.version),
+                &old.version,
+            ),
         })
     }
 
@@ -207,7 +230,11 @@ impl Registry {
             return route;
         }
         let Some(names) = names_before(topic, &self.declarations.load()) else { return route };
-        let handler = Arc::new(AfterFormerNames { inner: route.handler, names, outboxes: self.outboxes.clone() });
+        let handler = Arc::new(AfterFormerNames {
+            inner: route.handler,
+            names,
+            outboxes: self.outboxes.clone(),
+        });
         Route { handler, ..route }
     }
 
@@ -217,7 +244,11 @@ impl Registry {
         // A version that keeps exhausting its CPU or memory gets one message at a time.
         let one_at_a_time = version.is_throttled();
         // If only the canary's manifest names a shared limit, that limit already applies.
-        let shared = version.extras.shared_limit.clone().or_else(|| plugin.newest().extras.shared_limit.clone());
+        let shared = version
+            .extras
+            .shared_limit
+            .clone()
+            .or_else(|| plugin.newest().extras.shared_limit.clone());
         Route {
             plugin: version.name.clone(),
             handler: plugin.handler.clone(),
@@ -258,7 +289,11 @@ impl Registry {
         let tenant = manifest.endpoints.as_ref()?.tenant.clone();
         // A per-key concurrency limit applies only to the copies. A strict order must also hold
         // while copying, since the copies cannot restore it.
-        let order = if matches!(manifest.order, Order::ByKey { .. }) { manifest.order } else { Order::None };
+        let order = if matches!(manifest.order, Order::ByKey { .. }) {
+            manifest.order
+        } else {
+            Order::None
+        };
         let handler = Arc::new(EndpointFanOut { version: plugin.version.clone(), tenant });
         Some(self.copying_route(TypeCheck::around(handler, &plugin.version), order))
     }
@@ -272,8 +307,9 @@ impl Registry {
             policy: self.fan_out_policy.clone(),
             limits: PluginLimits {
                 concurrency: self.default_concurrency.max(1),
-                // Let the concurrency grow, with no deadline or instance memory to limit it. Concurrent
-                // lookups of endpoints share one statement, so each round trip then gets more done.
+                // Let the concurrency grow, with no deadline or instance memory to limit it.
+                // Concurrent lookups of endpoints share one statement, so each round trip then gets
+                // more done.
                 scaling: Some(Scaling { deadline: Duration::MAX, instance_bytes: 0 }),
                 pacing: Some(false),
                 ..PluginLimits::default()
@@ -289,16 +325,17 @@ impl Registry {
     /// connections, for which further calls would only wait.
     fn scaling_of(&self, version: &Version) -> Option<Scaling> {
         let manifest = &version.manifest;
-        let sends_email = manifest
-            .grants
-            .brokers
-            .keys()
-            .any(|broker| self.sandbox.protocol_of(broker) == Some(outboxd_brokers::Protocol::Smtp));
+        let sends_email = manifest.grants.brokers.keys().any(|broker| {
+            self.sandbox.protocol_of(broker) == Some(outboxd_brokers::Protocol::Smtp)
+        });
         let is_fixed = manifest.concurrency.is_some() || manifest.batch.is_some() || sends_email;
         if is_fixed {
             return None;
         }
-        Some(Scaling { deadline: manifest.limits.deadline, instance_bytes: version.usage.recent_memory() })
+        Some(Scaling {
+            deadline: manifest.limits.deadline,
+            instance_bytes: version.usage.recent_memory(),
+        })
     }
 
     /// Promotes the canary, or rolls it back until its file changes.
@@ -306,8 +343,9 @@ impl Registry {
         let _one_at_a_time = self.changing.lock();
         let set = self.set.load_full();
         let name = &canary.version.name;
-        let has_this_canary =
-            |plugin: &&Arc<Plugin>| plugin.canary.as_ref().is_some_and(|other| Arc::ptr_eq(other, canary));
+        let has_this_canary = |plugin: &&Arc<Plugin>| {
+            plugin.canary.as_ref().is_some_and(|other| Arc::ptr_eq(other, canary))
+        };
         // A reload may have replaced the canary meanwhile.
         let Some(old) = set.plugins.iter().find(has_this_canary) else { return };
         let (calls, faults) = canary.progress.calls_and_faults();
@@ -328,11 +366,14 @@ impl Registry {
             old.version.clone()
         };
         let plugin = self.plugin(winner, old.file.clone());
-        let swap = |other: &Arc<Plugin>| if Arc::ptr_eq(other, old) { plugin.clone() } else { other.clone() };
+        let swap = |other: &Arc<Plugin>| {
+            if Arc::ptr_eq(other, old) { plugin.clone() } else { other.clone() }
+        };
         self.replace_set(set.plugins.iter().map(swap).collect());
     }
 
-    /// Makes these the running plugins, and marks the versions that no longer run as replaced. The caller holds `changing`.
+    /// Makes these the running plugins, and marks the versions that no longer run as replaced. The
+    /// caller holds `changing`.
     pub(crate) fn replace_set(&self, plugins: Vec<Arc<Plugin>>) {
         let new = Arc::new(PluginSet { plugins });
         let running = BTreeSet::from_iter(new.versions().map(Arc::as_ptr));
@@ -349,7 +390,8 @@ impl Plugins for Registry {
         let set = self.set.load();
         // A test event for an endpoint goes to the first plugin that delivers to endpoints.
         if topic == TEST_TOPIC
-            && let Some(route) = set.plugins.iter().find_map(|plugin| self.endpoint_fan_out_route(plugin))
+            && let Some(route) =
+                set.plugins.iter().find_map(|plugin| self.endpoint_fan_out_route(plugin))
         {
             return Some(route);
         }
@@ -369,7 +411,8 @@ impl Plugins for Registry {
             return Some(self.keep_order(topic, self.endpoint_fan_out_route(plugin)?));
         }
         if holds_endpoint_copies && !delivers_to_endpoints {
-            // The manifest has lost its `endpoints`. The copies wait, rather than go to the plugin's own URL.
+            // The manifest has lost its `endpoints`. The copies wait, rather than go to the
+            // plugin's own URL.
             return None;
         }
         Some(self.keep_order(topic, self.plugin_route(plugin)))
@@ -378,9 +421,9 @@ impl Plugins for Registry {
     /// Fan-out counts as one more plugin, since it has its own slots.
     fn count(&self) -> usize {
         let plugins = &self.set.load().plugins;
-        let has_fan_out = plugins
-            .iter()
-            .any(|plugin| plugin.subscriptions().next().is_some() || plugin.version.manifest.endpoints.is_some());
+        let has_fan_out = plugins.iter().any(|plugin| {
+            plugin.subscriptions().next().is_some() || plugin.version.manifest.endpoints.is_some()
+        });
         plugins.len() + usize::from(has_fan_out)
     }
 
@@ -412,7 +455,12 @@ impl Plugins for Registry {
     }
 
     fn routing(&self) -> Vec<outboxd_core::Routing> {
-        self.set.load().plugins.iter().map(|plugin| plugin.version.manifest.routing(&plugin.version.name)).collect()
+        self.set
+            .load()
+            .plugins
+            .iter()
+            .map(|plugin| plugin.version.manifest.routing(&plugin.version.name))
+            .collect()
     }
 
     fn event_types(&self, plugin: &str) -> Option<outboxd_core::EventTypes> {
@@ -427,13 +475,20 @@ impl Plugins for Registry {
         self.scaling_of(&self.set.load().find(name)?.version)
     }
 
-    /// A status says what limits a plugin. Only the relay knows that, so it replaces this empty list.
+    /// A status says what limits a plugin. Only the relay knows that, so it replaces this empty
+    /// list.
     fn statuses(&self) -> Vec<PluginStatus> {
         Vec::new()
     }
 
-    /// A canary's schedules apply at once. Ticks may be its only messages, and too few to promote it in years.
+    /// A canary's schedules apply at once. Ticks may be its only messages, and too few to promote
+    /// it in years.
     fn schedules(&self) -> Vec<Schedule> {
-        self.set.load().plugins.iter().flat_map(|plugin| plugin.newest().manifest.schedules.clone()).collect()
+        self.set
+            .load()
+            .plugins
+            .iter()
+            .flat_map(|plugin| plugin.newest().manifest.schedules.clone())
+            .collect()
     }
 }

@@ -21,7 +21,8 @@ use crate::outboxes::{AttachedOutbox, Outboxes};
 /// write a copy under the old name.
 pub(crate) const LAST_COPY_WITHIN: Duration = Duration::from_secs(60);
 
-/// Releases a message while its key has earlier unfinished copies under another name. Other keys don't wait.
+/// Releases a message while its key has earlier unfinished copies under another name. Other keys
+/// don't wait.
 pub(super) struct AfterFormerNames {
     pub(super) inner: Arc<dyn Handler>,
     pub(super) names: Vec<FormerName>,
@@ -30,7 +31,12 @@ pub(super) struct AfterFormerNames {
 
 #[async_trait]
 impl Handler for AfterFormerNames {
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         if let Some(outbox) = self.outboxes.get(&call.outbox)
             && let Err(error) = self.check_is_next(claim, &outbox).await
         {
@@ -49,7 +55,9 @@ impl Handler for AfterFormerNames {
 impl AfterFormerNames {
     /// Returns an error if the message has to wait for earlier copies of its key.
     async fn check_is_next(&self, claim: &Claim, outbox: &AttachedOutbox) -> Result<(), String> {
-        let (Some(key), Some(copies)) = (&claim.message.key, CopyTopic::parse(&claim.message.topic)) else {
+        let (Some(key), Some(copies)) =
+            (&claim.message.key, CopyTopic::parse(&claim.message.topic))
+        else {
             return Ok(());
         };
         for former in &self.names {
@@ -57,15 +65,24 @@ impl AfterFormerNames {
             // `former.until` is the time of the rename, and `empty_at` is when a query last found
             // the old topic empty. If no copy could have been written after that, it is still
             // empty.
-            if outbox.empty_at.lock().get(&topic).is_some_and(|at| *at > former.until + LAST_COPY_WITHIN) {
+            if outbox
+                .empty_at
+                .lock()
+                .get(&topic)
+                .is_some_and(|at| *at > former.until + LAST_COPY_WITHIN)
+            {
                 continue;
             }
-            let wait_reason =
-                format!("its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}");
+            let wait_reason = format!(
+                "its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}"
+            );
             let former_topic = topic.clone();
             let key = key.clone();
             let id = claim.message.id;
-            match outbox.run(|store| async move { store.key_backlog(&former_topic, &key, id).await }).await {
+            match outbox
+                .run(|store| async move { store.key_backlog(&former_topic, &key, id).await })
+                .await
+            {
                 Ok(KeyBacklog::Empty) => drop(outbox.empty_at.lock().insert(topic, Instant::now())),
                 Ok(KeyBacklog::OtherKeys) => {}
                 Ok(KeyBacklog::MayHaveKey) => return Err(wait_reason),

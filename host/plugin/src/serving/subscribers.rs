@@ -17,8 +17,8 @@ use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Blame, Claim, CopyTopic, EventTypes, FollowUp, Lineage, Message, Order, Outcome, Reason, Spreading, Subscription,
-    TopicPattern,
+    Blame, Claim, CopyTopic, EventTypes, FollowUp, Lineage, Message, Order, Outcome, Reason,
+    Spreading, Subscription, TopicPattern,
 };
 use tokio::time::Instant;
 
@@ -27,7 +27,8 @@ use crate::manifest::{Manifest, ManifestExtras};
 use crate::outboxes::{Outboxes, READ_INTERVAL_MIN};
 use crate::sightings::Subscriber;
 
-/// The plugin name that fan-out uses for concurrency and metrics. It is not a valid name for a real plugin.
+/// The plugin name that fan-out uses for concurrency and metrics. It is not a valid name for a real
+/// plugin.
 pub(super) const FAN_OUT_PLUGIN: &str = "(subscribers)";
 
 /// The topics and subscriptions that a manifest in the folder declares. Its plugin may be broken,
@@ -55,7 +56,8 @@ pub(crate) struct FormerName {
     pub(crate) until: Instant,
 }
 
-/// Returns the topic that these copies would have under their subscriber's current name, if it was renamed.
+/// Returns the topic that these copies would have under their subscriber's current name, if it was
+/// renamed.
 pub(super) fn renamed_topic(topic: &str, declarations: &[Declaration]) -> Option<String> {
     let copies = CopyTopic::parse(topic)?;
     let renamed = declarations.iter().find(|declaration| declaration.was_named(copies.plugin()))?;
@@ -67,7 +69,9 @@ pub(super) fn renamed_topic(topic: &str, declarations: &[Declaration]) -> Option
 /// `b/TOPIC`.
 pub(super) fn names_before(topic: &str, declarations: &[Declaration]) -> Option<Vec<FormerName>> {
     let name = CopyTopic::parse(topic)?.plugin();
-    let subscriber = declarations.iter().find(|declaration| declaration.name == name || declaration.was_named(name))?;
+    let subscriber = declarations
+        .iter()
+        .find(|declaration| declaration.name == name || declaration.was_named(name))?;
     let mut earlier = subscriber.former_names.as_slice();
     if subscriber.name != name {
         // The topic has a former name, so only the names before its last use count.
@@ -108,9 +112,12 @@ impl Declaration {
     /// copy of its own.
     fn supersedes(&self, other: &Subscriber, topic: &str) -> bool {
         let copies = CopyTopic::Subscriber { name: &other.name, original: topic };
-        let is_same_subscriber = self.name == other.name && self.is_valid && self.subscribes_to(topic);
-        let is_renamed = self.was_named(&other.name) || other.former_name.as_ref() == Some(&self.name);
-        let takes_over_copies = || self.subscribes_to(topic) && self.wants_to_own(&copies.to_string());
+        let is_same_subscriber =
+            self.name == other.name && self.is_valid && self.subscribes_to(topic);
+        let is_renamed =
+            self.was_named(&other.name) || other.former_name.as_ref() == Some(&self.name);
+        let takes_over_copies =
+            || self.subscribes_to(topic) && self.wants_to_own(&copies.to_string());
         is_same_subscriber || is_renamed || takes_over_copies()
     }
 
@@ -147,7 +154,9 @@ impl Declaration {
 
     /// Returns whether `topic` is one that holds this subscriber's copies.
     pub(crate) fn has_copies_in(&self, topic: &str) -> bool {
-        self.subscriptions.iter().any(|subscription| subscription.original(&self.name, topic).is_some())
+        self.subscriptions
+            .iter()
+            .any(|subscription| subscription.original(&self.name, topic).is_some())
     }
 
     /// Returns whether the manifest lists `topic` in `topics`.
@@ -173,10 +182,17 @@ impl Declaration {
     }
 }
 
-/// Returns whether the running version of `owner` must stop delivering `topic`, because its manifest is being changed
-/// to a subscription. The other subscribers would miss what it delivers.
-pub(super) fn is_becoming_subscriber(owner: &str, topic: &str, declarations: &[Declaration]) -> bool {
-    let Some(declaration) = declarations.iter().find(|declaration| declaration.name == owner) else { return false };
+/// Returns whether the running version of `owner` must stop delivering `topic`, because its
+/// manifest is being changed to a subscription. The other subscribers would miss what it delivers.
+pub(super) fn is_becoming_subscriber(
+    owner: &str,
+    topic: &str,
+    declarations: &[Declaration],
+) -> bool {
+    let Some(declaration) = declarations.iter().find(|declaration| declaration.name == owner)
+    else {
+        return false;
+    };
     if declaration.subscribes_to(topic) {
         return true;
     }
@@ -195,8 +211,10 @@ fn recipients<'a>(
 ) -> Vec<(&'a str, Order)> {
     let mut recipients = Vec::new();
     for version in running {
-        let subscribes = version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic));
-        // A version whose manifest was disabled or renamed has no declaration, and gets no new copies.
+        let subscribes =
+            version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic));
+        // A version whose manifest was disabled or renamed has no declaration, and gets no new
+        // copies.
         if subscribes && declarations.iter().any(|declaration| *declaration.name == *version.name) {
             recipients.push((&*version.name, version.manifest.order));
         }
@@ -210,7 +228,8 @@ fn recipients<'a>(
         }
     }
     for subscriber in remembered {
-        let is_superseded = declarations.iter().any(|declaration| declaration.supersedes(subscriber, topic));
+        let is_superseded =
+            declarations.iter().any(|declaration| declaration.supersedes(subscriber, topic));
         if !is_superseded && let Some(order) = subscriber.order_of_copies(topic) {
             recipients.push((subscriber.name.as_str(), order));
         }
@@ -232,7 +251,8 @@ impl FanOut {
     pub(super) fn order(&self) -> Option<Order> {
         let topic = &*self.topic;
         let remembered = self.outboxes.remembered.load();
-        let recipients_of = |topic| recipients(topic, &self.running, &self.declarations, &remembered);
+        let recipients_of =
+            |topic| recipients(topic, &self.running, &self.declarations, &remembered);
         // If the topic itself holds copies for a plugin that isn't running, they wait for that
         // plugin.
         let waits_for_its_plugin = match CopyTopic::parse(topic) {
@@ -250,31 +270,39 @@ impl FanOut {
         Some(Spreading::to(all, topic).order)
     }
 
-    /// Returns whether both the running version of a subscriber and its manifest leave out the message's type.
+    /// Returns whether both the running version of a subscriber and its manifest leave out the
+    /// message's type.
     fn is_unwanted(&self, name: &str, message: &Message) -> bool {
         let declines = |types: &Option<EventTypes>| {
             types.as_ref().is_some_and(|types| !types.wants(&self.topic, &message.headers))
         };
-        let manifest_declines = self
-            .declarations
-            .iter()
-            .any(|declaration| declaration.name == name && declaration.is_valid && declines(&declaration.event_types));
+        let manifest_declines = self.declarations.iter().any(|declaration| {
+            declaration.name == name && declaration.is_valid && declines(&declaration.event_types)
+        });
         let mut versions = self.running.iter().filter(|version| *version.name == *name);
         manifest_declines && versions.all(|version| declines(&version.extras.event_types))
     }
 
     /// Returns the copies to publish. The list is empty if no subscriber wants the message's event
     /// type. Returns `None` if the topic has no subscriber that could get the message.
-    fn copies(&self, message: &Message, remembered: &BTreeSet<Subscriber>) -> Option<Vec<FollowUp>> {
+    fn copies(
+        &self,
+        message: &Message,
+        remembered: &BTreeSet<Subscriber>,
+    ) -> Option<Vec<FollowUp>> {
         let topic = &*self.topic;
-        let recipients_of = |topic| recipients(topic, &self.running, &self.declarations, remembered);
+        let recipients_of =
+            |topic| recipients(topic, &self.running, &self.declarations, remembered);
         let mut all = recipients_of(topic);
-        // The message can itself be a copy, if its plugin is gone and a subscription matches its topic.
-        // Leave out the subscribers of each topic that it descends from. They already got this event,
-        // and another copy could match the subscription again, which would never end.
+        // The message can itself be a copy, if its plugin is gone and a subscription matches its
+        // topic. Leave out the subscribers of each topic that it descends from. They already got
+        // this event, and another copy could match the subscription again, which would never end.
         if Lineage::of(message) != Lineage::Original {
-            let originals = std::iter::successors(CopyTopic::original_of(topic), |topic| CopyTopic::original_of(topic));
-            let already_served: Vec<&str> = originals.flat_map(recipients_of).map(|(name, _)| name).collect();
+            let originals = std::iter::successors(CopyTopic::original_of(topic), |topic| {
+                CopyTopic::original_of(topic)
+            });
+            let already_served: Vec<&str> =
+                originals.flat_map(recipients_of).map(|(name, _)| name).collect();
             all.retain(|(name, _)| !already_served.contains(name));
         }
         if all.is_empty() {
@@ -289,13 +317,18 @@ impl FanOut {
 impl Handler for FanOut {
     async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
         // A fault that is blamed on the host releases the message without using an attempt.
-        let release = |reason, error| Handled::new(Outcome::Fault { reason, error, blame: Blame::Host }).into();
+        let release = |reason, error| {
+            Handled::new(Outcome::Fault { reason, error, blame: Blame::Host }).into()
+        };
         // First read the subscribers from the database, unless that was done very recently.
         let copies = match self.outboxes.get(&call.outbox) {
             Some(outbox) => match self.outboxes.sync_sightings(&outbox, READ_INTERVAL_MIN).await {
                 Ok(synced) => self.copies(&claim.message, &synced.remembered),
                 Err(error) => {
-                    return release(Reason::Overload, format!("cannot read the other relays' subscribers: {error}"));
+                    return release(
+                        Reason::Overload,
+                        format!("cannot read the other relays' subscribers: {error}"),
+                    );
                 }
             },
             None => self.copies(&claim.message, &BTreeSet::new()),
@@ -304,7 +337,8 @@ impl Handler for FanOut {
             let error = "no plugin handles this copy, and the subscribers of its topic already got the original";
             return release(Reason::Unrouted, error.into());
         };
-        let response_excerpt = copies.is_empty().then(|| "no subscriber wants this event type".into());
+        let response_excerpt =
+            copies.is_empty().then(|| "no subscriber wants this event type".into());
         Handled { follow_ups: copies, response_excerpt, ..Handled::new(Outcome::Success) }.into()
     }
 

@@ -9,8 +9,8 @@ use metrics::{Histogram, counter, histogram};
 use outboxd_core::TOPIC_LABELS_MAX;
 use parking_lot::Mutex;
 
-/// One version's histograms. They are cached for the first [`TOPIC_LABELS_MAX`] topics, because a lookup costs more
-/// than recording a value. The other topics share one label.
+/// One version's histograms. They are cached for the first [`TOPIC_LABELS_MAX`] topics, because a
+/// lookup costs more than recording a value. The other topics share one label.
 pub(crate) struct Usage {
     plugin: Arc<str>,
     by_topic: Mutex<HashMap<String, TopicHistograms>>,
@@ -37,7 +37,11 @@ impl Usage {
         let mut by_topic = self.by_topic.lock();
         let before = self.recent_memory();
         self.recent_memory.store((before - before / 256).max(memory as u64), Relaxed);
-        let topic = if by_topic.len() < TOPIC_LABELS_MAX || by_topic.contains_key(topic) { topic } else { "other" };
+        let topic = if by_topic.len() < TOPIC_LABELS_MAX || by_topic.contains_key(topic) {
+            topic
+        } else {
+            "other"
+        };
         if !by_topic.contains_key(topic) {
             by_topic.insert(topic.to_string(), self.histograms_for(topic));
         }
@@ -57,7 +61,8 @@ impl Usage {
 
 /// Counts a plugin reload by its result.
 pub(crate) fn count_reload(plugin: &str, result: &'static str) {
-    counter!("outboxd_plugin_reloads_total", "plugin" => plugin.to_string(), "result" => result).increment(1);
+    counter!("outboxd_plugin_reloads_total", "plugin" => plugin.to_string(), "result" => result)
+        .increment(1);
 }
 
 #[cfg(test)]
@@ -79,7 +84,8 @@ mod tests {
         });
 
         let rendered = recorder.handle().render();
-        let count = |topic| format!("outboxd_guest_memory_bytes_count{{topic=\"{topic}\",plugin=\"p\"}}");
+        let count =
+            |topic| format!("outboxd_guest_memory_bytes_count{{topic=\"{topic}\",plugin=\"p\"}}");
         assert!(rendered.contains(&format!("{} 2\n", count("t0"))), "{rendered}");
         assert!(rendered.contains(&format!("{} 50\n", count("other"))), "{rendered}");
         assert!(!rendered.contains(&count("t200")), "{rendered}");

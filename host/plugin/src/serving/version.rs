@@ -24,7 +24,8 @@ pub(crate) struct Version {
     pub(crate) name: Arc<str>,
     pub(crate) manifest: Manifest,
     pub(crate) extras: ManifestExtras,
-    /// The manifest without its overrides from outboxd.toml, if it has any. Test cases use its settings and grants.
+    /// The manifest without its overrides from outboxd.toml, if it has any. Test cases use its
+    /// settings and grants.
     pub(crate) manifest_without_overrides: Option<Manifest>,
     pub(crate) code: Arc<GuestCode>,
     /// The digest of the previous version, which an operator needs for a rollback.
@@ -74,7 +75,9 @@ impl Version {
     /// after it has sent something, final attempts are rate limited, so that it can't quickly
     /// dead-letter a backlog. The error is the outcome that releases the message.
     pub(super) fn admit(&self, claim: &Claim) -> Result<(), Outcome> {
-        if !self.manifest.retry.is_final(claim.attempt) || self.health().admits_final_attempt(Instant::now()) {
+        if !self.manifest.retry.is_final(claim.attempt)
+            || self.health().admits_final_attempt(Instant::now())
+        {
             return Ok(());
         }
         let error =
@@ -85,10 +88,19 @@ impl Version {
     /// Records the verdict on one message of a call, and returns its outcome. The verdict's
     /// evidence says whether the plugin itself worked or failed. `past` describes the earlier
     /// attempts.
-    pub(super) fn record(&self, verdict: Verdict, call: &Report, claim: &Claim, past: &Past) -> Outcome {
+    pub(super) fn record(
+        &self,
+        verdict: Verdict,
+        call: &Report,
+        claim: &Claim,
+        past: &Past,
+    ) -> Outcome {
         self.stats.calls.fetch_add(1, Ordering::Relaxed);
         let Verdict { outcome, evidence } = verdict;
-        if let Outcome::Retry { error, .. } | Outcome::Cancel { error } | Outcome::Fault { error, .. } = &outcome {
+        if let Outcome::Retry { error, .. }
+        | Outcome::Cancel { error }
+        | Outcome::Fault { error, .. } = &outcome
+        {
             self.stats.set_last_error(error);
         }
         match (evidence, outcome) {
@@ -109,15 +121,24 @@ impl Version {
         }
     }
 
-    /// Counts a fault for the version's health, and returns it with the blame that the health assigns.
-    fn record_fault(&self, reason: Reason, error: String, call: &Report, claim: &Claim, past: &Past) -> Outcome {
+    /// Counts a fault for the version's health, and returns it with the blame that the health
+    /// assigns.
+    fn record_fault(
+        &self,
+        reason: Reason,
+        error: String,
+        call: &Report,
+        claim: &Claim,
+        past: &Past,
+    ) -> Outcome {
         self.stats.faults.fetch_add(1, Ordering::Relaxed);
         let has_exhausted_a_limit = matches!(reason, Reason::Cpu | Reason::Memory);
         let fault = Fault {
             message: claim.message.id,
             is_new_message: past.is_new_to(self.digest()),
             had_effects: call.had_effects,
-            target_failed: call.target == Target::Failed || call.http_status.is_some_and(|status| status >= 400),
+            target_failed: call.target == Target::Failed
+                || call.http_status.is_some_and(|status| status >= 400),
             exhausted: has_exhausted_a_limit.then_some(call.cpu),
         };
         let mut health = self.health();
@@ -130,7 +151,8 @@ impl Version {
         // After many faults in a row, the plugin's stderr is kept out of the log.
         self.code.is_noisy.store(health.is_noisy(), Ordering::Relaxed);
         if health.is_parked() && !was_parked {
-            let previous = self.previous.get().map(|digest| format!(" (previous version {})", &digest[..12]));
+            let previous =
+                self.previous.get().map(|digest| format!(" (previous version {})", &digest[..12]));
             tracing::warn!(plugin = %self.name, digest = %self.digest(), reason = %reason,
                 "plugin {}{} is parked until it delivers a message; failures that sent nothing use no attempts: {error}",
                 self.name, previous.unwrap_or_default());
@@ -146,7 +168,9 @@ impl Version {
         let is_first_attempt = !past.is_retry;
         match reason {
             Reason::Denied => !self.health().has_succeeded(),
-            _ => self.health().suspects_retry(is_first_attempt, self.manifest.retry.is_final(claim.attempt)),
+            _ => self
+                .health()
+                .suspects_retry(is_first_attempt, self.manifest.retry.is_final(claim.attempt)),
         }
     }
 
@@ -157,7 +181,8 @@ impl Version {
         self.code.is_noisy.store(false, Ordering::Relaxed);
     }
 
-    /// Returns whether the version keeps exhausting its CPU or memory, and so gets one call at a time.
+    /// Returns whether the version keeps exhausting its CPU or memory, and so gets one call at a
+    /// time.
     pub(super) fn is_throttled(&self) -> bool {
         self.health().is_throttled()
     }

@@ -26,7 +26,12 @@ pub(crate) struct VersionHandler {
 
 #[async_trait]
 impl Handler for VersionHandler {
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         self.call(claim, previous, call).await.result
     }
 
@@ -36,16 +41,26 @@ impl Handler for VersionHandler {
 }
 
 impl VersionHandler {
-    pub(crate) fn new(sandbox: Arc<Sandbox>, outboxes: Arc<Outboxes>, version: Arc<Version>) -> VersionHandler {
+    pub(crate) fn new(
+        sandbox: Arc<Sandbox>,
+        outboxes: Arc<Outboxes>,
+        version: Arc<Version>,
+    ) -> VersionHandler {
         VersionHandler { collector: Collector::new(&sandbox, &version), sandbox, outboxes, version }
     }
 
     /// Calls the plugin with one message. `previous` describes the message's earlier attempts.
-    pub(super) async fn call(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> AttemptResult {
+    pub(super) async fn call(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> AttemptResult {
         // A proof is the database's record that this version has delivered a message. Until it is
         // known to exist, look for it before each call, and store it after a success.
         let proof = &self.version.proof;
-        let outbox_without_proof = if proof.is_stored() { None } else { self.outboxes.get(&call.outbox) };
+        let outbox_without_proof =
+            if proof.is_stored() { None } else { self.outboxes.get(&call.outbox) };
         // Boxed, so that the future stays small for the usual case, which skips this.
         if let Some(outbox) = &outbox_without_proof {
             Box::pin(proof.look_up(&self.outboxes, outbox)).await;
@@ -61,7 +76,12 @@ impl VersionHandler {
 
     /// Makes the call, alone or in a batch, and counts its *verdict* for the version's health. That
     /// is the outcome, with the *evidence* of whether the plugin itself worked or failed.
-    async fn call_and_record(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> AttemptResult {
+    async fn call_and_record(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> AttemptResult {
         // A version that keeps failing may have to postpone the message's final attempt.
         if let Err(released) = self.version.admit(claim) {
             return AttemptResult::without_call(released);
@@ -79,7 +99,8 @@ impl VersionHandler {
         }
         // Only test cases and dry runs replace the plugin's network access.
         let gateway_override = None;
-        let call_result = self.version.code.call(&self.sandbox, claim.clone(), call, gateway_override).await;
+        let call_result =
+            self.version.code.call(&self.sandbox, claim.clone(), call, gateway_override).await;
         let digest = Some(self.version.digest().clone());
         match call_result {
             // The destination had no room, so the message waits without using an attempt. That is
@@ -94,7 +115,12 @@ impl VersionHandler {
                 self.version.code.compare_keys(claim, &report.keys, &report.verdict.outcome);
                 let evidence = report.verdict.evidence;
                 let handled = Handled {
-                    outcome: self.version.record(report.verdict.clone(), &report, claim, &previous.past),
+                    outcome: self.version.record(
+                        report.verdict.clone(),
+                        &report,
+                        claim,
+                        &previous.past,
+                    ),
                     digest,
                     http_status: report.http_status,
                     response_excerpt: report.response_excerpt,
@@ -108,7 +134,15 @@ impl VersionHandler {
                 let transcript = report.transcripts.shared;
                 let Report { contacts, log, had_effects, doubt, paced, .. } = report;
                 AttemptResult {
-                    result: CallResult { contacts, log, transcript, had_effects, doubt, paced, ..handled.into() },
+                    result: CallResult {
+                        contacts,
+                        log,
+                        transcript,
+                        had_effects,
+                        doubt,
+                        paced,
+                        ..handled.into()
+                    },
                     evidence,
                 }
             }

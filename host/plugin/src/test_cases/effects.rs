@@ -20,7 +20,10 @@ pub(crate) fn control_with_saved_bytes(saved: Option<Vec<u8>>) -> CallControl {
 
 /// Sets up a call without an outbox, with a real message's checkpoint.
 pub(crate) fn control_with_checkpoint(checkpoint: Option<Checkpoint>) -> CallControl {
-    CallControl { checkpoints: Some(Arc::new(FixedCheckpoint(checkpoint))), ..CallControl::default() }
+    CallControl {
+        checkpoints: Some(Arc::new(FixedCheckpoint(checkpoint))),
+        ..CallControl::default()
+    }
 }
 
 struct FixedCheckpoint(Option<Checkpoint>);
@@ -48,7 +51,8 @@ impl TestCheckpoint {
 
     pub(super) fn compare(&self, actual: Option<&[u8]>) -> Result<(), String> {
         let actual = actual.ok_or("expected a checkpoint, got none")?;
-        let is_same_json = || serde_json::to_value(&self.0).is_ok_and(|expected| is_json_of(actual, &expected));
+        let is_same_json =
+            || serde_json::to_value(&self.0).is_ok_and(|expected| is_json_of(actual, &expected));
         if actual == self.bytes() || is_same_json() {
             return Ok(());
         }
@@ -72,9 +76,16 @@ pub(super) struct ExpectedFollowUp {
 }
 
 impl ExpectedFollowUp {
-    pub(super) fn compare_all(expected: &[ExpectedFollowUp], actual: &[Draft]) -> Result<(), String> {
+    pub(super) fn compare_all(
+        expected: &[ExpectedFollowUp],
+        actual: &[Draft],
+    ) -> Result<(), String> {
         if expected.len() != actual.len() {
-            return Err(format!("expected {} published messages, got {}", expected.len(), actual.len()));
+            return Err(format!(
+                "expected {} published messages, got {}",
+                expected.len(),
+                actual.len()
+            ));
         }
         (1..).zip(expected.iter().zip(actual)).try_for_each(|(number, (expected, actual))| {
             expected.compare(actual).map_err(|why| format!("published message {number}: {why}"))
@@ -90,16 +101,24 @@ impl ExpectedFollowUp {
         {
             return Err(format!("expected key {key:?}, got {}", Value::from(actual.key.clone())));
         }
-        if let Some((name, value)) = self.headers.iter().find(|(name, value)| actual.headers.get(*name) != Some(value))
+        if let Some((name, value)) =
+            self.headers.iter().find(|(name, value)| actual.headers.get(*name) != Some(value))
         {
             let actual = Value::from(actual.headers.get(name).map(|actual| safe_text(actual, 500)));
             return Err(format!("expected header {name}: {value}, got {actual}"));
         }
-        if let Some(delay_ms) = self.delay_ms.filter(|ms| u128::from(*ms) != actual.delay.as_millis()) {
-            return Err(format!("expected a delay of {delay_ms} ms, got {}", actual.delay.as_millis()));
+        if let Some(delay_ms) =
+            self.delay_ms.filter(|ms| u128::from(*ms) != actual.delay.as_millis())
+        {
+            return Err(format!(
+                "expected a delay of {delay_ms} ms, got {}",
+                actual.delay.as_millis()
+            ));
         }
         let content_type = actual.content_type().unwrap_or("application/json");
-        if let Some(expected) = self.content_type.as_ref().filter(|expected| *expected != content_type) {
+        if let Some(expected) =
+            self.content_type.as_ref().filter(|expected| *expected != content_type)
+        {
             return Err(format!("expected content type {expected:?}, got {content_type:?}"));
         }
         let bytes = actual.payload_bytes();

@@ -27,7 +27,9 @@ use outboxd_base::input::without_bom;
 use outboxd_base::redact;
 use outboxd_brokers::Protocol;
 use outboxd_core::binary::{CONTENT_TYPE_HEADER, check_content_type};
-use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Order, Payload, one_line, safe_text};
+use outboxd_core::{
+    Attempt, Claim, LeaseId, Message, MessageId, Order, Payload, one_line, safe_text,
+};
 use outboxd_egress::{BrokerScript, Script, ScriptedConfirm, ScriptedReply, SentKeys, SentRequest};
 use outcomes::ExpectedOutcome;
 use sends::ExpectedSend;
@@ -84,8 +86,17 @@ struct TestMessage {
 impl TestMessage {
     /// Builds the claim to call the plugin with. `extra_attempts` is added to the attempt's number.
     fn claim(&self, default_id: Uuid, default_topic: &str, extra_attempts: u32) -> Claim {
-        let TestMessage { id, topic, key, payload, payload_base64, content_type, mut headers, attempt, created_at_ms } =
-            self.clone();
+        let TestMessage {
+            id,
+            topic,
+            key,
+            payload,
+            payload_base64,
+            content_type,
+            mut headers,
+            attempt,
+            created_at_ms,
+        } = self.clone();
         let payload = match (payload_base64, &content_type) {
             (Some(Base64(bytes)), _) => bytes,
             (None, Some(_)) => payload.text().into_bytes(),
@@ -129,8 +140,11 @@ impl TestMessage {
 
 /// Returns a first attempt of a message with a key and the payload `{}`.
 pub(crate) fn empty_claim(topic: &str, key: &str) -> Claim {
-    let message =
-        TestMessage { key: Some(key.into()), payload: ExactJson::Object(BTreeMap::new()), ..TestMessage::default() };
+    let message = TestMessage {
+        key: Some(key.into()),
+        payload: ExactJson::Object(BTreeMap::new()),
+        ..TestMessage::default()
+    };
     message.claim(Uuid::nil(), topic, 0)
 }
 
@@ -171,15 +185,22 @@ impl TestCase {
     /// Parses a test case.
     pub fn parse(text: &str) -> Result<TestCase, String> {
         // The parser's error may quote any part of the file.
-        let malformed =
-            |error: serde_json::Error| format!("it is not a valid test case: {}", one_line(&error.to_string(), 300));
+        let malformed = |error: serde_json::Error| {
+            format!("it is not a valid test case: {}", one_line(&error.to_string(), 300))
+        };
         let test_case: TestCase = serde_json::from_str(text).map_err(malformed)?;
         match (&test_case.message, &test_case.messages) {
             (Some(_), Some(_)) => return Err("it has both message and messages; keep one".into()),
-            (_, Some(messages)) if messages.is_empty() => return Err("messages is empty; add a message".into()),
+            (_, Some(messages)) if messages.is_empty() => {
+                return Err("messages is empty; add a message".into());
+            }
             _ => {}
         }
-        test_case.message.iter().chain(test_case.messages.iter().flatten()).try_for_each(TestMessage::check)?;
+        test_case
+            .message
+            .iter()
+            .chain(test_case.messages.iter().flatten())
+            .try_for_each(TestMessage::check)?;
         test_case.replies.iter().try_for_each(ScriptedReply::check)?;
         test_case.outcomes()?.iter().try_for_each(ExpectedOutcome::check)?;
         Ok(test_case)
@@ -190,17 +211,29 @@ impl TestCase {
         let count = self.messages.as_ref().map_or(1, Vec::len);
         let Expected { outcome, error, after_ms, outcomes, .. } = &self.expect;
         match (outcome, outcomes) {
-            (Some(outcome), None) => {
-                Ok(vec![ExpectedOutcome { outcome: outcome.clone(), error: error.clone(), after_ms: *after_ms }; count])
+            (Some(outcome), None) => Ok(vec![
+                ExpectedOutcome {
+                    outcome: outcome.clone(),
+                    error: error.clone(),
+                    after_ms: *after_ms
+                };
+                count
+            ]),
+            (None, None) => {
+                Err("it is not a valid test case: missing field `outcome` in expect".into())
             }
-            (None, None) => Err("it is not a valid test case: missing field `outcome` in expect".into()),
             (None, Some(outcomes)) if error.is_none() && after_ms.is_none() => {
                 if outcomes.len() != count {
-                    return Err(format!("expect.outcomes has {} entries for {count} messages", outcomes.len()));
+                    return Err(format!(
+                        "expect.outcomes has {} entries for {count} messages",
+                        outcomes.len()
+                    ));
                 }
                 Ok(outcomes.clone())
             }
-            (_, Some(_)) => Err("with expect.outcomes, put outcome, error and after_ms in its entries".into()),
+            (_, Some(_)) => {
+                Err("with expect.outcomes, put outcome, error and after_ms in its entries".into())
+            }
         }
     }
 
@@ -227,7 +260,8 @@ impl TestCase {
         Err(redact::text_with_urls(&first_difference.unwrap_or_default()).into_owned())
     }
 
-    /// Runs the test case and then its retry, and returns a warning if an idempotency key or its body differs.
+    /// Runs the test case and then its retry, and returns a warning if an idempotency key or its
+    /// body differs.
     pub(crate) async fn verify_with_retry(
         &self,
         sandbox: &Arc<Sandbox>,
@@ -238,11 +272,15 @@ impl TestCase {
             return Ok(None);
         }
         // The retry runs a minute later, so that a timestamp in seconds changes too.
-        let clock =
-            first_code.setup.clock_start.unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
-        let code = self.link(sandbox, version, Some((clock.as_millis() as u64).saturating_add(60_000)))?;
+        let clock = first_code
+            .setup
+            .clock_start
+            .unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        let code =
+            self.link(sandbox, version, Some((clock.as_millis() as u64).saturating_add(60_000)))?;
         code.skip_warnings_of(&first_code);
-        // The expectations do not apply to the retry, since a handler may act on the attempt's number.
+        // The expectations do not apply to the retry, since a handler may act on the attempt's
+        // number.
         let extra_attempts = 1;
         let (retry_report, _) = self.call(sandbox, version, &code, extra_attempts).await?;
         let warning = retry_report.call.keys.changed_since(&keys);
@@ -258,14 +296,19 @@ impl TestCase {
         code: &Arc<GuestCode>,
         extra_attempts: u32,
     ) -> Result<(BatchReport, Arc<Script>), String> {
-        let mocks = Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
+        let mocks =
+            Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
         // This gateway replaces the plugin's network access. It has the same grants, but sends
         // everything to the mocks.
         let gateway = code.setup.gateway.rehearsal(mocks.clone());
         let topic = version.manifest.default_topic(&version.name);
         let control = control_with_saved_bytes(self.saved.as_ref().map(TestCheckpoint::bytes));
         let Some(messages) = &self.messages else {
-            let claim = Arc::new(self.message.clone().unwrap_or_default().claim(Uuid::nil(), topic, extra_attempts));
+            let claim = Arc::new(self.message.clone().unwrap_or_default().claim(
+                Uuid::nil(),
+                topic,
+                extra_attempts,
+            ));
             let report = code.call(sandbox, claim, control, Some(gateway)).await?;
             return Ok((BatchReport::of_single(report), mocks));
         };
@@ -297,8 +340,12 @@ impl TestCase {
         if let Some(expected) = &self.expect.sends {
             ExpectedSend::compare_all(expected, &mocks.brokers.sent())?;
         }
-        // A passed delivery shows that the version works, so later faults aren't taken for a bad deploy.
-        if per_message.iter().any(|message_report| message_report.verdict.evidence == Evidence::Success) {
+        // A passed delivery shows that the version works, so later faults aren't taken for a bad
+        // deploy.
+        if per_message
+            .iter()
+            .any(|message_report| message_report.verdict.evidence == Evidence::Success)
+        {
             version.record_success();
         }
         Ok(report.keys)
@@ -318,9 +365,13 @@ impl TestCase {
 impl ExpectedRequest {
     fn compare(&self, sent: &SentRequest) -> Result<(), String> {
         // `https://a` equals `https://a/`, but `https://a/b` differs from `https://a/b/`.
-        let normalize = |url: &str| url.parse::<http::Uri>().map_or_else(|_| url.into(), |uri| uri.to_string());
+        let normalize =
+            |url: &str| url.parse::<http::Uri>().map_or_else(|_| url.into(), |uri| uri.to_string());
         if self.method != sent.method || normalize(&self.url) != normalize(&sent.url) {
-            return Err(format!("expected {} {}, got {} {}", self.method, self.url, sent.method, sent.url));
+            return Err(format!(
+                "expected {} {}, got {} {}",
+                self.method, self.url, sent.method, sent.url
+            ));
         }
         for (name, value) in &self.headers {
             let actual = sent.headers.get(&name.to_ascii_lowercase());
@@ -334,7 +385,9 @@ impl ExpectedRequest {
         let same = match &self.body {
             None => true,
             Some(Value::String(text)) => sent.body == text.as_bytes(),
-            Some(json) => serde_json::from_slice::<Value>(&sent.body).is_ok_and(|body| body == *json),
+            Some(json) => {
+                serde_json::from_slice::<Value>(&sent.body).is_ok_and(|body| body == *json)
+            }
         };
         let shown = || safe_text(&String::from_utf8_lossy(&sent.body), 500);
         if same { Ok(()) } else { Err(format!("unexpected body: {}", shown())) }
@@ -346,7 +399,8 @@ const FILES_MAX: usize = 100;
 /// The largest test case. Bytes.
 const FILE_BYTES_MAX: u64 = 2 << 20;
 
-/// Reads the test cases next to a component, sorted by file name. Returns none if their folder is missing.
+/// Reads the test cases next to a component, sorted by file name. Returns none if their folder is
+/// missing.
 pub fn read_test_cases(component: &Path) -> Result<Vec<(String, TestCase)>, String> {
     test_case_paths(component)?.iter().map(|path| read_test_case(path)).collect()
 }
@@ -354,7 +408,8 @@ pub fn read_test_cases(component: &Path) -> Result<Vec<(String, TestCase)>, Stri
 pub(crate) fn test_case_paths(component: &Path) -> Result<Vec<PathBuf>, String> {
     let dir = component.with_extension("tests");
     // Report every other error, since the version might fail the test cases that cannot be read.
-    let unreadable = |error: io::Error| format!("its test cases in {dir:?} cannot be read: {error}");
+    let unreadable =
+        |error: io::Error| format!("its test cases in {dir:?} cannot be read: {error}");
     let entries = match fs::read_dir(&dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(vec![]),
         entries => entries.map_err(unreadable)?,

@@ -22,17 +22,23 @@ impl ExpectedOutcome {
     pub(super) fn check(&self) -> Result<(), String> {
         match self.outcome.as_str() {
             "success" | "retry" | "cancel" | "fault" => Ok(()),
-            other => {
-                Err(format!("expect.outcome {other:?} is not one of \"success\", \"retry\", \"cancel\", \"fault\""))
-            }
+            other => Err(format!(
+                "expect.outcome {other:?} is not one of \"success\", \"retry\", \"cancel\", \"fault\""
+            )),
         }
     }
 
-    pub(super) fn compare_all(expected: &[ExpectedOutcome], actual: &[MessageReport]) -> Result<(), String> {
-        (1..).zip(expected.iter().zip(actual)).try_for_each(|(number, (expected, message_report))| {
-            let with_number = |why| if actual.len() > 1 { format!("message {number}: {why}") } else { why };
-            expected.compare(message_report).map_err(with_number)
-        })
+    pub(super) fn compare_all(
+        expected: &[ExpectedOutcome],
+        actual: &[MessageReport],
+    ) -> Result<(), String> {
+        (1..).zip(expected.iter().zip(actual)).try_for_each(
+            |(number, (expected, message_report))| {
+                let with_number =
+                    |why| if actual.len() > 1 { format!("message {number}: {why}") } else { why };
+                expected.compare(message_report).map_err(with_number)
+            },
+        )
     }
 
     fn compare(&self, message_report: &MessageReport) -> Result<(), String> {
@@ -42,13 +48,20 @@ impl ExpectedOutcome {
         let error = error.unwrap_or_default();
         let unredacted = unredacted.unwrap_or_default();
         if actual != self.outcome {
-            return Err(format!("expected {}, got {actual}: {}", self.outcome, safe_text(error, 500)));
+            return Err(format!(
+                "expected {}, got {actual}: {}",
+                self.outcome,
+                safe_text(error, 500)
+            ));
         }
         if let Some(expected_text) = &self.error
             && !wording::contains(error, expected_text)
             && !wording::contains(unredacted, expected_text)
         {
-            return Err(format!("expected {expected_text:?} in the error text {:?}", safe_text(error, 500)));
+            return Err(format!(
+                "expected {expected_text:?} in the error text {:?}",
+                safe_text(error, 500)
+            ));
         }
         let after_ms = after.map(|after| after.as_millis() as u64);
         if self.after_ms.is_some() && self.after_ms != after_ms {

@@ -9,7 +9,8 @@ use serde_json::Value;
 
 use super::bytes::Base64;
 
-/// An expected send. Omitted fields are not compared, and `null` means that the field must be absent.
+/// An expected send. Omitted fields are not compared, and `null` means that the field must be
+/// absent.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ExpectedSend {
@@ -28,17 +29,24 @@ pub(super) struct ExpectedSend {
 }
 
 /// Deserializes a field as `Some` even if it is `null`, to tell that from an omitted field.
-fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(field: D) -> Result<Option<T>, D::Error> {
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    field: D,
+) -> Result<Option<T>, D::Error> {
     T::deserialize(field).map(Some)
 }
 
 impl ExpectedSend {
-    pub(super) fn compare_all(expected: &[ExpectedSend], sent: &[(String, Outgoing)]) -> Result<(), String> {
+    pub(super) fn compare_all(
+        expected: &[ExpectedSend],
+        sent: &[(String, Outgoing)],
+    ) -> Result<(), String> {
         if expected.len() != sent.len() {
             return Err(format!("expected {} sends, got {}", expected.len(), sent.len()));
         }
         (1..).zip(expected.iter().zip(sent)).try_for_each(|(n, (expected, (broker, message)))| {
-            expected.compare(broker, message).map_err(|why| format!("send {n}: {}", safe_text(&why, 1000)))
+            expected
+                .compare(broker, message)
+                .map_err(|why| format!("send {n}: {}", safe_text(&why, 1000)))
         })
     }
 
@@ -52,7 +60,11 @@ impl ExpectedSend {
             expect_equal("id", Some(id), Some(&sent.id))?;
         }
         for (name, value) in &self.headers {
-            let actual = sent.headers.iter().find(|(actual, _)| actual == name).map(|(_, value)| value.as_str());
+            let actual = sent
+                .headers
+                .iter()
+                .find(|(actual, _)| actual == name)
+                .map(|(_, value)| value.as_str());
             expect_equal(&format!("header {name}"), Some(value), actual)?;
         }
         if let Some(expected) = &self.body_base64 {
@@ -63,7 +75,9 @@ impl ExpectedSend {
             (Some(Value::Null), body) => body.is_none(),
             (Some(_), None) => return Err("expected a body, got none".into()),
             (Some(Value::String(text)), Some(body)) => body == text,
-            (Some(json), Some(body)) => serde_json::from_slice::<Value>(body).is_ok_and(|body| body == *json),
+            (Some(json), Some(body)) => {
+                serde_json::from_slice::<Value>(body).is_ok_and(|body| body == *json)
+            }
         };
         if is_same {
             Ok(())
@@ -75,5 +89,9 @@ impl ExpectedSend {
 
 fn expect_equal(what: &str, expected: Option<&str>, actual: Option<&str>) -> Result<(), String> {
     let shown = |text: Option<&str>| text.map_or("none".into(), |text| format!("{text:?}"));
-    if expected == actual { Ok(()) } else { Err(format!("expected {what} {}, got {}", shown(expected), shown(actual))) }
+    if expected == actual {
+        Ok(())
+    } else {
+        Err(format!("expected {what} {}, got {}", shown(expected), shown(actual)))
+    }
 }

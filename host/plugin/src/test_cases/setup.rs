@@ -21,7 +21,11 @@ impl TestCase {
         let messages = self.message.iter().chain(self.messages.iter().flatten());
         // Zero means that no message has a creation time.
         let newest_ms = messages.map(|message| message.created_at_ms).max().unwrap_or(0);
-        if self.now_ms.is_none() && newest_ms > 0 { vec![None, Some(newest_ms)] } else { vec![self.now_ms] }
+        if self.now_ms.is_none() && newest_ms > 0 {
+            vec![None, Some(newest_ms)]
+        } else {
+            vec![self.now_ms]
+        }
     }
 
     /// Returns the version's code, linked with this test case's settings and clock.
@@ -32,7 +36,10 @@ impl TestCase {
         clock: Option<u64>,
     ) -> Result<Arc<GuestCode>, String> {
         // `manifest_without_overrides` is `None` if the plugin has no overrides.
-        if version.manifest_without_overrides.is_none() && self.settings.is_empty() && clock.is_none() {
+        if version.manifest_without_overrides.is_none()
+            && self.settings.is_empty()
+            && clock.is_none()
+        {
             return Ok(version.code.clone());
         }
         let Manifest { settings, grants, .. } =
@@ -42,7 +49,9 @@ impl TestCase {
         // Allow the hosts in the test case's own settings, so that it still passes when the
         // manifest's hosts change. Secrets that are bound to hosts may be sent to them too.
         for host in self.settings.values().filter_map(|value| origin(value)) {
-            for bound_hosts in manifest.grants.secrets.values_mut().filter(|hosts| !hosts.is_empty()) {
+            for bound_hosts in
+                manifest.grants.secrets.values_mut().filter(|hosts| !hosts.is_empty())
+            {
                 bound_hosts.push(host.clone());
             }
             manifest.grants.hosts.push(host);

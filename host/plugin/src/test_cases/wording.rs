@@ -1,7 +1,8 @@
-//! Keeps test cases passing that expect an error in the wording of a released version. A relay rejects a plugin whose
-//! test case fails, so rewording an error would otherwise stop deliveries.
+//! Keeps test cases passing that expect an error in the wording of a released version. A relay
+//! rejects a plugin whose test case fails, so rewording an error would otherwise stop deliveries.
 
-/// Today's wording, and the released one. A longer phrase comes before the shorter one that it contains.
+/// Today's wording, and the released one. A longer phrase comes before the shorter one that it
+/// contains.
 const REWORDED: &[(&str, &str)] = &[
     ("the plugin's own timeout expired", "no whole answer in the time the plugin allowed"),
     ("the request timed out", "no answer in time"),
@@ -62,7 +63,11 @@ const REWORDED: &[(&str, &str)] = &[
 
 /// Returns whether the error contains `expected`, in today's wording or in the released one.
 pub(super) fn contains(error: &str, expected: &str) -> bool {
-    let released = || REWORDED.iter().fold(error.to_owned(), |error, (today, released)| error.replace(today, released));
+    let released = || {
+        REWORDED
+            .iter()
+            .fold(error.to_owned(), |error, (today, released)| error.replace(today, released))
+    };
     error.contains(expected) || released().contains(expected)
 }
 
@@ -75,7 +80,9 @@ mod tests {
         let error = "fetch failed: no response: timeout [the request timed out]";
 
         assert!(
-            ["no response: timeout", "no answer", "timeout [no answer in"].iter().all(|part| contains(error, part))
+            ["no response: timeout", "no answer", "timeout [no answer in"]
+                .iter()
+                .all(|part| contains(error, part))
         );
         assert!(!contains(error, "no connection in time"));
     }

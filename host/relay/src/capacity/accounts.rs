@@ -23,7 +23,8 @@ use super::prefetch::claim_min;
 /// A call that takes this long is assumed to wait for I/O. Shorter calls are limited by the CPU, so
 /// more slots would not help them.
 const IO_BOUND_CALL_MIN: Duration = Duration::from_millis(20);
-/// A plugin with at least this concurrency keeps its last slot for an outbox that has no call in flight.
+/// A plugin with at least this concurrency keeps its last slot for an outbox that has no call in
+/// flight.
 const SPARE_SLOT_CONCURRENCY_MIN: usize = 4;
 
 /// Which messages a claim may take, and how many.
@@ -66,7 +67,10 @@ impl Room {
 
     /// Lowers the total to `max`, and gives up prefetched messages first.
     fn at_most(self, max: usize) -> Room {
-        Room { idle: self.idle.min(max), prefetch: self.prefetch.min(max.saturating_sub(self.idle)) }
+        Room {
+            idle: self.idle.min(max),
+            prefetch: self.prefetch.min(max.saturating_sub(self.idle)),
+        }
     }
 }
 
@@ -92,19 +96,28 @@ impl Account {
     /// Lowers `room` to what this account allows. Returns the bottleneck if the relay's slots, the
     /// rate limit or the shared limit leave no room. A limit that the plugin doesn't have leaves
     /// `room` as it is, which is what each `?` below does.
-    pub fn limit<M>(self, capacity: &mut Capacity<M>, request: &RoomRequest, room: &mut Room) -> Option<Bottleneck> {
+    pub fn limit<M>(
+        self,
+        capacity: &mut Capacity<M>,
+        request: &RoomRequest,
+        room: &mut Room,
+    ) -> Option<Bottleneck> {
         let RoomRequest { outbox, plugin: name, mode, now, .. } = *request;
         match self {
             Account::Relay => {
                 // The relay's prefetch limit covers all plugins, so subtract the messages that each
                 // has beyond its slots. Plugins with batches don't prefetch.
-                let unbatched = capacity.plugins.values().filter(|plugin| plugin.limits.batch.is_none());
-                let prefetched = unbatched.map(|plugin| plugin.messages().saturating_sub(plugin.slots())).sum();
+                let unbatched =
+                    capacity.plugins.values().filter(|plugin| plugin.limits.batch.is_none());
+                let prefetched =
+                    unbatched.map(|plugin| plugin.messages().saturating_sub(plugin.slots())).sum();
                 room.prefetch = room.prefetch.saturating_sub(prefetched);
                 room.idle = capacity.free_slots(name, room.idle);
                 return (room.idle == 0).then_some(Bottleneck::Relay);
             }
-            Account::Plugin => *room = plugin_room(capacity.plugins.get_mut(name)?, *room, mode, now),
+            Account::Plugin => {
+                *room = plugin_room(capacity.plugins.get_mut(name)?, *room, mode, now)
+            }
             Account::Rate => {
                 // Count the whole tokens that are left once the messages already claimed have
                 // started.
@@ -112,12 +125,16 @@ impl Account {
                 *room = room.at_most(tokens);
                 return (tokens == 0).then_some(Bottleneck::Rate);
             }
-            // A single outbox shares with nobody, and successors are claimed only while no other outbox waits.
+            // A single outbox shares with nobody, and successors are claimed only while no other
+            // outbox waits.
             Account::Outbox if capacity.outbox_count <= 1 || mode == ClaimMode::Successors => {}
-            Account::Outbox => *room = outbox_room(capacity.plugins.get_mut(name)?, outbox, *room, now),
+            Account::Outbox => {
+                *room = outbox_room(capacity.plugins.get_mut(name)?, outbox, *room, now)
+            }
             Account::SharedLimit => {
                 let (name, plugin) = capacity.plugins.get_key_value(name)?;
-                let (limit_name, shared) = capacity.shared.get_key_value(plugin.limits.shared.as_ref()?)?;
+                let (limit_name, shared) =
+                    capacity.shared.get_key_value(plugin.limits.shared.as_ref()?)?;
                 let usage = capacity.shared_usage(limit_name);
                 // The plugin may claim as many extra messages as it recently finished in 50 ms.
                 let prefetch = plugin.prefetch.sustained_calls_per_window();
@@ -129,8 +146,10 @@ impl Account {
                     None => plugin.limits.batch.map_or(1, |batch| batch.count),
                 };
                 *room = room.at_most(calls.saturating_mul(messages_per_call));
-                return is_bottleneck
-                    .then(|| Bottleneck::Shared { problem: shared.problem(limit_name), name: limit_name.clone() });
+                return is_bottleneck.then(|| Bottleneck::Shared {
+                    problem: shared.problem(limit_name),
+                    name: limit_name.clone(),
+                });
             }
         }
         None
@@ -138,16 +157,24 @@ impl Account {
 
     /// Returns when this account lets one of the plugin's queued messages start. Returns `None` if
     /// time alone is not enough, for example because a call has to finish first.
-    pub fn next_start<M>(self, capacity: &Capacity<M>, plugin: &PluginAccount<M>, now: Instant) -> Option<Instant> {
+    pub fn next_start<M>(
+        self,
+        capacity: &Capacity<M>,
+        plugin: &PluginAccount<M>,
+        now: Instant,
+    ) -> Option<Instant> {
         let total = plugin.outboxes.total;
         match self {
             Account::Relay => {
-                let needs_slot = plugin.relay_slots_for(total.running + 1) > plugin.relay_slots_for(total.running);
+                let needs_slot = plugin.relay_slots_for(total.running + 1)
+                    > plugin.relay_slots_for(total.running);
                 (!needs_slot || capacity.running_calls() < capacity.calls_max).then_some(now)
             }
             // Messages for batches need no slot to start. They wait in the plugin host until their
             // batch is called.
-            Account::Plugin => (plugin.limits.batch.is_some() || total.running < plugin.slots()).then_some(now),
+            Account::Plugin => {
+                (plugin.limits.batch.is_some() || total.running < plugin.slots()).then_some(now)
+            }
             Account::Rate => match plugin.bucket_after_starts(0, now) {
                 Some(current_bucket) => Some(now + current_bucket.until_next()),
                 None => Some(now),
@@ -158,7 +185,9 @@ impl Account {
                 (total.queued > blocked_retries).then_some(now)
             }
             Account::SharedLimit => match shared_limit_per_message(plugin) {
-                Some(name) => capacity.shared.get(name)?.next_start(capacity.shared_usage(name).running, now),
+                Some(name) => {
+                    capacity.shared.get(name)?.next_start(capacity.shared_usage(name).running, now)
+                }
                 None => Some(now),
             },
         }
@@ -173,7 +202,9 @@ impl Account {
             // slots.
             Account::Plugin => slot.exceeds_failing_share = plugin.start(slot, now),
             // Take one token, and record when the bucket was refilled.
-            Account::Rate => plugin.bucket = plugin.bucket_after_starts(1, now).map(|bucket| (bucket, now)),
+            Account::Rate => {
+                plugin.bucket = plugin.bucket_after_starts(1, now).map(|bucket| (bucket, now))
+            }
             Account::Outbox => plugin.outboxes.change(slot.info.outbox, |account| {
                 account.running += 1;
                 account.running_retries += usize::from(slot.info.is_retry);
@@ -188,7 +219,13 @@ impl Account {
 
     /// Frees what the message has taken from this account. If its call has sent nothing, the rate
     /// limit gets its token back, and the shared limit its start time.
-    pub fn finish<M>(self, capacity: &mut Capacity<M>, slot: &Slot, finished: Finished, now: Instant) {
+    pub fn finish<M>(
+        self,
+        capacity: &mut Capacity<M>,
+        slot: &Slot,
+        finished: Finished,
+        now: Instant,
+    ) {
         let plugin = capacity.existing_plugin(&slot.plugin);
         let has_sent_nothing = finished.call_end().is_none();
         match self {
@@ -200,7 +237,8 @@ impl Account {
                     plugin.limit_reached = Some((now, Restraint::PluginSetting));
                 } else if capacity.running_calls() + capacity.plugin_count > capacity.calls_max {
                     // The relay counts as full this early because each idle plugin keeps a slot.
-                    capacity.existing_plugin(&slot.plugin).limit_reached = Some((now, Restraint::RelaySetting));
+                    capacity.existing_plugin(&slot.plugin).limit_reached =
+                        Some((now, Restraint::RelaySetting));
                 }
             }
             Account::Plugin => plugin.finish(slot, finished, now),
@@ -215,7 +253,9 @@ impl Account {
                 account.running_retries -= usize::from(slot.info.is_retry);
             }),
             Account::SharedLimit if has_sent_nothing => {
-                if let Some((name, start)) = plugin.limits.shared.clone().zip(slot.shared_start.clone()) {
+                if let Some((name, start)) =
+                    plugin.limits.shared.clone().zip(slot.shared_start.clone())
+                {
                     capacity.shared_account(&name).add_start_time(start);
                 }
             }
@@ -232,7 +272,12 @@ fn shared_limit_per_message<M>(plugin: &PluginAccount<M>) -> Option<&Arc<str>> {
 
 /// Returns how much of the relay's `free` room a plugin can use. It prefetches only if the claim
 /// also fills all of its slots.
-fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, mode: ClaimMode, now: Instant) -> Room {
+fn plugin_room<M>(
+    plugin: &mut PluginAccount<M>,
+    free: Room,
+    mode: ClaimMode,
+    now: Instant,
+) -> Room {
     let slots = plugin.slots();
     let room = match plugin.batch_load() {
         // The plugin's new version takes no batches, and the old version's are still running.
@@ -240,7 +285,8 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, mode: ClaimMode, no
         Some(load) => {
             // If batches are fast, calls in flight don't count against the room, because they end
             // soon. The messages that are claimed for their slots wait like prefetched ones.
-            let calls_in_flight = if plugin.fast_batch_claim_size(now).is_some() { 0 } else { load.calls_in_flight };
+            let calls_in_flight =
+                if plugin.fast_batch_claim_size(now).is_some() { 0 } else { load.calls_in_flight };
             Room { idle: BatchLoad { calls_in_flight, ..load }.room(free.idle), prefetch: 0 }
         }
         None => {
@@ -249,7 +295,8 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, mode: ClaimMode, no
             let messages_before_prefetch = plugin.messages() + idle;
             let prefetch = (slots + prefetch_max).saturating_sub(messages_before_prefetch);
             // A prefetch of only a few messages is not worth a claim.
-            let is_large_enough = prefetch >= claim_min(prefetch_max) || mode == ClaimMode::Successors;
+            let is_large_enough =
+                prefetch >= claim_min(prefetch_max) || mode == ClaimMode::Successors;
             let fills_all_slots = messages_before_prefetch >= slots;
             let is_worthwhile = fills_all_slots && is_large_enough;
             Room { idle, prefetch: if is_worthwhile { prefetch.min(free.prefetch) } else { 0 } }
@@ -259,7 +306,12 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, mode: ClaimMode, no
 }
 
 /// Returns one outbox's part of a plugin's room.
-fn outbox_room<M>(plugin: &mut PluginAccount<M>, outbox: OutboxId, room: Room, now: Instant) -> Room {
+fn outbox_room<M>(
+    plugin: &mut PluginAccount<M>,
+    outbox: OutboxId,
+    room: Room,
+    now: Instant,
+) -> Room {
     // Outboxes take turns. The next is the waiting one that has the fewest claimed messages.
     let is_next = plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox);
     let room = if is_next { room } else { Room::default() };
@@ -283,8 +335,8 @@ fn outbox_room<M>(plugin: &mut PluginAccount<M>, outbox: OutboxId, room: Room, n
         // are cheaper than many small ones.
         Room { prefetch: room.prefetch.min(prefetch_max.div_ceil(2)), ..room }
     } else {
-        // An outbox without a backlog may claim one message per slot even if it is not next, since a fast
-        // plugin gets to those messages soon.
+        // An outbox without a backlog may claim one message per slot even if it is not next, since
+        // a fast plugin gets to those messages soon.
         Room { prefetch: plugin.slots() - room.idle, ..room }
     }
 }

@@ -11,7 +11,9 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::pacing::{Caller, PacingDecision, PacingRequest};
-use outboxd_core::concurrency::{CONCURRENCY_MAX, CONCURRENCY_START, Call, CallEnd, Headroom, Limit, Restraint};
+use outboxd_core::concurrency::{
+    CONCURRENCY_MAX, CONCURRENCY_START, Call, CallEnd, Headroom, Limit, Restraint,
+};
 use outboxd_core::failure::{Dependency, SlotUse};
 use outboxd_core::pacing::Line;
 
@@ -61,7 +63,11 @@ impl Server {
     fn room(&self, is_retry: bool, now: Instant) -> usize {
         let (slots, _) = self.limit.get(now);
         let room = slots.saturating_sub(self.limit.running());
-        if is_retry { room.min(SlotUse { slots, retries: self.retries }.retry_room()) } else { room }
+        if is_retry {
+            room.min(SlotUse { slots, retries: self.retries }.retry_room())
+        } else {
+            room
+        }
     }
 }
 
@@ -103,10 +109,13 @@ impl AutomaticSlots {
 
     /// Estimates how long a message has to wait until the line's server has room for it.
     pub fn expected_wait(&self, line: Line, now: Instant) -> Duration {
-        self.servers.get(&line.destination).map_or(SLOW_CALL, |server| server.call_time(now).max(SLOW_CALL))
+        self.servers
+            .get(&line.destination)
+            .map_or(SLOW_CALL, |server| server.call_time(now).max(SLOW_CALL))
     }
 
-    /// Counts a call that starts in an own slot. A *crash suspect* is a message that may have crashed a relay.
+    /// Counts a call that starts in an own slot. A *crash suspect* is a message that may have
+    /// crashed a relay.
     pub fn start(&mut self, number: u64, is_crash_suspect: bool, now: Instant) {
         self.calls.insert(number, (self.own_limit.start(is_crash_suspect, now), None));
     }
@@ -116,7 +125,12 @@ impl AutomaticSlots {
     ///
     /// If the server is full, the error says what the request does instead: it asks again shortly,
     /// or its call is held back. If it can do neither, the call moves anyway, beyond the limit.
-    pub fn move_call(&mut self, caller: &Caller, request: PacingRequest, now: Instant) -> Result<bool, PacingDecision> {
+    pub fn move_call(
+        &mut self,
+        caller: &Caller,
+        request: PacingRequest,
+        now: Instant,
+    ) -> Result<bool, PacingDecision> {
         // The call may have ended, since a request can outlive it for a moment.
         let Some((call, moved_to)) = self.calls.get_mut(&caller.number) else { return Ok(false) };
         if moved_to.is_some() {
@@ -127,8 +141,12 @@ impl AutomaticSlots {
             self.servers.retain(|_, server| server.limit.idle_for(now) < FORGET_SERVER_AFTER);
         }
         let line = Line { destination: request.to.server, is_retry: caller.is_retry };
-        let new_server =
-            || Server { limit: Limit::new(now), retries: 0, last_start: now, last_call_duration: Duration::ZERO };
+        let new_server = || Server {
+            limit: Limit::new(now),
+            retries: 0,
+            last_start: now,
+            last_call_duration: Duration::ZERO,
+        };
         let server = self.servers.entry(line.destination).or_insert_with(new_server);
         if server.room(line.is_retry, now) == 0 {
             let is_too_slow = !caller.may_wait_long && server.call_time(now) >= SLOW_CALL;

@@ -9,7 +9,8 @@ use outboxd_core::BatchLimits;
 /// The weight of the moving average: a new message changes it by one sixteenth of the difference.
 const SMOOTHING: usize = 16;
 
-/// Estimates how many messages fit into a call, so that a backlog of large ones is not claimed by the thousand.
+/// Estimates how many messages fit into a call, so that a backlog of large ones is not claimed by
+/// the thousand.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchSize {
     limits: BatchLimits,
@@ -20,14 +21,25 @@ pub struct BatchSize {
 impl BatchSize {
     /// Returns the estimate after one more message has been claimed. `before` is `None` for the
     /// first.
-    pub fn updated(before: Option<BatchSize>, limits: BatchLimits, message_bytes: usize) -> BatchSize {
-        let average = |before: BatchSize| (before.message_bytes * (SMOOTHING - 1) + message_bytes) / SMOOTHING;
+    pub fn updated(
+        before: Option<BatchSize>,
+        limits: BatchLimits,
+        message_bytes: usize,
+    ) -> BatchSize {
+        let average = |before: BatchSize| {
+            (before.message_bytes * (SMOOTHING - 1) + message_bytes) / SMOOTHING
+        };
         BatchSize { limits, message_bytes: before.map_or(message_bytes, average) }
     }
 
     /// Combines this estimate with the plugin's current counts.
     pub fn load(self, concurrency: usize, calls_in_flight: usize, messages: usize) -> BatchLoad {
-        BatchLoad { concurrency, calls_in_flight, messages_per_call: self.limits.fitting(self.message_bytes), messages }
+        BatchLoad {
+            concurrency,
+            calls_in_flight,
+            messages_per_call: self.limits.fitting(self.message_bytes),
+            messages,
+        }
     }
 }
 
@@ -58,7 +70,8 @@ impl BatchLoad {
         let room = (calls * self.messages_per_call).saturating_sub(self.messages);
         // A call in flight takes no more messages, however few it has. Messages claimed for it
         // would wait here while another relay is idle.
-        let room = room.min(self.concurrency.saturating_sub(self.calls_in_flight) * self.messages_per_call);
+        let room = room
+            .min(self.concurrency.saturating_sub(self.calls_in_flight) * self.messages_per_call);
         if calls > 1 && room < self.messages_per_call / 2 { 0 } else { room }
     }
 }
@@ -71,10 +84,18 @@ mod tests {
 
     #[test]
     fn a_batch_uses_one_slot_and_can_be_filled_without_another() {
-        let load = |messages| BatchLoad { concurrency: 4, calls_in_flight: 0, messages_per_call: 500, messages };
+        let load = |messages| BatchLoad {
+            concurrency: 4,
+            calls_in_flight: 0,
+            messages_per_call: 500,
+            messages,
+        };
 
         assert_eq!([0, 1, 500, 501, 9000].map(|messages| load(messages).calls()), [0, 1, 1, 2, 4]);
-        assert_eq!([load(0).room(0), load(0).room(64), load(499).room(0), load(1900).room(64)], [0, 2000, 1, 0]);
+        assert_eq!(
+            [load(0).room(0), load(0).room(64), load(499).room(0), load(1900).room(64)],
+            [0, 2000, 1, 0]
+        );
     }
 
     #[test]

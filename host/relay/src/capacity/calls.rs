@@ -20,7 +20,8 @@ use super::message::{Finished, MessageInfo, OutboxId, Queued, Slot};
 use super::plugin::PluginAccount;
 use super::shared::{SharedAccount, SharedUsage};
 
-/// A queued message is released if it has not started within this time, so that another relay can take it.
+/// A queued message is released if it has not started within this time, so that another relay can
+/// take it.
 const QUEUED_FOR_MAX: Duration = Duration::from_secs(1);
 /// Automatic concurrency leaves this many of the relay's slots unused, for plugins that become busy
 /// later.
@@ -33,7 +34,8 @@ const SLOTS_KEPT_FREE: usize = 4 * CONCURRENCY_START;
 pub struct Capacity<M> {
     /// The most concurrent calls of all plugins.
     pub(super) calls_max: usize,
-    /// The bytes that automatic concurrency may fill with instances. `None` if the concurrency is fixed.
+    /// The bytes that automatic concurrency may fill with instances. `None` if the concurrency is
+    /// fixed.
     memory_budget: Option<u64>,
     /// How many plugins are loaded. One slot is kept free for each idle plugin.
     pub(super) plugin_count: usize,
@@ -99,7 +101,14 @@ impl<M> Capacity<M> {
     }
 
     /// Queues a claimed message.
-    pub fn push(&mut self, name: &Arc<str>, limits: &PluginLimits, message: M, info: MessageInfo, now: Instant) {
+    pub fn push(
+        &mut self,
+        name: &Arc<str>,
+        limits: &PluginLimits,
+        message: M,
+        info: MessageInfo,
+        now: Instant,
+    ) {
         self.upsert_plugin(name, limits, now).push(Queued { message, info, since: now });
     }
 
@@ -141,18 +150,23 @@ impl<M> Capacity<M> {
 
     /// Returns how many of the relay's slots are used by messages that have started.
     pub(super) fn running_calls(&self) -> usize {
-        self.plugins.values().map(|plugin| plugin.relay_slots_for(plugin.outboxes.total.running)).sum()
+        self.plugins
+            .values()
+            .map(|plugin| plugin.relay_slots_for(plugin.outboxes.total.running))
+            .sum()
     }
 
     /// Returns how many more of the relay's slots a plugin may take, up to `at_most`. One slot is
     /// left for each other plugin that is idle. If this plugin is idle, it gets at least one, as
     /// long as any is free.
     pub(super) fn free_slots(&self, name: &str, at_most: usize) -> usize {
-        let used: usize = self.plugins.values().map(|plugin| plugin.relay_slots_for(plugin.messages())).sum();
+        let used: usize =
+            self.plugins.values().map(|plugin| plugin.relay_slots_for(plugin.messages())).sum();
         let free = self.calls_max.saturating_sub(used).min(at_most);
         let busy_plugins = self.plugins.values().filter(|plugin| plugin.messages() > 0).count();
         let is_idle = self.plugins.get(name).is_none_or(|plugin| plugin.messages() == 0);
-        let other_idle_plugins = self.plugin_count.saturating_sub(busy_plugins + usize::from(is_idle));
+        let other_idle_plugins =
+            self.plugin_count.saturating_sub(busy_plugins + usize::from(is_idle));
         let available = free.saturating_sub(other_idle_plugins);
         if is_idle && free > 0 { available.max(1) } else { available }
     }
@@ -160,7 +174,9 @@ impl<M> Capacity<M> {
     /// Counts the calls of all plugins that use the shared limit `name`.
     pub fn shared_usage(&self, name: &str) -> SharedUsage {
         let mut usage = SharedUsage::default();
-        for plugin in self.plugins.values().filter(|plugin| plugin.limits.shared.as_deref() == Some(name)) {
+        for plugin in
+            self.plugins.values().filter(|plugin| plugin.limits.shared.as_deref() == Some(name))
+        {
             // A plugin that takes batches counts batch calls. Any other has one call per message.
             let (running, running_or_upcoming) = match plugin.batch_load() {
                 Some(load) => {
@@ -191,8 +207,10 @@ impl<M> Capacity<M> {
 
     /// Starts a message, if one can start. The plugin that has waited longest goes first.
     pub fn start(&mut self, now: Instant) -> Option<Start<M>> {
-        let ready =
-            self.plugins.iter().filter(|(_, plugin)| self.next_start_of(plugin, now).is_some_and(|at| at <= now));
+        let ready = self
+            .plugins
+            .iter()
+            .filter(|(_, plugin)| self.next_start_of(plugin, now).is_some_and(|at| at <= now));
         let (name, _) = ready.min_by_key(|(_, plugin)| plugin.outboxes.oldest_queued_at())?;
         let name = name.clone();
         let plugin = self.plugins.get_mut(&name)?;
@@ -215,8 +233,14 @@ impl<M> Capacity<M> {
 
     /// Counts a batch call that starts. Fails if the plugin's shared limit has no room. The error
     /// is the time to try again, if that is known.
-    pub fn start_batch(&mut self, name: &str, messages: usize, now: Instant) -> Result<(), Option<Instant>> {
-        if let Some(shared) = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone()) {
+    pub fn start_batch(
+        &mut self,
+        name: &str,
+        messages: usize,
+        now: Instant,
+    ) -> Result<(), Option<Instant>> {
+        if let Some(shared) = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone())
+        {
             let running = self.shared_usage(&shared).running;
             let account = self.shared.entry(shared).or_default();
             let next_start = account.next_start(running, now);
@@ -270,7 +294,9 @@ impl<M> Capacity<M> {
     /// Computes how far a plugin's automatic concurrency may grow, from the slots and memory that
     /// the other busy plugins leave.
     pub(super) fn update_headroom(&mut self, name: &str) {
-        let Some(scaling) = self.plugins.get(name).and_then(|plugin| plugin.limits.scaling) else { return };
+        let Some(scaling) = self.plugins.get(name).and_then(|plugin| plugin.limits.scaling) else {
+            return;
+        };
         let mut slots = self.calls_max.saturating_sub(SLOTS_KEPT_FREE);
         let mut memory = self.memory_budget.unwrap_or(0);
         for (other_name, other) in &self.plugins {
@@ -281,7 +307,8 @@ impl<M> Capacity<M> {
             slots = slots.saturating_sub(other.slots());
             memory = memory.saturating_sub(instance_bytes * other.slots() as u64);
         }
-        let instances = usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
+        let instances =
+            usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
         if let Some(plugin) = self.plugins.get_mut(name) {
             plugin.automatic.headroom = Headroom { slots, instances, deadline: scaling.deadline };
         }
@@ -343,12 +370,15 @@ impl<M> Capacity<M> {
     pub fn stop_outbox(&mut self, outbox: OutboxId, now: Instant) {
         let is_own = |queued: &Queued<M>| queued.info.outbox == outbox;
         for plugin in self.plugins.values_mut() {
-            let queued = plugin.outboxes.remove_while(is_own).into_iter().map(|queued| queued.message);
+            let queued =
+                plugin.outboxes.remove_while(is_own).into_iter().map(|queued| queued.message);
             self.to_release.extend(queued.map(Released::Stopped));
             plugin.outboxes.update_wait_list(outbox, None);
         }
         // With no due plugins, it no longer waits for any shared limit.
-        self.shared.values_mut().for_each(|shared| shared.set_due(outbox, None, std::iter::empty(), now));
+        self.shared
+            .values_mut()
+            .for_each(|shared| shared.set_due(outbox, None, std::iter::empty(), now));
         self.wake_waiting(None, now);
     }
 }

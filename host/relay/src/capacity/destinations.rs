@@ -37,10 +37,18 @@ impl<M> Capacity<M> {
     /// Decides when a request of a running call may be sent. Also returns whether the call has
     /// *moved*. If each of a plugin's servers has its own limit, a call counts against that limit
     /// from its first request on, and frees the plugin's slot (see [`super::automatic`]).
-    pub fn take_turn(&mut self, caller: &Caller, request: PacingRequest, now: Instant) -> (PacingDecision, bool) {
+    pub fn take_turn(
+        &mut self,
+        caller: &Caller,
+        request: PacingRequest,
+        now: Instant,
+    ) -> (PacingDecision, bool) {
         let plugin = self.existing_plugin(&caller.plugin);
-        let moved =
-            if plugin.has_limit_per_server() { plugin.automatic.move_call(caller, request, now) } else { Ok(false) };
+        let moved = if plugin.has_limit_per_server() {
+            plugin.automatic.move_call(caller, request, now)
+        } else {
+            Ok(false)
+        };
         let has_moved = match moved {
             Ok(has_moved) => has_moved,
             // The server is full, so the request asks again shortly or is held back.
@@ -69,11 +77,16 @@ impl<M> Capacity<M> {
         plugin.held_back.push(line, server_wait, messages_per_call, now)
     }
 
-    /// Returns the room of a line. `cause` is the line's ID in the table, where it is stored with each held-back message.
+    /// Returns the room of a line. `cause` is the line's ID in the table, where it is stored with
+    /// each held-back message.
     pub fn line_room(&self, plugin: &str, cause: Dependency, now: Instant) -> LineRoom {
         let Some(plugin) = self.plugins.get(plugin) else { return LineRoom::default() };
         let messages_per_call = plugin.batch_load().map(|load| load.messages_per_call);
-        let room = LineRoom { messages_per_call, started_messages: plugin.started_messages, ..LineRoom::default() };
+        let room = LineRoom {
+            messages_per_call,
+            started_messages: plugin.started_messages,
+            ..LineRoom::default()
+        };
         let Some(line) = plugin.held_back.line(cause) else { return room };
         let allowed_by_pacing = plugin.held_back.requests_allowed(line, now);
         let allowed_by_server = plugin.automatic.room(line, now);

@@ -48,8 +48,10 @@ impl HeldBack {
         slots: usize,
         now: Instant,
     ) -> PacingDecision {
-        let line = Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
-        let wait = self.paces.next_send(line, now).map_or(Duration::ZERO, |next_send| next_send.at - now);
+        let line =
+            Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
+        let wait =
+            self.paces.next_send(line, now).map_or(Duration::ZERO, |next_send| next_send.at - now);
         let hold_back_after = if caller.may_wait_long { request.wait_max } else { BRIEF_WAIT };
         if request.can_hold && wait > hold_back_after {
             return PacingDecision::HoldBack(line);
@@ -81,7 +83,8 @@ impl HeldBack {
         }
         let next_send = self.paces.next_send(line, now);
         let gap = next_send.map_or(server_wait, |next_send| next_send.gap);
-        let end = self.lines.entry(line.cause()).or_insert(LineEnd { line, due: now, batch_room: 0 });
+        let end =
+            self.lines.entry(line.cause()).or_insert(LineEnd { line, due: now, batch_room: 0 });
         let takes_batches = messages_per_call.is_some();
         let joins_last_batch = end.batch_room > 0 && end.due > now;
         if !joins_last_batch {
@@ -107,7 +110,9 @@ impl HeldBack {
     /// `None` if the line isn't paced.
     pub(super) fn requests_allowed(&self, line: Line, now: Instant) -> Option<usize> {
         let next_send = self.paces.next_send(line, now)?;
-        let Some(time_left) = (now + BRIEF_WAIT).checked_duration_since(next_send.at) else { return Some(0) };
+        let Some(time_left) = (now + BRIEF_WAIT).checked_duration_since(next_send.at) else {
+            return Some(0);
+        };
         // The next request, and one more for each gap that fits after it.
         Some(1 + time_left.div_duration_f64(next_send.gap) as usize)
     }

@@ -100,7 +100,11 @@ impl<M> Outboxes<M> {
         });
         match self.queues.iter_mut().find(|queue| queue.outbox == outbox) {
             Some(queue) => queue.messages.push_back(queued),
-            None => self.queues.push_front(Queue { outbox, messages: [queued].into(), starts_left: head_start }),
+            None => self.queues.push_front(Queue {
+                outbox,
+                messages: [queued].into(),
+                starts_left: head_start,
+            }),
         }
     }
 
@@ -110,10 +114,11 @@ impl<M> Outboxes<M> {
     /// row the next time. Their results then arrive together, and are written in one statement.
     pub fn pop(&mut self, may_retry: bool) -> Option<Queued<M>> {
         let may_start = |queued: &Queued<M>| may_retry || !queued.info.is_retry;
-        let (queue_index, message_index) = self.queues.iter().enumerate().find_map(|(queue_index, queue)| {
-            let message_index = queue.messages.iter().position(may_start)?;
-            Some((queue_index, message_index))
-        })?;
+        let (queue_index, message_index) =
+            self.queues.iter().enumerate().find_map(|(queue_index, queue)| {
+                let message_index = queue.messages.iter().position(may_start)?;
+                Some((queue_index, message_index))
+            })?;
         let mut queue = self.queues.remove(queue_index)?;
         let queued = queue.messages.remove(message_index)?;
         if !queue.messages.is_empty() {
@@ -181,7 +186,8 @@ impl<M> Outboxes<M> {
     /// Counting messages instead of claims keeps an outbox with slow calls from collecting all the
     /// slots.
     pub fn next_to_claim(&self, asking: Option<OutboxId>) -> Option<OutboxId> {
-        let ready = self.wait_list.iter().filter(|waiter| waiter.is_ready || Some(waiter.outbox) == asking);
+        let ready =
+            self.wait_list.iter().filter(|waiter| waiter.is_ready || Some(waiter.outbox) == asking);
         let mut next: Option<(usize, OutboxId)> = None;
         for outbox in ready.map(|waiter| waiter.outbox).chain(asking) {
             let claimed = self.account(outbox).claimed();
@@ -215,7 +221,8 @@ mod tests {
             );
         }
 
-        let order = Vec::from_iter(std::iter::from_fn(|| outboxes.pop(true)).map(|queued| queued.message));
+        let order =
+            Vec::from_iter(std::iter::from_fn(|| outboxes.pop(true)).map(|queued| queued.message));
 
         assert_eq!(order, [20, 10, 11, 0, 1, 12, 13, 14, 2, 3, 4]);
         assert_eq!(outboxes.total.queued, 0);
@@ -228,7 +235,10 @@ mod tests {
             outboxes.change(outbox, |account| account.running += running);
             outboxes.update_wait_list(outbox, Some(true));
         }
-        assert_eq!([None, Some(2), Some(3)].map(|asking| outboxes.next_to_claim(asking)), [1, 1, 3].map(Some));
+        assert_eq!(
+            [None, Some(2), Some(3)].map(|asking| outboxes.next_to_claim(asking)),
+            [1, 1, 3].map(Some)
+        );
 
         assert!(outboxes.update_wait_list(1, Some(false)));
 

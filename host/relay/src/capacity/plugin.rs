@@ -88,9 +88,9 @@ impl<M> PluginAccount<M> {
         if self.limits.rate != limits.rate {
             self.bucket = limits.rate.map(|rate| (Bucket::full(rate), now));
         }
-        // If the new version takes no batches, the old version's may still be running. Keep counting
-        // those as batches while they have more messages than the new concurrency. Each message
-        // would otherwise count as one call, and together they would fill the relay.
+        // If the new version takes no batches, the old version's may still be running. Keep
+        // counting those as batches while they have more messages than the new concurrency. Each
+        // message would otherwise count as one call, and together they would fill the relay.
         let has_old_batches = self.outboxes.total.running > limits.concurrency;
         if limits.batch.is_none() && !has_old_batches {
             self.batch = None;
@@ -100,7 +100,11 @@ impl<M> PluginAccount<M> {
     }
 
     pub fn update_slots(&mut self, now: Instant) {
-        self.own_slots = if self.is_automatic() { self.automatic_limit(now).0 } else { self.limits.concurrency.max(1) };
+        self.own_slots = if self.is_automatic() {
+            self.automatic_limit(now).0
+        } else {
+            self.limits.concurrency.max(1)
+        };
     }
 
     fn is_automatic(&self) -> bool {
@@ -136,12 +140,19 @@ impl<M> PluginAccount<M> {
     }
 
     fn moved(&self) -> MovedCalls {
-        if self.is_automatic() { self.automatic.moved(self.own_slots) } else { MovedCalls::default() }
+        if self.is_automatic() {
+            self.automatic.moved(self.own_slots)
+        } else {
+            MovedCalls::default()
+        }
     }
 
     /// Returns its own slots, and how many of them are used by retries.
     fn own_slot_use(&self) -> SlotUse {
-        SlotUse { slots: self.own_slots, retries: self.outboxes.total.running_retries - self.moved().retries }
+        SlotUse {
+            slots: self.own_slots,
+            retries: self.outboxes.total.running_retries - self.moved().retries,
+        }
     }
 
     /// Returns how many messages are running, queued or being claimed.
@@ -174,7 +185,8 @@ impl<M> PluginAccount<M> {
     /// That is zero with batches, with a rate limit, under which they would only wait, and with
     /// `at_most_once`, where a crash would put them in doubt.
     pub fn prefetch_max(&mut self, now: Instant) -> usize {
-        let may_prefetch = self.limits.batch.is_none() && self.bucket.is_none() && !self.limits.at_most_once;
+        let may_prefetch =
+            self.limits.batch.is_none() && self.bucket.is_none() && !self.limits.at_most_once;
         if may_prefetch { self.prefetch.queue_size(self.slots(), now) } else { 0 }
     }
 
@@ -183,7 +195,10 @@ impl<M> PluginAccount<M> {
     /// search for keys that could be unblocked, which would only slow fast batches down.
     pub fn fast_batch_claim_size(&mut self, now: Instant) -> Option<usize> {
         let has_running_retries = self.own_slot_use().retries > 0;
-        if self.last_call_duration >= FAST_BATCH || has_running_retries || self.limits.shared.is_some() {
+        if self.last_call_duration >= FAST_BATCH
+            || has_running_retries
+            || self.limits.shared.is_some()
+        {
             return None;
         }
         let messages_per_call = self.batch_load()?.messages_per_call;
@@ -193,7 +208,8 @@ impl<M> PluginAccount<M> {
         if messages_per_50_ms == 0 {
             return None;
         }
-        // Claim 200 ms of work. The claim may find nothing but retries, so it stays within their share.
+        // Claim 200 ms of work. The claim may find nothing but retries, so it stays within their
+        // share.
         let retries_max = self.own_slot_use().retry_room() * messages_per_call;
         Some((4 * messages_per_50_ms).clamp(messages_per_call, retries_max))
     }
@@ -209,7 +225,8 @@ impl<M> PluginAccount<M> {
         self.messages() <= messages_max - claim_min(prefetch_max)
     }
 
-    /// Returns the token bucket as it is once the messages that are queued or being claimed have started.
+    /// Returns the token bucket as it is once the messages that are queued or being claimed have
+    /// started.
     pub fn bucket_after_claims(&self, now: Instant) -> Option<Bucket> {
         self.bucket_after_starts(self.messages() - self.outboxes.total.running, now)
     }
@@ -259,7 +276,8 @@ impl<M> PluginAccount<M> {
     /// endpoints already have their share of the slots.
     pub fn start(&mut self, slot: &Slot, now: Instant) -> bool {
         self.automatic.start(slot.number, slot.info.has_lost_lease, now);
-        let slots = if self.has_limit_per_server() { self.automatic.slots_max() } else { self.own_slots };
+        let slots =
+            if self.has_limit_per_server() { self.automatic.slots_max() } else { self.own_slots };
         let Some(endpoint_health) = slot.info.endpoint else { return false };
         let is_within_share = self.endpoint_calls.start(endpoint_health, slots, now);
         !is_within_share

@@ -15,15 +15,17 @@ const WINDOW: Duration = Duration::from_millis(50);
 /// The most messages that a relay may prefetch.
 pub const PREFETCH_MAX: usize = 2048;
 
-/// The most bytes of payloads and headers that one plugin may prefetch, estimated from its largest recent message.
+/// The most bytes of payloads and headers that one plugin may prefetch, estimated from its largest
+/// recent message.
 const PREFETCH_BYTES_MAX: usize = 8 << 20;
 
 /// A plugin starts prefetching early once it has finished this many calls per slot. Otherwise a
 /// backlog would be claimed in small batches for the whole first [`WINDOW`].
 const FAST_START_CALLS: usize = 4;
 
-/// A prefetch claims at least this many messages, or half of the plugin's queue size if that is less. A small claim
-/// costs as much as a large one, and the queued messages keep the plugin busy meanwhile.
+/// A prefetch claims at least this many messages, or half of the plugin's queue size if that is
+/// less. A small claim costs as much as a large one, and the queued messages keep the plugin busy
+/// meanwhile.
 const CLAIM_MIN: usize = 512;
 
 /// Measures a plugin's throughput.
@@ -68,14 +70,16 @@ impl Prefetch {
     /// per [`WINDOW`], so that slow calls that end together don't look fast.
     pub fn queue_size(&mut self, concurrency: usize, now: Instant) -> usize {
         let elapsed = now - self.since;
-        let is_fast_start = self.latest == 0 && self.calls >= FAST_START_CALLS * concurrency && !elapsed.is_zero();
+        let is_fast_start =
+            self.latest == 0 && self.calls >= FAST_START_CALLS * concurrency && !elapsed.is_zero();
         if elapsed >= WINDOW || is_fast_start {
-            let calls_per_window = self.calls as f64 * (WINDOW.as_secs_f64() / elapsed.as_secs_f64());
+            let calls_per_window =
+                self.calls as f64 * (WINDOW.as_secs_f64() / elapsed.as_secs_f64());
             let messages_max = PREFETCH_MAX.min(PREFETCH_BYTES_MAX / self.message_bytes_max);
             self.previous = self.latest;
             self.latest = (calls_per_window as usize).min(messages_max);
-            // Another large payload may follow, so the largest size is forgotten only slowly. Losing
-            // 1/200 per measurement halves it in about seven seconds.
+            // Another large payload may follow, so the largest size is forgotten only slowly.
+            // Losing 1/200 per measurement halves it in about seven seconds.
             let decayed = self.message_bytes_max - self.message_bytes_max.div_ceil(200);
             self.since = now;
             self.calls = 0;

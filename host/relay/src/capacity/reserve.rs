@@ -86,13 +86,14 @@ impl Reservation {
 
 /// Splits `slots` evenly among `topics`; the first topics get the remainder.
 fn split(slots: usize, topics: usize) -> impl Iterator<Item = u32> {
-    (0..topics)
-        .map(move |index| u32::try_from(slots / topics + usize::from(index < slots % topics)).unwrap_or(u32::MAX))
+    (0..topics).map(move |index| {
+        u32::try_from(slots / topics + usize::from(index < slots % topics)).unwrap_or(u32::MAX)
+    })
 }
 
 impl<M> Capacity<M> {
-    /// Divides the free slots, at most `calls_max`, among the plugins with due messages. They stay reserved until their
-    /// messages are queued, or until [`Capacity::end_reservation`].
+    /// Divides the free slots, at most `calls_max`, among the plugins with due messages. They stay
+    /// reserved until their messages are queued, or until [`Capacity::end_reservation`].
     pub fn reserve(
         &mut self,
         outbox: OutboxId,
@@ -114,7 +115,8 @@ impl<M> Capacity<M> {
 
         let mut plan = ClaimPlan::default();
         for Demand { plugin: name, topics, .. } in self.in_claim_order(due) {
-            let (mut room, bottleneck) = self.room(&RoomRequest { outbox, plugin: &name, calls_max, mode, now });
+            let (mut room, bottleneck) =
+                self.room(&RoomRequest { outbox, plugin: &name, calls_max, mode, now });
             let Some(plugin) = self.plugins.get_mut(&name) else { continue };
             let has_room = room.total() > 0;
 
@@ -140,7 +142,8 @@ impl<M> Capacity<M> {
                 Bottleneck::Shared { .. } => plan.waits_for_shared_limit = true,
                 // Only the outbox that is next to claim waits for the rate limit's next token.
                 Bottleneck::Rate if plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox) => {
-                    let next_token_at = plugin.bucket_after_claims(now).map(|bucket| now + bucket.until_next());
+                    let next_token_at =
+                        plugin.bucket_after_claims(now).map(|bucket| now + bucket.until_next());
                     plan.claim_again_at = earlier(plan.claim_again_at, next_token_at);
                 }
                 Bottleneck::Rate | Bottleneck::Relay | Bottleneck::Plugin => {}
@@ -149,7 +152,8 @@ impl<M> Capacity<M> {
             // than the plugin's concurrency. If the plugin could take more, an outbox with a
             // backlog stays on the wait list, and claims more afterwards.
             let can_exceed_slots = plugin.prefetch_max(now) > 0 || plugin.limits.batch.is_some();
-            let is_kept_small = mode == ClaimMode::Careful && can_exceed_slots && has_backlog(plugin, outbox);
+            let is_kept_small =
+                mode == ClaimMode::Careful && can_exceed_slots && has_backlog(plugin, outbox);
             let wants_more = !has_room || is_kept_small;
             if wants_more && self.outbox_count > 1 {
                 plan.awaited_plugins.push(name.clone());
@@ -163,7 +167,8 @@ impl<M> Capacity<M> {
 
             // Reserve the room, which leaves fewer calls for the remaining plugins.
             let messages = plugin.messages();
-            let added_calls = plugin.relay_slots_for(messages + room.idle) - plugin.relay_slots_for(messages);
+            let added_calls =
+                plugin.relay_slots_for(messages + room.idle) - plugin.relay_slots_for(messages);
             calls_max = calls_max.saturating_sub(added_calls);
             plan.prefetches |= room.prefetch > 0 || room.idle > plugin.slots();
             if let Some(claim_size) = plugin.fast_batch_claim_size(now) {
@@ -173,10 +178,17 @@ impl<M> Capacity<M> {
                 room = Room { idle: 0, prefetch: room.total().min(claim_size) };
                 // Settles may claim successors only for a while after a claim. The next claim has
                 // to end before that time is over.
-                plan.claim_again_at = earlier(plan.claim_again_at, Some(now + SUCCESSORS_ALLOWED_FOR / 2));
+                plan.claim_again_at =
+                    earlier(plan.claim_again_at, Some(now + SUCCESSORS_ALLOWED_FOR / 2));
             }
             let retries = plugin.reserve(outbox, room.total(), now);
-            plan.reservations.push(Reservation { plugin: name, topics, slots: room.total(), idle: room.idle, retries });
+            plan.reservations.push(Reservation {
+                plugin: name,
+                topics,
+                slots: room.total(),
+                idle: room.idle,
+                retries,
+            });
         }
         // With a reservation, the outbox is about to run its claim, and so can't react to a wakeup.
         let is_ready = plan.reservations.is_empty();
@@ -238,7 +250,13 @@ impl<M> Capacity<M> {
     /// Puts an outbox on the wait lists of the `awaited_plugins`, and takes it off all others. It
     /// is woken when it is next only if it `is_ready`, which means that it isn't running a
     /// statement.
-    pub fn update_wait_list(&mut self, outbox: OutboxId, awaited_plugins: &[Arc<str>], is_ready: bool, now: Instant) {
+    pub fn update_wait_list(
+        &mut self,
+        outbox: OutboxId,
+        awaited_plugins: &[Arc<str>],
+        is_ready: bool,
+        now: Instant,
+    ) {
         for (name, plugin) in &mut self.plugins {
             let readiness = if awaited_plugins.contains(name) { Some(is_ready) } else { None };
             let is_no_longer_ready = plugin.outboxes.update_wait_list(outbox, readiness);

@@ -47,11 +47,18 @@ impl OddSlot {
 
     /// Divides a claim of `slots` messages between retries and first attempts. The plugin already
     /// has `messages` claimed messages, of which `retries` are retries.
-    pub(super) fn divide(&mut self, messages: usize, retries: usize, slots: usize, now: Instant) -> RetryAllowance {
-        let favored_seconds = now.saturating_duration_since(self.first_attempts_favored.start).as_secs();
+    pub(super) fn divide(
+        &mut self,
+        messages: usize,
+        retries: usize,
+        slots: usize,
+        now: Instant,
+    ) -> RetryAllowance {
+        let favored_seconds =
+            now.saturating_duration_since(self.first_attempts_favored.start).as_secs();
         let second_of_cycle = favored_seconds % SECONDS_OPEN_TO_RETRIES.end;
-        let gets_odd_slot =
-            now >= self.first_attempts_favored.end || SECONDS_OPEN_TO_RETRIES.contains(&second_of_cycle);
+        let gets_odd_slot = now >= self.first_attempts_favored.end
+            || SECONDS_OPEN_TO_RETRIES.contains(&second_of_cycle);
         self.claims = self.claims.wrapping_add(1);
         // Retries take the odd slot only in odd rounds, so round 0 keeps it for first attempts.
         let round = if gets_odd_slot { self.claims } else { 0 };

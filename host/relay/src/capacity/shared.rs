@@ -78,7 +78,10 @@ impl SharedAccount {
     /// Returns why no call can start at all, whatever other relays do.
     pub fn problem(&self, name: &str) -> Option<Arc<str>> {
         if self.limit.is_none() {
-            return Some(format!("outboxd.toml has no [limits.{name}]; add it, and send the relay SIGHUP").into());
+            return Some(
+                format!("outboxd.toml has no [limits.{name}]; add it, and send the relay SIGHUP")
+                    .into(),
+            );
         }
         self.error.clone()
     }
@@ -100,7 +103,11 @@ impl SharedAccount {
     /// Returns when another call may start, or `None` if a call has to finish or the share has to
     /// be renewed first.
     pub fn next_start(&self, running: usize, now: Instant) -> Option<Instant> {
-        let at = if self.has_rate() { self.start_times.get(self.expired_count(now))?.start } else { now };
+        let at = if self.has_rate() {
+            self.start_times.get(self.expired_count(now))?.start
+        } else {
+            now
+        };
         (running < self.valid_slots(now)).then_some(at.max(now))
     }
 
@@ -116,7 +123,8 @@ impl SharedAccount {
     /// Inserts a start time in order. It is a new one, or one that is returned by a call that sent
     /// nothing.
     pub fn add_start_time(&mut self, start: Range<Instant>) {
-        self.start_times.insert(self.start_times.partition_point(|other| other.end < start.end), start);
+        self.start_times
+            .insert(self.start_times.partition_point(|other| other.end < start.end), start);
     }
 
     fn drop_expired(&mut self, now: Instant) {
@@ -132,7 +140,8 @@ impl SharedAccount {
         plugins: impl Iterator<Item = &'a Arc<str>>,
         now: Instant,
     ) {
-        let new_entry = || DueMessages { at: now, outbox_name: outbox_name.cloned(), is_waiting: true };
+        let new_entry =
+            || DueMessages { at: now, outbox_name: outbox_name.cloned(), is_waiting: true };
         self.due.retain(|(id, _), due| *id != outbox && now < due.at + DUE_MESSAGES_KEPT_FOR);
         self.due.extend(plugins.map(|plugin| ((outbox, plugin.clone()), new_entry())));
         self.last_claims.retain(|plugin, _| self.due.keys().any(|(_, name)| name == plugin));
@@ -142,20 +151,34 @@ impl SharedAccount {
     /// Returns for how many calls a plugin may claim messages. The free calls are split evenly
     /// among the waiting plugins. If there are too few, the plugins that claimed least recently get
     /// them. `prefetch` is how many messages may be claimed beyond the slots.
-    pub fn claimable(&self, plugin: &Arc<str>, usage: SharedUsage, prefetch: usize, now: Instant) -> usize {
+    pub fn claimable(
+        &self,
+        plugin: &Arc<str>,
+        usage: SharedUsage,
+        prefetch: usize,
+        now: Instant,
+    ) -> usize {
         let slots = match self.valid_slots(now) {
             0 => 0,
             slots => slots.saturating_add(prefetch),
         };
         let free_slots = slots.saturating_sub(usage.running);
-        let start_times = if self.has_rate() { self.start_times.len() - self.expired_count(now) } else { usize::MAX };
+        let start_times = if self.has_rate() {
+            self.start_times.len() - self.expired_count(now)
+        } else {
+            usize::MAX
+        };
         // Each call needs both a slot and a start time, and the upcoming calls take theirs first.
         let free_calls = free_slots.min(start_times).saturating_sub(usage.upcoming);
 
-        let waiting = self.due.iter().filter(|(_, due)| due.is_waiting).map(|((_, other), _)| other);
+        let waiting =
+            self.due.iter().filter(|(_, due)| due.is_waiting).map(|((_, other), _)| other);
         let other_plugins = BTreeSet::from_iter(waiting.filter(|other| *other != plugin));
         let own_last_claim = self.last_claim_number(plugin);
-        let plugins_ahead = other_plugins.iter().filter(|other| self.last_claim_number(other) < own_last_claim).count();
+        let plugins_ahead = other_plugins
+            .iter()
+            .filter(|other| self.last_claim_number(other) < own_last_claim)
+            .count();
         if free_calls > plugins_ahead { free_calls.div_ceil(other_plugins.len() + 1) } else { 0 }
     }
 
@@ -187,7 +210,8 @@ impl SharedAccount {
     pub fn end_period(&mut self, usage: SharedUsage, now: Instant) -> ShareRequest {
         self.drop_expired(now);
         self.due.retain(|_, due| now < due.at + DUE_MESSAGES_KEPT_FOR);
-        let Period { started, expired, peak_calls, ran_out_of_messages } = std::mem::take(&mut self.period);
+        let Period { started, expired, peak_calls, ran_out_of_messages } =
+            std::mem::take(&mut self.period);
         let is_waiting = self.waiting_outboxes().next().is_some() || usage.upcoming > 0;
         let is_busy = self.has_due_messages() && started > 0;
         let wants_start_times = is_waiting || is_busy;
@@ -197,12 +221,14 @@ impl SharedAccount {
             self.start_times_target = 0;
         } else if expired > 0 {
             // There were too many. Drop those that expired, and keep at most twice what was used.
-            self.start_times_target = self.start_times_target.saturating_sub(expired).min(2 * started);
+            self.start_times_target =
+                self.start_times_target.saturating_sub(expired).min(2 * started);
         } else if !ran_out_of_messages {
             // None was wasted and there is a backlog, so grow quickly, to four times what was used.
             self.start_times_target = self.start_times_target.max(4 * started);
         }
-        let missing_start_times = self.start_times_target.max(1).saturating_sub(self.start_times.len());
+        let missing_start_times =
+            self.start_times_target.max(1).saturating_sub(self.start_times.len());
 
         let slots = if is_waiting && calls >= self.slots && !ran_out_of_messages {
             // All slots were in use and there is a backlog, so double them.
@@ -229,10 +255,17 @@ impl SharedAccount {
     fn due_plugins(&self) -> Vec<String> {
         let mut outboxes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for ((_, plugin), due) in &self.due {
-            outboxes.entry(plugin).or_default().insert(due.outbox_name.as_deref().unwrap_or_default());
+            outboxes
+                .entry(plugin)
+                .or_default()
+                .insert(due.outbox_name.as_deref().unwrap_or_default());
         }
-        let checksum_of = |names: BTreeSet<&str>| checksum(Vec::from_iter(names).join("\n").as_bytes());
-        outboxes.into_iter().map(|(plugin, names)| format!("{plugin}@{:x}", checksum_of(names))).collect()
+        let checksum_of =
+            |names: BTreeSet<&str>| checksum(Vec::from_iter(names).join("\n").as_bytes());
+        outboxes
+            .into_iter()
+            .map(|(plugin, names)| format!("{plugin}@{:x}", checksum_of(names)))
+            .collect()
     }
 
     /// Gives up slots. This must happen before the limit's row is written, since another relay may
@@ -247,7 +280,8 @@ impl SharedAccount {
     /// somewhere within `clock_read`. Each is shortened by that uncertainty, so that it is used
     /// neither too early nor too late.
     pub fn apply_renewal(&mut self, share: Share, clock_read: Range<Instant>, expires: Instant) {
-        let interval = self.limit.and_then(|limit| limit.rate).map(|rate| rate.interval()).unwrap_or_default();
+        let interval =
+            self.limit.and_then(|limit| limit.rate).map(|rate| rate.interval()).unwrap_or_default();
         let valid_for = interval.clamp(START_TIME_VALID_FOR.start, START_TIME_VALID_FOR.end);
         for after in share.starts {
             let from = clock_read.end + after;

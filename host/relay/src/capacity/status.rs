@@ -19,8 +19,10 @@ impl<M> Capacity<M> {
     /// If an outbox's due messages wait for a limit that all relays share, and that limit is
     /// undefined or can't be renewed in the database, returns that problem.
     pub fn unavailable_limit(&self, outbox: OutboxId) -> Option<Arc<str>> {
-        let mut blocking =
-            self.shared.iter().filter(|(_, shared)| shared.waiting_outboxes().any(|waiting| waiting == outbox));
+        let mut blocking = self
+            .shared
+            .iter()
+            .filter(|(_, shared)| shared.waiting_outboxes().any(|waiting| waiting == outbox));
         blocking.find_map(|(name, shared)| shared.problem(name))
     }
 
@@ -57,11 +59,16 @@ fn status<M>(name: &Arc<str>, plugin: &mut PluginAccount<M>, now: Instant) -> Pl
             _ => Restraint::Demand,
         }
     };
-    let concurrency = PluginConcurrency { plugin: name.clone(), limit: plugin.slots(), is_automatic, restraint };
+    let concurrency =
+        PluginConcurrency { plugin: name.clone(), limit: plugin.slots(), is_automatic, restraint };
     PluginStatus {
         plugin: name.clone(),
         concurrency: if plugin.limits.batch.is_some() { None } else { Some(concurrency) },
-        waits_for: plugin.last_refusal.clone().filter(|(at, _)| is_recent(*at)).map(|(_, bottleneck)| bottleneck),
+        waits_for: plugin
+            .last_refusal
+            .clone()
+            .filter(|(at, _)| is_recent(*at))
+            .map(|(_, bottleneck)| bottleneck),
         paced_destinations: plugin.held_back.paces.active(now),
     }
 }

@@ -53,7 +53,11 @@ impl Relay {
     }
 
     fn claimable(&mut self, plugin: &str) -> usize {
-        self.plan(plugin, ClaimMode::Prefetch).reservations.iter().map(|reservation| reservation.slots).sum()
+        self.plan(plugin, ClaimMode::Prefetch)
+            .reservations
+            .iter()
+            .map(|reservation| reservation.slots)
+            .sum()
     }
 
     /// Queues messages, and starts those that can start.
@@ -109,15 +113,24 @@ fn a_call_whose_settle_claims_a_successor_wakes_the_outbox_only_if_others_may_wa
     assert!(wakes(true, CallEnd::Success, |_| {}), "a retry");
     assert!(wakes(false, CallEnd::Other, |_| {}), "a failure");
     assert!(wakes(false, CallEnd::Success, |relay| relay.now += 250 * MS), "the last claim is old");
-    assert!(wakes(false, CallEnd::Success, fill_relay), "another plugin waits for the relay's slots");
+    assert!(
+        wakes(false, CallEnd::Success, fill_relay),
+        "another plugin waits for the relay's slots"
+    );
 }
 
 #[test]
 fn a_plugins_slots_are_split_among_its_due_topics_oldest_first() {
-    let reservation = Relay::new(64, 1, 16).plan("shop", ClaimMode::Prefetch).reservations.remove(0);
+    let reservation =
+        Relay::new(64, 1, 16).plan("shop", ClaimMode::Prefetch).reservations.remove(0);
 
     assert_eq!(
-        Vec::from_iter(reservation.lanes(&reservation.topics, reservation.slots, 0).iter().map(|lane| lane.slots)),
+        Vec::from_iter(
+            reservation
+                .lanes(&reservation.topics, reservation.slots, 0)
+                .iter()
+                .map(|lane| lane.slots)
+        ),
         [6, 5, 5]
     );
 }
@@ -139,9 +152,16 @@ fn full_batches_are_claimed_and_use_one_slot_each() {
     relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
     relay.add("rows", 1500, false);
 
-    assert_eq!([relay.running.len(), relay.claimable("rows"), relay.claimable("mail")], [1500, 500, 3]);
+    assert_eq!(
+        [relay.running.len(), relay.claimable("rows"), relay.claimable("mail")],
+        [1500, 500, 3]
+    );
     relay.limits.batch = None;
-    assert_eq!([relay.claimable("rows"), relay.claimable("mail")], [0, 3], "the plugin no longer takes batches");
+    assert_eq!(
+        [relay.claimable("rows"), relay.claimable("mail")],
+        [0, 3],
+        "the plugin no longer takes batches"
+    );
 }
 
 #[test]
@@ -167,7 +187,8 @@ fn the_results_of_a_batch_may_claim_as_many_successors_as_its_free_calls_take() 
     relay.add("rows", 500, false);
     relay.capacity.end_claim(0, &["rows".into()], relay.now);
 
-    let admits = [500, 501].map(|count| relay.capacity.admits_successors(0, "rows", count, relay.now));
+    let admits =
+        [500, 501].map(|count| relay.capacity.admits_successors(0, "rows", count, relay.now));
 
     assert_eq!(admits, [true, false]);
 }
@@ -182,7 +203,11 @@ fn only_fast_batches_postpone_the_search_for_more_keys() {
         relay.now += took;
         (0..finished).for_each(|_| relay.finish(Finished::Called(CallEnd::Success)));
         let plan = relay.plan("rows", ClaimMode::Prefetch);
-        (plan.reservations[0].idle, plan.reservations[0].slots, plan.claim_again_at.map(|at| at - relay.now))
+        (
+            plan.reservations[0].idle,
+            plan.reservations[0].slots,
+            plan.claim_again_at.map(|at| at - relay.now),
+        )
     };
 
     assert_eq!(after(500, 50 * MS, 0), (0, 1500, Some(125 * MS)));
@@ -205,7 +230,10 @@ fn a_message_that_missed_a_small_batch_asks_its_shared_limit_for_another_call() 
     relay.add("rows", 1, false);
 
     let usage = relay.capacity.shared_usage("vendor");
-    assert_eq!(relay.capacity.shared.get_mut("vendor").unwrap().end_period(usage, relay.now).slots, 2);
+    assert_eq!(
+        relay.capacity.shared.get_mut("vendor").unwrap().end_period(usage, relay.now).slots,
+        2
+    );
 }
 
 #[test]
@@ -214,7 +242,11 @@ fn only_real_calls_let_a_plugin_prefetch_and_a_careful_claim_stays_small() {
         let mut relay = Relay::new(64, 1, 16);
         relay.add("shop", 100, false);
         for _ in 0..100 {
-            relay.finish(if is_called { Finished::Called(CallEnd::Success) } else { Finished::NotCalled });
+            relay.finish(if is_called {
+                Finished::Called(CallEnd::Success)
+            } else {
+                Finished::NotCalled
+            });
         }
         relay.now += 50 * MS;
 
@@ -233,7 +265,10 @@ fn a_rate_limit_applies_to_claims_and_starts_and_a_new_one_applies_at_once() {
 
     relay.add("shop", 4, false);
 
-    assert_eq!((relay.running.len(), relay.capacity.next_event(relay.now)), (3, Some(relay.now + 34 * MS)));
+    assert_eq!(
+        (relay.running.len(), relay.capacity.next_event(relay.now)),
+        (3, Some(relay.now + 34 * MS))
+    );
     assert_eq!(relay.plan("shop", ClaimMode::Prefetch).claim_again_at, Some(relay.now + 67 * MS));
     assert_eq!(relay.waits_for(), Some(Bottleneck::Rate));
     relay.limits.rate = Rate::per_second(100.0);
@@ -303,13 +338,18 @@ fn retries_leave_a_quarter_of_each_servers_limit_to_first_attempts() {
     let mut is_sent = |is_retry| {
         relay.add("shop", 1, is_retry);
         let number = relay.running.last().unwrap().slot.number;
-        let caller = Caller { plugin: "shop".into(), outbox: 0, number, is_retry, may_wait_long: false };
+        let caller =
+            Caller { plugin: "shop".into(), outbox: 0, number, is_retry, may_wait_long: false };
         let request = PacingRequest { to, wait_max: Duration::ZERO, can_hold: true };
-        matches!(relay.capacity.take_turn(&caller, request, relay.now).0, PacingDecision::SendAfter { .. })
+        matches!(
+            relay.capacity.take_turn(&caller, request, relay.now).0,
+            PacingDecision::SendAfter { .. }
+        )
     };
 
     assert_eq!(
-        [(14, true), (6, false)].map(|(count, is_retry)| (0..count).filter(|_| is_sent(is_retry)).count()),
+        [(14, true), (6, false)]
+            .map(|(count, is_retry)| (0..count).filter(|_| is_sent(is_retry)).count()),
         [12, 4]
     );
 }

@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
 use outboxd_base::schedule::Schedule;
-use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Concurrency, Headroom, Restraint, Started};
+use outboxd_core::concurrency::{
+    CONCURRENCY_START, CallEnd, Concurrency, Headroom, Restraint, Started,
+};
 use outboxd_core::failure::{CallDetails, Past};
 use outboxd_core::{Claim, CopyTopic, Outcome, Reason, Routing, Target};
 use parking_lot::Mutex;
@@ -61,7 +63,8 @@ struct Plugin {
 }
 
 impl ObservedHandlers {
-    /// No plugin's concurrency grows beyond what fits into `memory_budget` bytes together with the others.
+    /// No plugin's concurrency grows beyond what fits into `memory_budget` bytes together with the
+    /// others.
     pub fn new(inner: Arc<dyn Handlers>, options: &RelayOptions, memory_budget: u64) -> Self {
         ObservedHandlers(Arc::new(Shared {
             inner,
@@ -83,7 +86,12 @@ impl Handlers for ObservedHandlers {
         if route.batch.is_some() {
             return Some(route);
         }
-        let state = shared.plugins.lock().entry(route.plugin.clone()).or_insert_with(|| Plugin::new(now)).clone();
+        let state = shared
+            .plugins
+            .lock()
+            .entry(route.plugin.clone())
+            .or_insert_with(|| Plugin::new(now))
+            .clone();
         let mut plugin = state.lock();
         if shared.is_automatic && plugin.checked_at.is_none_or(|at| now >= at + RECHECK_EVERY) {
             plugin.may_scale = shared.inner.scaling(&route.plugin).is_some();
@@ -95,8 +103,12 @@ impl Handlers for ObservedHandlers {
         plugin.fixed = if is_automatic { None } else { Some(route.concurrency) };
         let concurrency = plugin.limit(now);
         drop(plugin);
-        let handler =
-            ObservedHandler { inner: route.handler, name: route.plugin.clone(), state, shared: shared.clone() };
+        let handler = ObservedHandler {
+            inner: route.handler,
+            name: route.plugin.clone(),
+            state,
+            shared: shared.clone(),
+        };
         Some(Route { handler: Arc::new(handler), concurrency, ..route })
     }
 
@@ -183,7 +195,12 @@ impl Handler for ObservedHandler {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, control: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        past: &Past,
+        control: CallControl,
+    ) -> (Handled, CallDetails) {
         self.shared.running.fetch_add(1, Relaxed);
         let has_lost_lease = claim.lapses > 0;
         let started = self.state.lock().concurrency.start(now(), past.is_retry, has_lost_lease);
@@ -243,7 +260,8 @@ impl Shared {
             slots = slots.saturating_sub(used);
             memory = memory.saturating_sub(used as u64 * other.instance_bytes);
         }
-        let instances = usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
+        let instances =
+            usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
         let mut plugin = state.lock();
         plugin.instance_bytes = scaling.instance_bytes;
         plugin.concurrency.adjust(now, Headroom { slots, instances, deadline: scaling.deadline });
@@ -259,7 +277,9 @@ fn call_end(handled: &Handled, topic: &str, started: Started) -> CallEnd {
         // One customer's server says nothing about the others, and has a limit of its own.
         (_, Some(429 | 503)) if !CopyTopic::is_for_endpoints(topic) => CallEnd::Refused,
         (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
-        (_, None) if handled.target == Target::Failed && now() >= started.at + TIMEOUT_MIN => CallEnd::TimedOut,
+        (_, None) if handled.target == Target::Failed && now() >= started.at + TIMEOUT_MIN => {
+            CallEnd::TimedOut
+        }
         _ => CallEnd::Other,
     }
 }

@@ -1,4 +1,5 @@
-//! The released way to assemble a relay, for programs that embed one. The binary uses [`crate::delivery::Dispatcher`].
+//! The released way to assemble a relay, for programs that embed one. The binary uses
+//! [`crate::delivery::Dispatcher`].
 
 pub mod concurrency;
 mod options;

@@ -15,22 +15,23 @@ pub struct RelayOptions {
     pub concurrency: usize,
     /// How often to poll, which bounds the delay after a missed notification. Default 1 s.
     pub poll_interval: Duration,
-    /// How long a message stays claimed if its relay dies. It is renewed every third of this time. Default 30 s.
+    /// How long a message stays claimed if its relay dies. It is renewed every third of this time.
+    /// Default 30 s.
     pub lease: Duration,
     /// How long shutdown waits for calls in flight. Default 25 s.
     pub grace: Duration,
-    /// A message is dead-lettered as `crashed` after this many lease expiries, since it probably kills its relay. At
-    /// least 2. Default 3.
+    /// A message is dead-lettered as `crashed` after this many lease expiries, since it probably
+    /// kills its relay. At least 2. Default 3.
     pub max_lapses: u32,
-    /// The size of the result buffer, per unit of `concurrency`. The buffer holds calls in flight and unwritten
-    /// results. A larger one tolerates slower writes, but a crash can redeliver as many messages as it holds. Default
-    /// 16.
+    /// The size of the result buffer, per unit of `concurrency`. The buffer holds calls in flight
+    /// and unwritten results. A larger one tolerates slower writes, but a crash can redeliver as
+    /// many messages as it holds. Default 16.
     pub places_per_call: usize,
 }
 
 impl RelayOptions {
-    /// The `concurrency` with which [`crate::concurrency::ObservedHandlers`] chooses each plugin's limit. It is a number, because
-    /// this struct is released and cannot change.
+    /// The `concurrency` with which [`crate::concurrency::ObservedHandlers`] chooses each plugin's
+    /// limit. It is a number, because this struct is released and cannot change.
     pub const AUTOMATIC: usize = 0;
 
     /// Converts these options. With automatic concurrency, the plugin instances may use
@@ -43,7 +44,14 @@ impl RelayOptions {
         } else {
             Concurrency::Fixed(concurrency)
         };
-        Settings { concurrency, poll_interval, lease, grace, max_lapses, result_buffer: self.result_buffer_size() }
+        Settings {
+            concurrency,
+            poll_interval,
+            lease,
+            grace,
+            max_lapses,
+            result_buffer: self.result_buffer_size(),
+        }
     }
 
     pub fn is_automatic(&self) -> bool {

@@ -19,11 +19,13 @@ use outboxd_base::handler::Checkpoints as _;
 use outboxd_base::plugins::pacing::{CallPacing, Caller, Paced};
 use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Handled, Plugins, Route};
 use outboxd_core::concurrency::CallEnd;
-use outboxd_core::failure::{Carryover, Conclusion, Dependency, EndedAttempt, HELD_BACK, Outages, Previous};
+use outboxd_core::failure::{
+    Carryover, Conclusion, Dependency, EndedAttempt, HELD_BACK, Outages, Previous,
+};
 use outboxd_core::pacing::{Line, Reply};
 use outboxd_core::{
-    Attempt, AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target,
-    Transition, admit, in_doubt,
+    Attempt, AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy,
+    Settlement, Target, Transition, admit, in_doubt,
 };
 use outboxd_store::delivery::{DeliveryStore, Note};
 use parking_lot::Mutex;
@@ -50,7 +52,8 @@ use crate::capacity::Finished;
 /// The error that is recorded for a message that is released at shutdown.
 pub const STOPPED_ERROR: &str = "the relay stopped before the attempt started";
 
-/// Returns random jitter for a delay. It is injected so that a simulation can derive it from its seed.
+/// Returns random jitter for a delay. It is injected so that a simulation can derive it from its
+/// seed.
 pub type DrawJitter = Arc<dyn Fn() -> Jitter + Send + Sync>;
 
 /// Everything that the attempts of one outbox share. Its methods for queueing messages are in
@@ -90,9 +93,10 @@ pub struct Attempts {
 impl Attempts {
     /// Returns the most lease expiries that a message may have had to be claimed now.
     ///
-    /// A message that is one expiry short of `max_lapses` is a crash suspect: it may be what kills relays. Only one
-    /// suspect runs at a time, so that a poison message cannot get an innocent suspect dead-lettered with it.
-    /// With `max_lapses` 3, the result is 1 while a suspect runs, and there is no limit otherwise.
+    /// A message that is one expiry short of `max_lapses` is a crash suspect: it may be what kills
+    /// relays. Only one suspect runs at a time, so that a poison message cannot get an innocent
+    /// suspect dead-lettered with it. With `max_lapses` 3, the result is 1 while a suspect runs,
+    /// and there is no limit otherwise.
     pub fn lease_expiries_max(&self) -> u32 {
         let is_suspect_running = self.suspect_gate.available_permits() == 0;
         let expiries_of_suspect = self.max_lapses.saturating_sub(1);
@@ -128,7 +132,8 @@ impl Attempts {
             return Finished::HeldBack;
         }
         if !report.result.handled.follow_ups.is_empty() {
-            let bytes = self.follow_ups.bytes(&report.result.handled.follow_ups, &leased.claim.message);
+            let bytes =
+                self.follow_ups.bytes(&report.result.handled.follow_ups, &leased.claim.message);
             report.follow_up_space = self.follow_ups.try_take(&route.plugin, bytes);
             if report.follow_up_space.is_none() {
                 // The follow-up buffer is full, so a task waits for space, and the worker moves on.
@@ -150,7 +155,8 @@ impl Attempts {
     /// retried in a smaller batch, of at most that size.
     fn hold_back(&self, route: &Route, line: Line, batch_max: Option<usize>) -> AttemptReport {
         metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
-        let due_in = self.slots.pool.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
+        let due_in =
+            self.slots.pool.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
         let outcome = host_fault(Reason::Overload, HELD_BACK.into());
         let mut report = AttemptReport::not_called(Handled::new(outcome), Some(route));
         report.result.batch_max = batch_max;
@@ -160,7 +166,11 @@ impl Attempts {
 
     /// Submits an outcome without calling the plugin, as soon as the result buffer has space.
     pub fn skip(self: &Arc<Self>, leased: LeasedMessage, outcome: Outcome) {
-        self.finish_when_buffer_has_space(leased, AttemptReport::not_called(Handled::new(outcome), None), None);
+        self.finish_when_buffer_has_space(
+            leased,
+            AttemptReport::not_called(Handled::new(outcome), None),
+            None,
+        );
     }
 
     /// Calls [`Attempts::finish`] now if the message has or gets a buffer permit, and otherwise in
@@ -171,7 +181,9 @@ impl Attempts {
         report: AttemptReport,
         worker: Option<&Worker<LeasedMessage>>,
     ) {
-        if let Some(buffer_permit) = leased.buffer_permit.take().or_else(|| self.results.try_buffer_permit()) {
+        if let Some(buffer_permit) =
+            leased.buffer_permit.take().or_else(|| self.results.try_buffer_permit())
+        {
             return self.finish(leased, report, buffer_permit, worker);
         }
         let attempts = self.clone();
@@ -187,7 +199,12 @@ impl Attempts {
     }
 
     /// Calls the plugin, unless a check rules that out. Every failure is returned as an outcome.
-    async fn call(&self, leased: &mut LeasedMessage, route: &Route, worker: &Worker<LeasedMessage>) -> AttemptReport {
+    async fn call(
+        &self,
+        leased: &mut LeasedMessage,
+        route: &Route,
+        worker: &Worker<LeasedMessage>,
+    ) -> AttemptReport {
         let joining = leased.joining.take();
         let LeasedMessage { claim, previous, lease, .. } = &*leased;
         let not_called = |outcome| AttemptReport::not_called(Handled::new(outcome), Some(route));
@@ -211,7 +228,10 @@ impl Attempts {
         // Postpone a message for a failing endpoint if those already have their share of the slots.
         // That isn't needed for a deleted or disabled endpoint, to which nothing would be sent.
         if worker.slot.exceeds_failing_share && would_be_sent(&*self.endpoints, claim).await {
-            return AttemptReport::not_called(postpone(route.limits.deadline, (self.draw_jitter)()), Some(route));
+            return AttemptReport::not_called(
+                postpone(route.limits.deadline, (self.draw_jitter)()),
+                Some(route),
+            );
         }
         let started = Instant::now();
         let checkpoints = Arc::new(LeasedCheckpoints {
@@ -231,8 +251,8 @@ impl Attempts {
         let result = route.handler.attempt(claim, previous, call).await;
         let took = started.elapsed();
 
-        // A message that its producer has cancelled gets no dead-letter event. Finding that out takes
-        // a statement, so it is only done if there may be such an event.
+        // A message that its producer has cancelled gets no dead-letter event. Finding that out
+        // takes a statement, so it is only done if there may be such an event.
         let may_be_dead_lettered = match result.handled.outcome {
             Outcome::Success => false,
             Outcome::Cancel { .. } => true,
@@ -285,8 +305,8 @@ impl Attempts {
             }));
         }
         // A batch waits for more messages only if they can come. None come for a crash suspect,
-        // which runs alone. And if the route takes no batches but its canary does, the relay doesn't
-        // claim enough messages to fill one.
+        // which runs alone. And if the route takes no batches but its canary does, the relay
+        // doesn't claim enough messages to fill one.
         let is_crash_suspect = leased.suspect_permit.is_some();
         let can_fill_batch = takes_batches && !is_crash_suspect;
         CallControl {
@@ -311,12 +331,23 @@ impl Attempts {
         buffer_permit: OwnedSemaphorePermit,
         worker: Option<&Worker<LeasedMessage>>,
     ) {
-        let LeasedMessage { claim, previous, requested_at, lease, suspect_permit, _running, .. } = leased;
-        let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else { return };
+        let LeasedMessage {
+            claim, previous, requested_at, lease, suspect_permit, _running, ..
+        } = leased;
+        let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else {
+            return;
+        };
         // `rest` is the pause of the message's key, and `wait` is set if it will be tried again.
         let (Conclusion { transition, rest, wait }, carryover) =
             self.decide_next_state(&claim, &previous, attempt, &report, requested_at);
-        let AttemptReport { result, took, policy, mut follow_up_space, is_cancelled_by_producer, .. } = report;
+        let AttemptReport {
+            result,
+            took,
+            policy,
+            mut follow_up_space,
+            is_cancelled_by_producer,
+            ..
+        } = report;
         let dead_letter_topics = || self.plugins.dead_letter_topics(&claim.message.topic);
         if let Some(wait) = &wait {
             self.waker.add(&claim.message.topic, wait, carryover.held_back);
@@ -332,7 +363,8 @@ impl Attempts {
         let CallResult { handled, log, transcript, doubt, returning, .. } = result;
         let has_next_attempt = wait.is_some();
         let carryover = if has_next_attempt { carryover } else { Carryover::default() };
-        let note = Some(Note { wait, carryover, events, log, transcript }).filter(|note| *note != Note::default());
+        let note = Some(Note { wait, carryover, events, log, transcript })
+            .filter(|note| *note != Note::default());
         let record = AttemptRecord {
             attempt,
             took,
@@ -342,8 +374,14 @@ impl Attempts {
             clues: handled.clues,
         };
         let Handled { follow_ups, has_checkpoint, .. } = handled;
-        let settlement =
-            Settlement { lease_id, rest, record, follow_ups, has_checkpoint, ..Settlement::of(&claim, transition) };
+        let settlement = Settlement {
+            lease_id,
+            rest,
+            record,
+            follow_ups,
+            has_checkpoint,
+            ..Settlement::of(&claim, transition)
+        };
 
         // Collect what the result keeps until it is written.
         if settlement.published().is_empty() {
@@ -356,7 +394,8 @@ impl Attempts {
             let jitter = (self.draw_jitter)();
             let is_last_attempt = policy.is_final(attempt) || doubt.is_some();
             let if_dead = is_last_attempt.then(|| (claim.clone(), dead_letter_topics()));
-            publishing = Some(Publishing { buffer_space: follow_up_space, policy, jitter, if_dead, doubt });
+            publishing =
+                Some(Publishing { buffer_space: follow_up_space, policy, jitter, if_dead, doubt });
         }
         let counted_in = CountedIn::ResultBuffer { _permit: buffer_permit };
         let resources = Resources {
@@ -403,13 +442,20 @@ impl Attempts {
             took: report.took,
         };
         let batch_max = result.batch_max.or(previous.carryover.batch_max);
-        let mut carryover = Carryover { held_back: report.held_back.is_some(), batch_max, ..previous.carryover };
+        let mut carryover =
+            Carryover { held_back: report.held_back.is_some(), batch_max, ..previous.carryover };
         let draw_jitter = &*self.draw_jitter;
         let (conclusion, would_flood_log) = match (report.held_back, &report.called_plugin) {
             (Some((cause, due_in)), _) => (ended.conclude_held_back(cause, due_in), true),
-            (None, Some(plugin)) => {
-                conclude(&ended, plugin, result, &mut carryover, &self.outages, self.waker.wakes_retries(), draw_jitter)
-            }
+            (None, Some(plugin)) => conclude(
+                &ended,
+                plugin,
+                result,
+                &mut carryover,
+                &self.outages,
+                self.waker.wakes_retries(),
+                draw_jitter,
+            ),
             // No plugin was called, so no outage can be the cause.
             (None, None) => (ended.conclude(None, draw_jitter), false),
         };
@@ -421,11 +467,15 @@ impl Attempts {
     /// more. `worker` is `None` if the result isn't submitted by the worker that made the call.
     fn flush_at(&self, order: Order, worker: Option<&Worker<LeasedMessage>>) -> usize {
         let account = worker.map(|worker| {
-            self.slots.pool.with(|capacity, _| capacity.account(self.slots.outbox_id, &worker.slot.plugin))
+            self.slots
+                .pool
+                .with(|capacity, _| capacity.account(self.slots.outbox_id, &worker.slot.plugin))
         });
         match order {
             // The plugin has no other result coming that this one could be batched with.
-            Order::None if account.is_some_and(|account| account.claimed() <= 1) => FLUSH_IMMEDIATELY,
+            Order::None if account.is_some_and(|account| account.claimed() <= 1) => {
+                FLUSH_IMMEDIATELY
+            }
             Order::None => FLUSH_AT,
             // The key's next message would have to queue anyway, so a short wait costs nothing.
             _ if account.is_some_and(|account| account.queued > 0) => FLUSH_AT_KEYED,
@@ -484,13 +534,16 @@ impl AttemptReport {
         let handled = &self.result.handled;
         let is_slow = self.took >= TIMEOUT_MIN;
         let has_retry_after = false;
-        let is_gateway_timeout = |status| Reply::of_http(status, has_retry_after) == Reply::TimedOut;
+        let is_gateway_timeout =
+            |status| Reply::of_http(status, has_retry_after) == Reply::TimedOut;
         Some(match (&handled.outcome, handled.http_status) {
             (Outcome::Success, _) => CallEnd::Success,
             _ if self.result.paced != Paced::No => CallEnd::Refused,
             // Without pacing, all servers share one limit, and one server's failure says nothing
             // about the others.
-            _ if route.limits.has_several_servers && route.limits.pacing == Some(false) => CallEnd::Other,
+            _ if route.limits.has_several_servers && route.limits.pacing == Some(false) => {
+                CallEnd::Other
+            }
             (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
             (_, None) if is_slow && handled.target == Target::Failed => CallEnd::TimedOut,
             (_, Some(status)) if is_slow && is_gateway_timeout(status) => CallEnd::TimedOut,

@@ -53,13 +53,19 @@ impl BatchGate for BatchCalls {
         let give_up_at = now() + ADMISSION_WAIT_MAX;
         while now() < give_up_at && !(self.has_shared_limit && self.stopping.is_cancelled()) {
             let may_have_room = self.slots.shared_limit_may_have_room.notified();
-            match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, messages, now)) {
+            match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, messages, now))
+            {
                 Ok(()) => return Ok(Box::new(BatchCall { calls: self.clone(), messages })),
                 // Try again when there may be room, or at the next start time if that is known.
-                Err(retry_at) => timeout_at(retry_at.unwrap_or(give_up_at).into(), may_have_room).await.ok(),
+                Err(retry_at) => {
+                    timeout_at(retry_at.unwrap_or(give_up_at).into(), may_have_room).await.ok()
+                }
             };
         }
-        Err(host_fault(Reason::Interrupted, "released because its shared limit had no room for its batch".into()))
+        Err(host_fault(
+            Reason::Interrupted,
+            "released because its shared limit had no room for its batch".into(),
+        ))
     }
 }
 

@@ -31,13 +31,15 @@ impl Checkpoints for LeasedCheckpoints {
     }
 
     async fn write(&self, checkpoint: Checkpoint) -> Result<(), CheckpointError> {
-        self.fenced(|store, held| async move { Ok((store.save(held, &checkpoint).await?, ())) }).await
+        self.fenced(|store, held| async move { Ok((store.save(held, &checkpoint).await?, ())) })
+            .await
     }
 
     /// Returns those of `ids` that a producer has cancelled, or an empty list after an error.
     async fn cancelled(&self, ids: Vec<MessageId>) -> Vec<MessageId> {
         let store = self.store.clone();
-        let read = self.runtime.spawn(async move { store.cancelled(&ids).await.unwrap_or_default() });
+        let read =
+            self.runtime.spawn(async move { store.cancelled(&ids).await.unwrap_or_default() });
         read.await.unwrap_or_default()
     }
 }
@@ -47,7 +49,9 @@ impl LeasedCheckpoints {
     /// doesn't wait for a claim to reach the disk, but it does for a renewal.
     pub async fn flush_lease(&self) -> Result<(), String> {
         let lease = self.leases.duration;
-        let renewed = self.fenced(|store, held| async move { Ok((store.renew(&[held], lease).await?[0], ())) }).await;
+        let renewed = self
+            .fenced(|store, held| async move { Ok((store.renew(&[held], lease).await?[0], ())) })
+            .await;
         renewed.map_err(|error| match error {
             CheckpointError::LeaseLost => "its lease was lost before its call".into(),
             CheckpointError::Unavailable(why) | CheckpointError::Refused(why) => {
@@ -73,7 +77,9 @@ impl LeasedCheckpoints {
         match task.await.map_err(|error| CheckpointError::Unavailable(error.to_string()))? {
             Ok((LeaseStatus::Held, value)) => Ok(value),
             Ok((LeaseStatus::Lost, _)) => Err(CheckpointError::LeaseLost),
-            Err(StoreError::Refused(error) | StoreError::Broken(error)) => Err(CheckpointError::Refused(error)),
+            Err(StoreError::Refused(error) | StoreError::Broken(error)) => {
+                Err(CheckpointError::Refused(error))
+            }
             Err(error) => Err(CheckpointError::Unavailable(error.to_string())),
         }
     }

@@ -31,7 +31,8 @@ use crate::capacity::Reservation;
 const SLOW_SEARCH: Duration = Duration::from_millis(20);
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// A search of many topics ends after this time, since no other plugin gets messages meanwhile. The next one resumes it.
+/// A search of many topics ends after this time, since no other plugin gets messages meanwhile. The
+/// next one resumes it.
 const SEARCH_MAX: Duration = Duration::from_millis(100);
 
 /// Makes the claims of one outbox.
@@ -66,8 +67,10 @@ impl Claimer {
         reservations: &[Reservation],
         terms: ClaimTerms,
     ) -> Result<(Claimed, Vec<Arc<str>>), StoreError> {
-        let mut shares: Vec<(&Reservation, RetryShare)> =
-            reservations.iter().map(|reservation| (reservation, self.retry_share(reservation))).collect();
+        let mut shares: Vec<(&Reservation, RetryShare)> = reservations
+            .iter()
+            .map(|reservation| (reservation, self.retry_share(reservation)))
+            .collect();
         let mut progress = ClaimProgress::default();
 
         // Step 1: the oldest messages. `contended` is the retries' share while first attempts wait.
@@ -78,16 +81,23 @@ impl Claimer {
         }
         progress.claim_more(store, lanes, terms).await?;
         if !progress.claimed.claims.is_empty() {
-            let retries = progress.claimed.claims.iter().filter(|(_, previous)| previous.past.is_retry).count();
+            let retries = progress
+                .claimed
+                .claims
+                .iter()
+                .filter(|(_, previous)| previous.past.is_retry)
+                .count();
             self.found_mostly_retries = 2 * retries > progress.claimed.claims.len();
             self.found_no_retries = retries == 0;
         }
 
         // Step 2: first attempts, for the plugins that reserved more slots than step 1 could use.
         shares.retain(|(reservation, share)| share.contended < reservation.slots);
-        let step_1_counts: Vec<usize> = shares.iter().map(|(reservation, _)| progress.count(reservation)).collect();
+        let step_1_counts: Vec<usize> =
+            shares.iter().map(|(reservation, _)| progress.count(reservation)).collect();
         if !shares.is_empty() && self.no_search_until.is_none_or(|until| Instant::now() >= until) {
-            let reservations: Vec<&Reservation> = shares.iter().map(|(reservation, _)| *reservation).collect();
+            let reservations: Vec<&Reservation> =
+                shares.iter().map(|(reservation, _)| *reservation).collect();
             self.search_first_attempts(
                 store,
                 &reservations,
@@ -106,7 +116,9 @@ impl Claimer {
         }
         progress.claim_more(store, lanes, terms).await?;
 
-        let unfilled = reservations.iter().filter(|reservation| progress.count(reservation) < reservation.slots);
+        let unfilled = reservations
+            .iter()
+            .filter(|reservation| progress.count(reservation) < reservation.slots);
         let unfilled_plugins = unfilled.map(|reservation| reservation.plugin.clone()).collect();
         Ok((progress.claimed, unfilled_plugins))
     }
@@ -143,7 +155,11 @@ impl Claimer {
         while started.elapsed() < SEARCH_MAX {
             let mut lanes: Vec<Lane> = Vec::new();
             for reservation in reservations {
-                let unsearched = reservation.topics.iter().rev().filter(|(topic, _)| !self.searched.contains(topic));
+                let unsearched = reservation
+                    .topics
+                    .iter()
+                    .rev()
+                    .filter(|(topic, _)| !self.searched.contains(topic));
                 lanes.extend(progress.lanes(reservation, usize::MAX, unsearched));
             }
             if lanes.is_empty() {
@@ -155,7 +171,8 @@ impl Claimer {
             progress.claim_more(store, lanes, terms).await?;
         }
         let took = started.elapsed();
-        let has_empty_slots = reservations.iter().any(|reservation| progress.count(reservation) < reservation.slots);
+        let has_empty_slots =
+            reservations.iter().any(|reservation| progress.count(reservation) < reservation.slots);
         let is_wasteful = has_empty_slots && took >= SLOW_SEARCH;
         self.no_search_until = is_wasteful.then(|| started + (10 * took).min(SEARCH_PAUSE_MAX));
         Ok(())
@@ -178,7 +195,11 @@ impl ClaimProgress {
     ) -> Vec<Lane> {
         let count = self.count(reservation);
         let slots = reservation.slots.saturating_sub(count).min(slots_max);
-        let topics: Vec<_> = topics.filter(|(topic, _)| !self.drained.contains(topic)).take(slots).cloned().collect();
+        let topics: Vec<_> = topics
+            .filter(|(topic, _)| !self.drained.contains(topic))
+            .take(slots)
+            .cloned()
+            .collect();
         reservation.lanes(&topics, slots, count)
     }
 

@@ -72,8 +72,8 @@ pub fn conclude(
     {
         wait.cause = Dependency::MESSAGE;
     }
-    // The other messages of an ordered key wait for its first, so nothing else would notice that the
-    // target is back. That message is therefore retried sooner, as a probe.
+    // The other messages of an ordered key wait for its first, so nothing else would notice that
+    // the target is back. That message is therefore retried sooner, as a probe.
     if outages.lock().is_down(plugin, ended.cause, now()) {
         conclusion = ended.probe_sooner(conclusion, result.had_effects);
     }
@@ -84,11 +84,18 @@ pub fn conclude(
 /// Returns whether the target has said that it is overloaded, which is no fault of the message.
 fn was_refused(CallResult { handled, paced, .. }: &CallResult) -> bool {
     *paced != Paced::No
-        || handled.http_status.is_some_and(|status| Reply::of_http(status, handled.retry_after.is_some()).is_refusal())
+        || handled.http_status.is_some_and(|status| {
+            Reply::of_http(status, handled.retry_after.is_some()).is_refusal()
+        })
 }
 
 /// Logs a transition. Retries are logged only at the debug level while they would flood the log.
-pub fn log_transition(claim: &Claim, transition: &Transition, requested_at: Instant, is_noisy: bool) {
+pub fn log_transition(
+    claim: &Claim,
+    transition: &Transition,
+    requested_at: Instant,
+    is_noisy: bool,
+) {
     let id = claim.message.id;
     let topic = &*claim.message.topic;
     let attempt = claim.attempt.0;
@@ -101,7 +108,9 @@ pub fn log_transition(claim: &Claim, transition: &Transition, requested_at: Inst
         Transition::Delivered => {
             tracing::debug!(message.id = %id, topic, tenant, attempt, "message {id} was delivered in {} ms", requested_at.elapsed().as_millis());
         }
-        Transition::Pending { reason, error, .. } | Transition::Released { reason, error, .. } if is_noisy => {
+        Transition::Pending { reason, error, .. } | Transition::Released { reason, error, .. }
+            if is_noisy =>
+        {
             tracing::debug!(message.id = %id, topic, tenant, attempt, reason = %reason, "message {id} failed too: {}", describe(reason, error));
         }
         Transition::Pending { after, reason, error } => {

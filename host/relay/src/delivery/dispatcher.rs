@@ -28,9 +28,18 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    pub fn new(plugins: Arc<dyn Plugins>, settings: Settings, draw_jitter: DrawJitter) -> Arc<Dispatcher> {
+    pub fn new(
+        plugins: Arc<dyn Plugins>,
+        settings: Settings,
+        draw_jitter: DrawJitter,
+    ) -> Arc<Dispatcher> {
         let plugins = Arc::new(MeteredHandlers::around(plugins));
-        Arc::new(Dispatcher { plugins, state: SharedState::new(settings.concurrency), draw_jitter, settings })
+        Arc::new(Dispatcher {
+            plugins,
+            state: SharedState::new(settings.concurrency),
+            draw_jitter,
+            settings,
+        })
     }
 
     /// Returns the delivery loop of one outbox, which is what a [`Relay`] value is. `outbox` is its
@@ -54,10 +63,21 @@ impl Dispatcher {
 
     /// Keeps renewing this relay's share of a limit whenever it has messages for it. Cancel `end`
     /// after the calls have drained; the share is then given up.
-    pub async fn share_limit(&self, name: &str, store: Arc<dyn OutboxLimits>, end: CancellationToken) {
-        Renewer::new(name, store, self.state.slots.clone(), self.settings.lease, self.draw_jitter.clone())
-            .run(end)
-            .await;
+    pub async fn share_limit(
+        &self,
+        name: &str,
+        store: Arc<dyn OutboxLimits>,
+        end: CancellationToken,
+    ) {
+        Renewer::new(
+            name,
+            store,
+            self.state.slots.clone(),
+            self.settings.lease,
+            self.draw_jitter.clone(),
+        )
+        .run(end)
+        .await;
     }
 }
 

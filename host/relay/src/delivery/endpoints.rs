@@ -22,7 +22,8 @@ type Store = Arc<dyn DeliveryStore>;
 
 pub struct StoredEndpoints {
     store: Store,
-    /// The relay's runtime. Statements run in their own tasks there, because a call may be dropped midway.
+    /// The relay's runtime. Statements run in their own tasks there, because a call may be dropped
+    /// midway.
     runtime: Handle,
     by_tenant: Arc<BatchedLookup<Endpoint>>,
     by_id: Arc<BatchedLookup<EndpointTarget>>,
@@ -44,7 +45,11 @@ impl StoredEndpoints {
 
     /// Returns the rows for `key`, mixed with those of the other keys in its batch. The caller
     /// filters them.
-    async fn read<T: Send + Sync + 'static>(&self, lookup: &Arc<BatchedLookup<T>>, key: &str) -> Rows<T> {
+    async fn read<T: Send + Sync + 'static>(
+        &self,
+        lookup: &Arc<BatchedLookup<T>>,
+        key: &str,
+    ) -> Rows<T> {
         let (sender, rows) = oneshot::channel();
         if lookup.add(key, sender) {
             self.runtime.spawn(lookup.clone().run(self.store.clone()));
@@ -57,7 +62,11 @@ impl StoredEndpoints {
         &self,
         statement: impl Future<Output = Result<T, StoreError>> + Send + 'static,
     ) -> Result<T, String> {
-        self.runtime.spawn(statement).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        self.runtime
+            .spawn(statement)
+            .await
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -66,7 +75,12 @@ impl Endpoints for StoredEndpoints {
     async fn of_tenant(&self, tenant: &str) -> Result<Vec<EndpointTopics>, String> {
         let rows = self.read(&self.by_tenant, tenant).await?;
         let own = rows.iter().filter(|endpoint| endpoint.tenant == tenant);
-        Ok(own.map(|endpoint| EndpointTopics { id: endpoint.id.clone(), topics: endpoint.topics.clone() }).collect())
+        Ok(own
+            .map(|endpoint| EndpointTopics {
+                id: endpoint.id.clone(),
+                topics: endpoint.topics.clone(),
+            })
+            .collect())
     }
 
     async fn load(&self, id: &str) -> Result<Option<Recipient>, String> {
@@ -79,23 +93,36 @@ impl Endpoints for StoredEndpoints {
         let id = endpoint.id.clone();
         let revision = endpoint.revision;
         let error = error.to_owned();
-        self.write(async move { endpoint_table(&store)?.record_endpoint_failure(&id, revision, &error).await }).await
+        self.write(async move {
+            endpoint_table(&store)?.record_endpoint_failure(&id, revision, &error).await
+        })
+        .await
     }
 
     async fn record_success(&self, endpoint: &Recipient) -> Result<(), String> {
         let store = self.store.clone();
         let id = endpoint.id.clone();
         let revision = endpoint.revision;
-        self.write(async move { endpoint_table(&store)?.record_endpoint_success(&id, revision).await }).await
+        self.write(
+            async move { endpoint_table(&store)?.record_endpoint_success(&id, revision).await },
+        )
+        .await
     }
 
-    async fn disable(&self, endpoint: &Recipient, reason: &str, notification: Draft) -> Result<bool, String> {
+    async fn disable(
+        &self,
+        endpoint: &Recipient,
+        reason: &str,
+        notification: Draft,
+    ) -> Result<bool, String> {
         let store = self.store.clone();
         let id = endpoint.id.clone();
         let revision = endpoint.revision;
         let reason = reason.to_owned();
         self.write(async move {
-            endpoint_table(&store)?.disable_failing_endpoint(&id, revision, &reason, &notification).await
+            endpoint_table(&store)?
+                .disable_failing_endpoint(&id, revision, &reason, &notification)
+                .await
         })
         .await
     }
@@ -107,7 +134,9 @@ fn endpoint_table(store: &Store) -> Result<&dyn OutboxEndpoints, StoreError> {
 
 fn recipient(target: &EndpointTarget) -> Recipient {
     let endpoint = &target.endpoint;
-    let since = |at_ms: i64| Duration::from_millis(target.now_ms.saturating_sub(at_ms).try_into().unwrap_or(0));
+    let since = |at_ms: i64| {
+        Duration::from_millis(target.now_ms.saturating_sub(at_ms).try_into().unwrap_or(0))
+    };
     Recipient {
         id: endpoint.id.clone(),
         tenant: endpoint.tenant.clone(),
@@ -125,7 +154,8 @@ fn recipient(target: &EndpointTarget) -> Recipient {
 type Rows<T> = Result<Arc<Vec<T>>, String>;
 /// A key to read, and where to send the result.
 type Waiter<T> = (String, oneshot::Sender<Rows<T>>);
-type ReadStatement<T> = fn(Store, Vec<String>) -> Pin<Box<dyn Future<Output = Result<Vec<T>, StoreError>> + Send>>;
+type ReadStatement<T> =
+    fn(Store, Vec<String>) -> Pin<Box<dyn Future<Output = Result<Vec<T>, StoreError>> + Send>>;
 
 /// A statement that reads the rows of several keys, and the calls that wait for its next run.
 struct BatchedLookup<T> {
@@ -167,8 +197,8 @@ impl<T> BatchedLookup<T> {
             let has_several_keys = keys.len() > 1;
             let batch_rows = (self.statement)(store.clone(), keys.into_iter().collect()).await;
             // One tenant's unreadable row must not fail the others.
-            let must_read_separately =
-                has_several_keys && matches!(batch_rows, Err(StoreError::Refused(_) | StoreError::Broken(_)));
+            let must_read_separately = has_several_keys
+                && matches!(batch_rows, Err(StoreError::Refused(_) | StoreError::Broken(_)));
             let batch_rows = batch_rows.map(Arc::new).map_err(describe);
             for (key, sender) in batch {
                 let rows = if must_read_separately {

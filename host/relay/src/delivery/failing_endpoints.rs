@@ -28,6 +28,9 @@ pub async fn would_be_sent(endpoints: &dyn Endpoints, claim: &Claim) -> bool {
 pub fn postpone(deadline: Option<Duration>, jitter: Jitter) -> Handled {
     let average_wait = deadline.unwrap_or(WAIT_MAX).min(WAIT_MAX);
     let wait = average_wait.mul_f64(0.5 + jitter.share());
-    let released = host_fault(Reason::Overload, "failing endpoints already hold their share of the slots".into());
+    let released = host_fault(
+        Reason::Overload,
+        "failing endpoints already hold their share of the slots".into(),
+    );
     Handled { pause_key: Some(wait), ..Handled::new(released) }
 }

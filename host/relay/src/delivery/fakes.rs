@@ -7,7 +7,8 @@ use uuid::Uuid;
 pub fn claim(topic: &str, lapses: u32) -> Claim {
     let payload = Payload::Bytes(b"{}".to_vec());
     let id = MessageId(Uuid::now_v7());
-    let message = Message { id, topic: topic.into(), key: None, payload, headers: vec![], created_at_ms: 0 };
+    let message =
+        Message { id, topic: topic.into(), key: None, payload, headers: vec![], created_at_ms: 0 };
     Claim {
         message,
         lease_id: LeaseId(Uuid::new_v4()),

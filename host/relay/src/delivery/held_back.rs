@@ -91,8 +91,11 @@ impl HeldBackTopic {
 
     /// Records that the line with this cause has a message that is due at `due`.
     pub fn add(&mut self, cause: Dependency, due: Instant) {
-        let cursor =
-            self.cursors.entry(cause).or_insert(Cursor { newest_due: due, window: WRITTEN_WITHIN, last_wake: None });
+        let cursor = self.cursors.entry(cause).or_insert(Cursor {
+            newest_due: due,
+            window: WRITTEN_WITHIN,
+            last_wake: None,
+        });
         cursor.newest_due = cursor.newest_due.max(due);
     }
 
@@ -104,7 +107,9 @@ impl HeldBackTopic {
             return Some(PageRequest { after: None, newest_of: None });
         }
         let with_room = Vec::from_iter(
-            self.cursors.iter().filter(|(cause, cursor)| cursor.count_to_wake(room_of(**cause), now) > 0),
+            self.cursors
+                .iter()
+                .filter(|(cause, cursor)| cursor.count_to_wake(room_of(**cause), now) > 0),
         );
         if with_room.is_empty() {
             return None;
@@ -134,7 +139,10 @@ impl HeldBackTopic {
         // Sort the page's messages into lines. Each has its position and due time, oldest first.
         let mut lines: BTreeMap<Dependency, Vec<(Position, Instant)>> = BTreeMap::new();
         for (position, cause, due_in) in page.messages.iter().filter_map(cause_and_delay) {
-            self.clocks = Some(Clocks { database_us: position.due_us - due_in.as_micros() as i64, relay: now });
+            self.clocks = Some(Clocks {
+                database_us: position.due_us - due_in.as_micros() as i64,
+                relay: now,
+            });
             self.add(cause, now + due_in);
             lines.entry(cause).or_default().push((position, now + due_in));
         }
@@ -152,13 +160,17 @@ impl HeldBackTopic {
             let count = cursor.count_to_wake(room, now).min(messages.len());
             chosen.extend(messages.drain(messages.len() - count..).map(|(position, _)| position));
             if count > 0 {
-                cursor.last_wake = Some(LastWake { at: now, count, started_messages: room.started_messages });
+                cursor.last_wake =
+                    Some(LastWake { at: now, count, started_messages: room.started_messages });
             }
         }
 
         // Move the requested line's cursor. `page_end` is `None` if this was the last page.
         let page_end = page.next.zip(self.clocks).map(|(next, clocks)| {
-            clocks.relay + Duration::from_micros(u64::try_from(next.due_us - clocks.database_us).unwrap_or(0))
+            clocks.relay
+                + Duration::from_micros(
+                    u64::try_from(next.due_us - clocks.database_us).unwrap_or(0),
+                )
         });
         if let Some(cursor) = self.cursors.get_mut(&requested_cause) {
             let remaining = lines.remove(&requested_cause).unwrap_or_default();
@@ -181,7 +193,8 @@ impl Cursor {
         let doubled_calls = 2 * self.last_count() / messages_per_call;
         let mut calls = room.calls.unwrap_or(first_calls.max(doubled_calls));
         if let Some(last) = self.last_wake {
-            let started_since = room.started_messages.saturating_sub(last.started_messages) as usize;
+            let started_since =
+                room.started_messages.saturating_sub(last.started_messages) as usize;
             let seconds_since = (now - last.at).as_secs() as usize;
             calls = calls.min(2 * started_since / messages_per_call + seconds_since);
         }
@@ -199,7 +212,12 @@ impl Cursor {
     ///
     /// The window shrinks if the page didn't reach the newest message, or had far more messages
     /// than the next wake can need. It grows if none remain.
-    fn adjust(&mut self, page_start: Instant, page_end: Option<Instant>, remaining: &[(Position, Instant)]) {
+    fn adjust(
+        &mut self,
+        page_start: Instant,
+        page_end: Option<Instant>,
+        remaining: &[(Position, Instant)],
+    ) {
         let missed_newest = page_end.is_some_and(|end| end < self.newest_due);
         let has_too_many = remaining.len() > FIRST_WAKE_COUNT + 4 * self.last_count();
         if missed_newest || has_too_many {

@@ -47,7 +47,12 @@ pub struct Isolator {
 }
 
 impl Isolator {
-    pub fn new(writer: Writer, backlog: Arc<LockedBacklog>, lease: Duration, end: CancellationToken) -> Isolator {
+    pub fn new(
+        writer: Writer,
+        backlog: Arc<LockedBacklog>,
+        lease: Duration,
+        end: CancellationToken,
+    ) -> Isolator {
         let (splitting, locked) = Default::default();
         Isolator { writer, backlog, lease, end, next_renewal: Instant::now(), splitting, locked }
     }
@@ -74,8 +79,8 @@ impl Isolator {
         }
     }
 
-    /// Moves a batch from the result buffer to the backlog. Its parts go first, so that an older batch's many locked
-    /// rows don't delay it.
+    /// Moves a batch from the result buffer to the backlog. Its parts go first, so that an older
+    /// batch's many locked rows don't delay it.
     fn add(&mut self, mut batch: ResultBatch) {
         for (settlement, resources) in batch.settlements.iter().zip(&mut batch.resources) {
             let bytes = resources.publishing.as_ref().map_or(0, |publishing| publishing.bytes());
@@ -97,17 +102,21 @@ impl Isolator {
     async fn write(&mut self, mut part: ResultBatch, since: Instant) {
         match self.writer.try_once(&part).await {
             Ok(()) => {}
-            Err(StoreError::Refused(error)) if part.settlements.len() == 1 => match replace_rejected(part, &error) {
-                Some(replacement) => self.splitting.push_back(replacement),
-                None => {
-                    self.writer.outage.note(&error);
+            Err(StoreError::Refused(error)) if part.settlements.len() == 1 => {
+                match replace_rejected(part, &error) {
+                    Some(replacement) => self.splitting.push_back(replacement),
+                    None => {
+                        self.writer.outage.note(&error);
+                    }
                 }
-            },
+            }
             Err(StoreError::Refused(_)) => self.splitting.extend(part.split()),
             // No backoff is needed: the statement has already waited for the lock.
             Err(error @ StoreError::Locked(_)) => {
                 self.writer.outage.note(&error);
-                if since.elapsed() >= EVENT_WAIT_MAX && self.write_without_event(&mut part, &error).await {
+                if since.elapsed() >= EVENT_WAIT_MAX
+                    && self.write_without_event(&mut part, &error).await
+                {
                     return;
                 }
                 let part = part.without_expired(Instant::now());
@@ -148,8 +157,8 @@ impl Isolator {
     }
 
     /// Renews the leases of all waiting results. That fails if some of the messages' own rows are
-    /// locked, and it then tries once more in smaller groups. It doesn't split those again: a locked
-    /// row needs no renewal, because nobody can claim it.
+    /// locked, and it then tries once more in smaller groups. It doesn't split those again: a
+    /// locked row needs no renewal, because nobody can claim it.
     async fn renew(&mut self) {
         let parts = self.splitting.iter().chain(self.locked.iter().map(|(part, _)| part));
         let mut leases: Vec<Held> = parts.flat_map(ResultBatch::leases).collect();
@@ -164,7 +173,10 @@ impl Isolator {
             let is_first_try = group.len() == leases.len();
             match self.writer.store.renew(group, self.lease).await {
                 Ok(statuses) => {
-                    let confirmed = group.iter().zip(statuses).filter(|(_, status)| *status == LeaseStatus::Held);
+                    let confirmed = group
+                        .iter()
+                        .zip(statuses)
+                        .filter(|(_, status)| *status == LeaseStatus::Held);
                     renewed.extend(confirmed.map(|(held, _)| *held));
                 }
                 Err(StoreError::Locked(_)) if is_first_try && group.len() > 1 => {
@@ -177,7 +189,9 @@ impl Isolator {
         // Keep trying to write the results whose leases were renewed.
         for part in self.splitting.iter_mut().chain(self.locked.iter_mut().map(|(part, _)| part)) {
             let leases: Vec<Held> = part.leases().collect();
-            for (_, resources) in leases.iter().zip(&mut part.resources).filter(|(held, _)| renewed.contains(held)) {
+            for (_, resources) in
+                leases.iter().zip(&mut part.resources).filter(|(held, _)| renewed.contains(held))
+            {
                 // The new lease, plus a grace period of the same length.
                 resources.give_up_at = requested_at + 2 * self.lease;
             }

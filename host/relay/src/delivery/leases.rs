@@ -32,7 +32,8 @@ pub struct Leases {
     store: Arc<dyn DeliveryStore>,
     /// How long a claim or a renewal makes a lease last.
     pub duration: Duration,
-    /// A sorted map, so that calls are stopped in the same order each time a simulation is replayed.
+    /// A sorted map, so that calls are stopped in the same order each time a simulation is
+    /// replayed.
     by_message: Mutex<BTreeMap<MessageId, Lease>>,
     /// Notified when the first lease is added. The timers of renewal and expiry sleep while there
     /// is none.
@@ -40,7 +41,8 @@ pub struct Leases {
 }
 
 struct Lease {
-    /// The lease under which the call started. It identifies the call, since [`Leases::adopt`] can replace `lease_id`.
+    /// The lease under which the call started. It identifies the call, since [`Leases::adopt`] can
+    /// replace `lease_id`.
     original_lease_id: LeaseId,
     lease_id: LeaseId,
     attempt: Attempt,
@@ -70,7 +72,12 @@ pub enum FinalLease {
 
 impl Leases {
     pub fn new(store: Arc<dyn DeliveryStore>, duration: Duration) -> Arc<Self> {
-        Arc::new(Leases { store, duration, by_message: Mutex::default(), first_held: Notify::new() })
+        Arc::new(Leases {
+            store,
+            duration,
+            by_message: Mutex::default(),
+            first_held: Notify::new(),
+        })
     }
 
     /// Starts tracking the lease of a claim that was requested at `requested_at`.
@@ -79,11 +86,22 @@ impl Leases {
         let original = Held { id: claim.message.id, lease_id: claim.lease_id };
         let trusted_until = self.trusted_until(requested_at);
         let Claim { lease_id, attempt, lapses, .. } = *claim;
-        let lease = Lease { original_lease_id: lease_id, lease_id, attempt, lapses, trusted_until, stop: stop.clone() };
+        let lease = Lease {
+            original_lease_id: lease_id,
+            lease_id,
+            attempt,
+            lapses,
+            trusted_until,
+            stop: stop.clone(),
+        };
         let mut by_message = self.by_message.lock();
         // If a call for this message is still running, stop it. An operator has revoked its lease
         // and redriven the message, so the call may have stale content.
-        self.lose(&mut by_message, original.id, "it was revoked, and this relay claimed the message again");
+        self.lose(
+            &mut by_message,
+            original.id,
+            "it was revoked, and this relay claimed the message again",
+        );
         if by_message.is_empty() {
             self.first_held.notify_waiters();
         }
@@ -91,9 +109,9 @@ impl Leases {
         HeldLease { leases: self.clone(), original, stop }
     }
 
-    /// Moves a running call to a new lease if this relay has claimed its message again, and returns whether it did.
-    /// Starting a second call would send the message twice. This happens when the database's clock jumps or the relay
-    /// stalls.
+    /// Moves a running call to a new lease if this relay has claimed its message again, and returns
+    /// whether it did. Starting a second call would send the message twice. This happens when the
+    /// database's clock jumps or the relay stalls.
     pub fn adopt(&self, claim: &Claim, requested_at: Instant) -> bool {
         let id = claim.message.id;
         let mut by_message = self.by_message.lock();
@@ -115,7 +133,9 @@ impl Leases {
     /// lost.
     pub fn current(&self, original: Held) -> Option<Held> {
         let by_message = self.by_message.lock();
-        let lease = by_message.get(&original.id).filter(|lease| lease.original_lease_id == original.lease_id)?;
+        let lease = by_message
+            .get(&original.id)
+            .filter(|lease| lease.original_lease_id == original.lease_id)?;
         Some(Held { lease_id: lease.lease_id, ..original })
     }
 
@@ -133,7 +153,8 @@ impl Leases {
     async fn wait_until_any_held(&self) -> Instant {
         loop {
             let first_held = self.first_held.notified();
-            let trusted_until = self.by_message.lock().values().map(|lease| lease.trusted_until).min();
+            let trusted_until =
+                self.by_message.lock().values().map(|lease| lease.trusted_until).min();
             match trusted_until {
                 Some(until) => return until - self.trusted_for(),
                 None => first_held.await,
@@ -147,10 +168,17 @@ impl Leases {
         while end.run_until_cancelled(sleep_until(next_renewal)).await.is_some() {
             let requested_at = Instant::now();
             next_renewal = requested_at + self.duration / 3;
-            let held: Vec<Held> =
-                self.by_message.lock().iter().map(|(id, lease)| Held { id: *id, lease_id: lease.lease_id }).collect();
+            let held: Vec<Held> = self
+                .by_message
+                .lock()
+                .iter()
+                .map(|(id, lease)| Held { id: *id, lease_id: lease.lease_id })
+                .collect();
             if held.is_empty() {
-                let Some(held_since) = end.run_until_cancelled(self.wait_until_any_held()).await else { return };
+                let Some(held_since) = end.run_until_cancelled(self.wait_until_any_held()).await
+                else {
+                    return;
+                };
                 next_renewal = held_since + self.duration / 3;
                 continue;
             }
@@ -165,8 +193,8 @@ impl Leases {
         }
     }
 
-    /// Renews these leases. If a row is locked or the database rejects its update, the batch is split and retried, so
-    /// that one row cannot make the other leases expire.
+    /// Renews these leases. If a row is locked or the database rejects its update, the batch is
+    /// split and retried, so that one row cannot make the other leases expire.
     async fn renew(&self, held: Vec<Held>) -> Result<(), StoreError> {
         let mut parts = VecDeque::from([held]);
         let mut row_error = None;
@@ -191,20 +219,24 @@ impl Leases {
     fn apply_renewal(&self, part: &[Held], statuses: &[LeaseStatus], requested_at: Instant) {
         let mut by_message = self.by_message.lock();
         for (renewed, status) in part.iter().zip(statuses) {
-            // Skip a lease whose call has ended meanwhile. If it is reported as lost, that may only be
-            // because this relay has settled the message.
-            let Some(lease) = by_message.get_mut(&renewed.id).filter(|lease| lease.lease_id == renewed.lease_id) else {
+            // Skip a lease whose call has ended meanwhile. If it is reported as lost, that may only
+            // be because this relay has settled the message.
+            let Some(lease) =
+                by_message.get_mut(&renewed.id).filter(|lease| lease.lease_id == renewed.lease_id)
+            else {
                 continue;
             };
             match status {
                 LeaseStatus::Held => lease.trusted_until = self.trusted_until(requested_at),
-                LeaseStatus::Lost => self.lose(&mut by_message, renewed.id, "another relay may hold it"),
+                LeaseStatus::Lost => {
+                    self.lose(&mut by_message, renewed.id, "another relay may hold it")
+                }
             }
         }
     }
 
-    /// Stops calls whose lease was not renewed in time, until `end` is cancelled. This runs in a separate task so that
-    /// a hung renewal cannot keep a call alive.
+    /// Stops calls whose lease was not renewed in time, until `end` is cancelled. This runs in a
+    /// separate task so that a hung renewal cannot keep a call alive.
     pub async fn expire_until(&self, end: CancellationToken) {
         let check_interval = self.duration / 30;
         let tick = || async {
@@ -214,8 +246,11 @@ impl Leases {
         while end.run_until_cancelled(tick()).await.is_some() {
             let now = Instant::now();
             let mut by_message = self.by_message.lock();
-            let expired: Vec<MessageId> =
-                by_message.iter().filter(|(_, lease)| lease.trusted_until <= now).map(|(id, _)| *id).collect();
+            let expired: Vec<MessageId> = by_message
+                .iter()
+                .filter(|(_, lease)| lease.trusted_until <= now)
+                .map(|(id, _)| *id)
+                .collect();
             for id in expired {
                 self.lose(&mut by_message, id, "it could not be renewed in time");
             }
@@ -241,7 +276,9 @@ impl HeldLease {
     /// Returns whether a call may start under this lease.
     pub fn is_trusted(&self) -> bool {
         let by_message = self.leases.by_message.lock();
-        let lease = by_message.get(&self.original.id).filter(|lease| lease.original_lease_id == self.original.lease_id);
+        let lease = by_message
+            .get(&self.original.id)
+            .filter(|lease| lease.original_lease_id == self.original.lease_id);
         lease.is_some_and(|lease| Instant::now() < lease.trusted_until)
     }
 
@@ -257,7 +294,9 @@ impl HeldLease {
 
     fn remove(&self) -> Option<Lease> {
         match self.leases.by_message.lock().entry(self.original.id) {
-            Entry::Occupied(lease) if lease.get().original_lease_id == self.original.lease_id => Some(lease.remove()),
+            Entry::Occupied(lease) if lease.get().original_lease_id == self.original.lease_id => {
+                Some(lease.remove())
+            }
             _ => None,
         }
     }
@@ -281,12 +320,17 @@ mod tests {
     async fn a_lease_whose_renewal_fails_is_counted_once() {
         const LEASE: Duration = Duration::from_secs(30);
         let store = Arc::new(MemoryStore::default());
-        store.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
-        let claim = outboxd_store::OutboxStore::claim(&*store, &[Lane::new("a", 1, Order::None)], LEASE, 1)
-            .await
-            .unwrap()
-            .claims
-            .remove(0);
+        store.put(MemoryMessage {
+            topic: "a".into(),
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        });
+        let claim =
+            outboxd_store::OutboxStore::claim(&*store, &[Lane::new("a", 1, Order::None)], LEASE, 1)
+                .await
+                .unwrap()
+                .claims
+                .remove(0);
         let leases = Leases::new(store, LEASE);
         let recorder = PrometheusBuilder::new().build_recorder();
         let lease = leases.hold(&claim, Instant::now());

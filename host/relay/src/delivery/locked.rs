@@ -32,7 +32,11 @@ pub struct BacklogEntry {
 
 impl LockedBacklog {
     pub fn new(result_buffer_size: usize) -> Arc<Self> {
-        Arc::new(LockedBacklog { result_buffer_size, topics: Mutex::default(), total: watch::Sender::new(0) })
+        Arc::new(LockedBacklog {
+            result_buffer_size,
+            topics: Mutex::default(),
+            total: watch::Sender::new(0),
+        })
     }
 
     /// Counts a result whose follow-ups take `bytes`. Returns `None` if the backlog is full, and
@@ -52,8 +56,9 @@ impl LockedBacklog {
 
     /// Returns whether the topic has so many waiting results that it must get no further calls.
     pub fn blocks_topic(&self, topic: &str) -> bool {
-        let is_full =
-            |(count, bytes): &(usize, usize)| *count > self.result_buffer_size / 4 || *bytes > TOPIC_BYTES_MAX;
+        let is_full = |(count, bytes): &(usize, usize)| {
+            *count > self.result_buffer_size / 4 || *bytes > TOPIC_BYTES_MAX
+        };
         self.topics.lock().get(topic).is_some_and(is_full)
     }
 

@@ -27,8 +27,8 @@ use crate::capacity::{ClaimMode, ClaimPlan, Reservation};
 /// short a wait, the store doesn't ask producers for a notification, which saves two statements.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
-/// During a backlog, the due topics are cached for this multiple of the time it took to read them. That limits the cost
-/// of reads on a distant database.
+/// During a backlog, the due topics are cached for this multiple of the time it took to read them.
+/// That limits the cost of reads on a distant database.
 const CACHE_TIME_FACTOR: u32 = 10;
 
 /// Added to the wait for the next due time. The database rounds times to milliseconds, and a read
@@ -161,7 +161,11 @@ impl Planner {
 
     /// Returns the next step. `reserve` sets slots aside for the due topics, and is called only if
     /// a claim is considered.
-    pub fn step(&mut self, state: &RelayState, reserve: impl Fn(&[DueTopic], ClaimMode) -> ClaimPlan) -> Step {
+    pub fn step(
+        &mut self,
+        state: &RelayState,
+        reserve: impl Fn(&[DueTopic], ClaimMode) -> ClaimPlan,
+    ) -> Step {
         if state.buffer_free == 0 {
             return Step::Wait(WaitFor::Buffer);
         }
@@ -194,7 +198,8 @@ impl Planner {
         self.due = due.topics;
         self.due_cached_until = Some(now + cache_time);
         self.earliest_read = Some(now + READ_INTERVAL_MIN);
-        self.next_read = due.next.map(|due_in| now + (due_in + ROUNDING_MARGIN).max(READ_INTERVAL_MIN));
+        self.next_read =
+            due.next.map(|due_in| now + (due_in + ROUNDING_MARGIN).max(READ_INTERVAL_MIN));
     }
 
     /// Records the result of a claim.
@@ -203,7 +208,8 @@ impl Planner {
         // If the claim found fewer messages than it asked for, a topic is empty, so the cached due
         // topics are stale. With a shared limit they are always read again, because a stale list
         // would make this relay ask for a share of that limit which other relays need.
-        if claims.len() < total_slots(claim_request.lanes.iter()) || claim_request.has_shared_limit {
+        if claims.len() < total_slots(claim_request.lanes.iter()) || claim_request.has_shared_limit
+        {
             self.due_cached_until = None;
         }
 
@@ -211,7 +217,8 @@ impl Planner {
         // messages behind, so the next one is careful. Only topics without ordering or per-key
         // limits count for that, because the others usually return fewer than requested.
         let unkeyed_found = claims.iter().filter(|(claim, _)| claim.order == Order::None).count();
-        let unkeyed_requested = total_slots(claim_request.lanes.iter().filter(|lane| lane.order == Order::None));
+        let unkeyed_requested =
+            total_slots(claim_request.lanes.iter().filter(|lane| lane.order == Order::None));
         let found_too_few = claims.is_empty() || unkeyed_found < unkeyed_requested;
         if claim_request.skips_expired_leases && found_too_few {
             self.prefetch_until = None;
@@ -219,7 +226,8 @@ impl Planner {
         // If a careful claim finds no such message, claims may prefetch for one poll interval.
         if claim_request.mode == ClaimMode::Careful {
             let has_expired_lease = claims.iter().any(|(claim, _)| claim.lapses > 0);
-            self.prefetch_until = if has_expired_lease { None } else { Some(now + self.poll_interval) };
+            self.prefetch_until =
+                if has_expired_lease { None } else { Some(now + self.poll_interval) };
         }
 
         let is_empty = claims.is_empty() && !may_find_more;
@@ -275,9 +283,9 @@ impl Planner {
 
     /// Returns the next claim, or `None` if nothing due can start.
     ///
-    /// A message whose lease has expired may be what kills relays. If it were prefetched with hundreds of others, they
-    /// would all lose their leases too. So it is only taken by an occasional careful claim, which is limited to each
-    /// plugin's concurrency.
+    /// A message whose lease has expired may be what kills relays. If it were prefetched with
+    /// hundreds of others, they would all lose their leases too. So it is only taken by an
+    /// occasional careful claim, which is limited to each plugin's concurrency.
     fn claim_request(
         &mut self,
         state: &RelayState,
@@ -295,22 +303,32 @@ impl Planner {
         let lease_expiries_max = if skips_expired_leases { 0 } else { state.lease_expiries_max };
         let ClaimPlan { reservations, has_shared_limit, .. } = plan;
         let already_claimed = 0;
-        let lanes = Vec::from_iter(
-            reservations
-                .iter()
-                .flat_map(|reservation| reservation.lanes(&reservation.topics, reservation.slots, already_claimed)),
-        );
+        let lanes = Vec::from_iter(reservations.iter().flat_map(|reservation| {
+            reservation.lanes(&reservation.topics, reservation.slots, already_claimed)
+        }));
         if lanes.is_empty() {
             return None;
         }
-        Some(ClaimRequest { lanes, reservations, lease_expiries_max, has_shared_limit, mode, skips_expired_leases })
+        Some(ClaimRequest {
+            lanes,
+            reservations,
+            lease_expiries_max,
+            has_shared_limit,
+            mode,
+            skips_expired_leases,
+        })
     }
 
     /// Returns the longest time to wait for a notification before the next step.
     fn wait_max(&self, state: &RelayState) -> Duration {
-        // A due topic without a plugin keeps the outbox polling, because the store can't tell when one is loaded.
+        // A due topic without a plugin keeps the outbox polling, because the store can't tell when
+        // one is loaded.
         let needs_polling = !self.store_reports_work || !self.due.is_empty();
-        let interval = if needs_polling { self.poll_interval } else { IDLE_POLL_INTERVAL.max(self.poll_interval) };
+        let interval = if needs_polling {
+            self.poll_interval
+        } else {
+            IDLE_POLL_INTERVAL.max(self.poll_interval)
+        };
         // Jitter of ±25% keeps relays that started together from polling in lockstep.
         let mut wait = interval.mul_f64(0.75 + 0.5 * state.jitter.share());
         // If the outbox joined a wait list and its claim then found nothing, its turn may have come
@@ -381,7 +399,8 @@ mod tests {
         RelayState { has_messages: true, ..idle(now) }
     }
 
-    /// The plugin has 16 slots. It prefetches 100 messages once it is busy, and is full once some are queued.
+    /// The plugin has 16 slots. It prefetches 100 messages once it is busy, and is full once some
+    /// are queued.
     fn step(planner: &mut Planner, state: &RelayState) -> Step {
         planner.step(state, |due, mode| {
             let slots = if state.has_messages && mode == ClaimMode::Prefetch { 100 } else { 16 };
@@ -400,16 +419,28 @@ mod tests {
 
     /// Returns a planner that has just read these due topics. Another topic will be due in
     /// `due_in`.
-    fn having_read(until: Until, topics: &[&str], due_in: Option<Duration>, now: Instant) -> Planner {
+    fn having_read(
+        until: Until,
+        topics: &[&str],
+        due_in: Option<Duration>,
+        now: Instant,
+    ) -> Planner {
         let mut planner = Planner::new(until, POLL);
         assert_eq!(step(&mut planner, &idle(now)), Step::ReadDue);
-        let topics = topics.iter().map(|topic| DueTopic { topic: (*topic).into(), oldest_due: Duration::ZERO });
+        let topics = topics
+            .iter()
+            .map(|topic| DueTopic { topic: (*topic).into(), oldest_due: Duration::ZERO });
         planner.record_due(Due { topics: topics.collect(), next: due_in }, now, now);
         planner
     }
 
     /// Takes the next step, which must be a claim, and records that it found these messages.
-    fn claim_finding(planner: &mut Planner, state: &RelayState, claims: Vec<Claim>, more: bool) -> ClaimRequest {
+    fn claim_finding(
+        planner: &mut Planner,
+        state: &RelayState,
+        claims: Vec<Claim>,
+        more: bool,
+    ) -> ClaimRequest {
         let Step::Claim(claim_request) = step(planner, state) else { panic!("it claims nothing") };
         let claims = claims.into_iter().map(|claim| (claim, Default::default())).collect();
         planner.record_claim(&claim_request, &Claimed { claims, more }, state.now);
@@ -491,8 +522,16 @@ mod tests {
     fn a_busy_relay_waits_for_buffer_space_or_a_slot() {
         let now = Instant::now();
         for (what, relay_state, expected) in [
-            ("the result buffer is full", RelayState { buffer_free: 0, ..idle(now) }, Step::Wait(WaitFor::Buffer)),
-            ("prefetched messages are queued", RelayState { has_queued: true, ..busy(now) }, wait(READ_INTERVAL_MIN)),
+            (
+                "the result buffer is full",
+                RelayState { buffer_free: 0, ..idle(now) },
+                Step::Wait(WaitFor::Buffer),
+            ),
+            (
+                "prefetched messages are queued",
+                RelayState { has_queued: true, ..busy(now) },
+                wait(READ_INTERVAL_MIN),
+            ),
         ] {
             let mut planner = having_read(Until::Stopped, &["shop.a"], None, now);
 
@@ -508,10 +547,18 @@ mod tests {
         let mut planner = having_read(Until::Stopped, &["shop.a"], None, now);
 
         let first = claim_finding(&mut planner, &fast_relay, many(1), false);
-        assert_eq!((first.lanes[0].slots, first.lease_expiries_max), (16, 2), "careful, since nothing is known");
+        assert_eq!(
+            (first.lanes[0].slots, first.lease_expiries_max),
+            (16, 2),
+            "careful, since nothing is known"
+        );
 
         let second = claim_finding(&mut planner, &fast_relay, many(0), false);
-        assert_eq!((second.lanes[0].slots, second.lease_expiries_max), (16, 2), "careful, since one had lost a lease");
+        assert_eq!(
+            (second.lanes[0].slots, second.lease_expiries_max),
+            (16, 2),
+            "careful, since one had lost a lease"
+        );
 
         let third = claim_finding(&mut planner, &fast_relay, vec![], false);
         assert_eq!(
@@ -536,8 +583,16 @@ mod tests {
         planner.record_due(Due { topics: vec![], next: Some(50 * MS) }, now, now);
 
         assert_eq!(step(&mut planner, &busy(now)), wait(51 * MS), "a call is in flight");
-        assert_eq!(step(&mut planner, &unwritten()), Step::Wait(WaitFor::Results), "its result is not written");
-        assert_eq!(step(&mut planner, &idle(now)), Step::ReadDue, "its result may have unblocked another message");
+        assert_eq!(
+            step(&mut planner, &unwritten()),
+            Step::Wait(WaitFor::Results),
+            "its result is not written"
+        );
+        assert_eq!(
+            step(&mut planner, &idle(now)),
+            Step::ReadDue,
+            "its result may have unblocked another message"
+        );
         planner.record_due(Due::default(), now, now);
         assert_eq!(step(&mut planner, &idle(now)), Step::End);
         assert!(planner.has_claimed);

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use outboxd_base::redact;
 use outboxd_core::failure::dead_letter_event;
 use outboxd_core::{
-    Blame, Claim, Draft, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement, Transition, decide,
-    in_doubt,
+    Blame, Claim, Draft, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement,
+    Transition, decide, in_doubt,
 };
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -45,7 +45,9 @@ impl FollowUpBuffer {
     /// budget, so larger follow-ups are written once the buffer is empty.
     pub fn bytes(&self, follow_ups: &[FollowUp], message: &Message) -> u32 {
         let bytes = follow_ups.iter().map(|follow_up| match follow_up {
-            FollowUp::Copy { .. } | FollowUp::EndpointCopy(_) => ROW_BYTES + message.payload.as_bytes().len(),
+            FollowUp::Copy { .. } | FollowUp::EndpointCopy(_) => {
+                ROW_BYTES + message.payload.as_bytes().len()
+            }
             FollowUp::New(draft) => ROW_BYTES + draft.bytes(),
         });
         bytes.sum::<usize>().clamp(self.result_bytes_min, WAITING_BYTES_MAX) as u32
@@ -53,7 +55,11 @@ impl FollowUpBuffer {
 
     /// Waits until `bytes` are free, and takes them.
     pub async fn take(&self, bytes: u32) -> OwnedSemaphorePermit {
-        self.free_bytes.clone().acquire_many_owned(bytes).await.expect("the semaphore is never closed")
+        self.free_bytes
+            .clone()
+            .acquire_many_owned(bytes)
+            .await
+            .expect("the semaphore is never closed")
     }
 
     /// Takes `bytes` if they are free. Otherwise it remembers that the plugin publishes, for
@@ -104,7 +110,8 @@ impl Publishing {
             None => Outcome::Fault { reason: Reason::Denied, error, blame: Blame::Message },
         };
         let retry_after = None;
-        let transition = decide(fault, retry_after, settlement.record.attempt, &self.policy, self.jitter);
+        let transition =
+            decide(fault, retry_after, settlement.record.attempt, &self.policy, self.jitter);
         // If the result pauses the message's key (`rest`), the retry may have to wait for that too.
         settlement.transition = settlement.order.after_rest(transition, settlement.rest.time);
         settlement.follow_ups.clear();
@@ -114,7 +121,14 @@ impl Publishing {
 }
 
 /// Builds the events for these topics if the transition dead-letters the message.
-pub fn dead_letter_events(topics: &[String], message: &Message, transition: &Transition) -> Vec<Draft> {
+pub fn dead_letter_events(
+    topics: &[String],
+    message: &Message,
+    transition: &Transition,
+) -> Vec<Draft> {
     let Transition::Dead { reason, error } = transition else { return Vec::new() };
-    topics.iter().filter_map(|topic| dead_letter_event(topic, message, *reason, &redact::text(error))).collect()
+    topics
+        .iter()
+        .filter_map(|topic| dead_letter_event(topic, message, *reason, &redact::text(error)))
+        .collect()
 }

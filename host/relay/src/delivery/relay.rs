@@ -39,11 +39,12 @@ use super::waker::Waker;
 use super::{endpoints, publishing};
 use crate::capacity::{Capacity, ClaimMode, ClaimPlan, Demand};
 
-/// The time between two checks of an outbox that has lost a table. A restore drops all tables before it creates any, and a relay
-/// should not create them in between.
+/// The time between two checks of an outbox that has lost a table. A restore drops all tables
+/// before it creates any, and a relay should not create them in between.
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// Extra time after the grace period for interrupted calls to end and for their results to be written.
+/// Extra time after the grace period for interrupted calls to end and for their results to be
+/// written.
 const AFTER_GRACE: Duration = Duration::from_secs(2);
 
 /// A claim's slots stay reserved for three times as long as the previous claim took, within these
@@ -61,8 +62,8 @@ pub enum Stopped {
     Drained,
     /// The grace period ended, so calls were interrupted and their messages released.
     Interrupted { calls: usize },
-    /// Some results were not written in time, usually because the database was unavailable. Their messages are
-    /// redelivered when their leases expire.
+    /// Some results were not written in time, usually because the database was unavailable. Their
+    /// messages are redelivered when their leases expire.
     Unsettled,
 }
 
@@ -102,7 +103,8 @@ impl SharedState {
 
 /// A check of the database that has to succeed before the loop claims. See [`Relay::rechecking`]
 /// and [`Relay::guarded_by`].
-type Check = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), StoreError>> + Send>> + Send + Sync>;
+type Check =
+    Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), StoreError>> + Send>> + Send + Sync>;
 
 /// A running loop. It returns how the relay stopped, and whether it claimed any message.
 type RunFuture<'a> = Pin<Box<dyn Future<Output = (Stopped, Result<bool, StoreError>)> + Send + 'a>>;
@@ -170,7 +172,8 @@ impl Relay {
         }
     }
 
-    /// Makes an idle relay look for due messages when `new_routes` is notified, instead of at its next poll.
+    /// Makes an idle relay look for due messages when `new_routes` is notified, instead of at its
+    /// next poll.
     pub fn woken_by(self, new_routes: Arc<Notify>) -> Self {
         Relay { new_routes, ..self }
     }
@@ -204,7 +207,11 @@ impl Relay {
 
     /// Runs the check of [`Relay::guarded_by`], unless its last success is still valid for this
     /// claim.
-    async fn check_guard(&self, guard_state: &mut GuardState, request: &ClaimRequest) -> Result<(), StoreError> {
+    async fn check_guard(
+        &self,
+        guard_state: &mut GuardState,
+        request: &ClaimRequest,
+    ) -> Result<(), StoreError> {
         /// The most topics that are remembered as checked.
         const TOPICS_MAX: usize = 100_000;
         let Some(guard) = &self.guard else { return Ok(()) };
@@ -221,21 +228,26 @@ impl Relay {
         Ok(())
     }
 
-    /// Delivers until `shutdown` is cancelled, then drains the calls in flight. Database errors are retried.
+    /// Delivers until `shutdown` is cancelled, then drains the calls in flight. Database errors are
+    /// retried.
     pub async fn run(&self, shutdown: CancellationToken) -> Stopped {
         self.run_and_drain(shutdown.clone(), shutdown).await
     }
 
     /// Like [`Relay::run`], but stops in two stages. After `stop`, it claims nothing more, and the
     /// calls in flight may run until their deadline. The grace period starts only at `shutdown`.
-    pub async fn run_and_drain(&self, stop: CancellationToken, shutdown: CancellationToken) -> Stopped {
+    pub async fn run_and_drain(
+        &self,
+        stop: CancellationToken,
+        shutdown: CancellationToken,
+    ) -> Stopped {
         // With `Until::Stopped`, delivery never returns an error.
         let (stopped, _) = self.run_until(Until::Stopped, stop, Some(shutdown)).await;
         stopped
     }
 
-    /// Delivers all due messages and returns. It waits for rate limits and pacing, but not for retries or paused keys. It returns
-    /// on the first database error.
+    /// Delivers all due messages and returns. It waits for rate limits and pacing, but not for
+    /// retries or paused keys. It returns on the first database error.
     pub async fn run_once(&self, shutdown: CancellationToken) -> Result<Once, StoreError> {
         let (stopped, has_claimed) = self.run_until(Until::NothingIsDue, shutdown, None).await;
         Ok(Once { stopped, has_claimed: has_claimed? })
@@ -275,7 +287,8 @@ impl Relay {
         }
         while !stop.is_cancelled() {
             let state = self.relay_state(attempts);
-            let step = planner.step(&state, |due, mode| self.reserve(attempts, due, state.buffer_free, mode));
+            let step = planner
+                .step(&state, |due, mode| self.reserve(attempts, due, state.buffer_free, mode));
             // A wait list notifies only the outboxes that are ready: those that wait for work.
             let is_ready = matches!(step, Step::Wait(WaitFor::Work(_)));
             update_wait_list(attempts, &planner.awaited_plugins, is_ready);
@@ -284,13 +297,15 @@ impl Relay {
                 Step::Claim(claim_request) => {
                     let mut result = self.check_guard(&mut guard_state, claim_request).await;
                     if result.is_ok() {
-                        result = self.claim(claim_request, &mut claim_state, &mut planner, attempts).await;
+                        result = self
+                            .claim(claim_request, &mut claim_state, &mut planner, attempts)
+                            .await;
                     }
                     result.inspect(|()| outage.over())
                 }
                 Step::Wait(wait) => {
-                    // The planner waits for work only after a successful statement, so any outage is
-                    // over. It may wait for the result buffer during one.
+                    // The planner waits for work only after a successful statement, so any outage
+                    // is over. It may wait for the result buffer during one.
                     if let WaitFor::Work(_) = wait {
                         outage.over();
                     }
@@ -301,8 +316,14 @@ impl Relay {
                 }
                 // Fail if due messages are left behind because of their shared limit.
                 Step::End => {
-                    match self.shared.slots.with(|capacity, _| capacity.unavailable_limit(attempts.slots.outbox_id)) {
-                        Some(problem) => Err(StoreError::Broken(format!("a shared limit is unavailable: {problem}"))),
+                    match self
+                        .shared
+                        .slots
+                        .with(|capacity, _| capacity.unavailable_limit(attempts.slots.outbox_id))
+                    {
+                        Some(problem) => Err(StoreError::Broken(format!(
+                            "a shared limit is unavailable: {problem}"
+                        ))),
                         None => break,
                     }
                 }
@@ -333,7 +354,13 @@ impl Relay {
     /// Groups the due topics by plugin, and reserves slots for a claim. It leaves out plugins that
     /// are parked because they keep exhausting their CPU or memory, and those that wait for space
     /// for their follow-ups.
-    fn reserve(&self, attempts: &Attempts, due: &[DueTopic], calls_max: usize, mode: ClaimMode) -> ClaimPlan {
+    fn reserve(
+        &self,
+        attempts: &Attempts,
+        due: &[DueTopic],
+        calls_max: usize,
+        mode: ClaimMode,
+    ) -> ClaimPlan {
         let mut demands: Vec<Demand> = Vec::new();
         for DueTopic { topic, .. } in due {
             let Some(route) = self.plugins.route(topic) else { continue };
@@ -344,14 +371,25 @@ impl Relay {
             let topic = (topic.as_str().into(), route.order);
             match demands.iter_mut().find(|demand| demand.plugin == route.plugin) {
                 Some(demand) => demand.topics.push(topic),
-                None => demands.push(Demand { plugin: route.plugin, limits: route.limits, topics: vec![topic] }),
+                None => demands.push(Demand {
+                    plugin: route.plugin,
+                    limits: route.limits,
+                    topics: vec![topic],
+                }),
             }
         }
         let has_shared_limit = demands.iter().any(|demand| demand.limits.shared.is_some());
         let plugin_count = self.plugins.count();
         let plan = self.shared.slots.with(|capacity, now| {
             capacity.set_plugin_count(plugin_count);
-            capacity.reserve(attempts.slots.outbox_id, self.outbox.as_ref(), demands, calls_max, mode, now)
+            capacity.reserve(
+                attempts.slots.outbox_id,
+                self.outbox.as_ref(),
+                demands,
+                calls_max,
+                mode,
+                now,
+            )
         });
         if has_shared_limit {
             self.shared.slots.shared_limit_needed.notify_waiters();
@@ -367,10 +405,9 @@ impl Relay {
         // running, so one of the two always includes it.
         let has_messages = !attempts.running.is_empty() || attempts.waker.must_wait_for_held_back();
         let all_is_written = attempts.results.all_is_written();
-        let has_queued = self
-            .shared
-            .slots
-            .with(|capacity, _| capacity.accounts(attempts.slots.outbox_id).any(|account| account.queued > 0));
+        let has_queued = self.shared.slots.with(|capacity, _| {
+            capacity.accounts(attempts.slots.outbox_id).any(|account| account.queued > 0)
+        });
         RelayState {
             now: Instant::now(),
             has_messages,
@@ -420,15 +457,19 @@ impl Relay {
         // slot. A coin toss decides between them, because the store hands out keys' slots at
         // intervals, and strict alternation could fall in step with those.
         let retries_win_toss = (self.draw_jitter)().share() >= 0.5;
-        let mut limited_by_key = claim_request
-            .reservations
-            .iter()
-            .filter(|reservation| reservation.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. })));
+        let mut limited_by_key = claim_request.reservations.iter().filter(|reservation| {
+            reservation.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. }))
+        });
         // After a slow retry, a plugin keeps such a slot for first attempts for a while, whoever
         // wins the toss. `gets_odd_slot` is false during that time.
-        let favors_retries = retries_win_toss && limited_by_key.all(|reservation| reservation.retries.gets_odd_slot);
+        let favors_retries =
+            retries_win_toss && limited_by_key.all(|reservation| reservation.retries.gets_odd_slot);
         let pick = Pick::Any { favors_retries };
-        let terms = ClaimTerms { lease: self.settings.lease, lapses_max: claim_request.lease_expiries_max, pick };
+        let terms = ClaimTerms {
+            lease: self.settings.lease,
+            lapses_max: claim_request.lease_expiries_max,
+            pick,
+        };
 
         let mut claim = pin!(claimer.claim(&*self.store, &claim_request.reservations, terms));
         // Only the reservation times out. The claim runs to its end.
@@ -478,20 +519,32 @@ impl Relay {
 
         // The waker asks the capacity how many held-back messages a destination has room for.
         let slots = self.shared.slots.clone();
-        let line_room = move |plugin: &str, cause| slots.with(|capacity, now| capacity.line_room(plugin, cause, now));
+        let line_room = move |plugin: &str, cause| {
+            slots.with(|capacity, now| capacity.line_room(plugin, cause, now))
+        };
         let outages = self.shared.outages.clone();
-        let waker = Arc::new(Waker::new(self.store.clone(), self.plugins.clone(), outages, Box::new(line_room), until));
+        let waker = Arc::new(Waker::new(
+            self.store.clone(),
+            self.plugins.clone(),
+            outages,
+            Box::new(line_room),
+            until,
+        ));
         let outage = |kind, doing: &str| Outage::reported(self.reports.add_on_demand(kind), doing);
         // Shutdown does not wait for the waker, since it holds no lease.
-        let waking =
-            waker.clone().run(results.due_time_changed.clone(), outage("retries", "waking messages"), stopping.clone());
+        let waking = waker.clone().run(
+            results.due_time_changed.clone(),
+            outage("retries", "waking messages"),
+            stopping.clone(),
+        );
         tokio::spawn(waking.in_current_span());
 
         // One task renews the leases, and another stops the calls whose lease was not renewed.
         let leases = self.leases.clone();
         let end = end_renewals.clone();
         let renewal_outage = outage("leases", "renewing leases");
-        background.spawn(async move { leases.renew_until(renewal_outage, end).await }.in_current_span());
+        background
+            .spawn(async move { leases.renew_until(renewal_outage, end).await }.in_current_span());
         let leases = self.leases.clone();
         let end = end_renewals.clone();
         background.spawn(async move { leases.expire_until(end).await }.in_current_span());
@@ -500,7 +553,10 @@ impl Relay {
             outbox: self.outbox.clone(),
             span: Span::current(),
             store: self.store.clone(),
-            endpoints: Arc::new(endpoints::StoredEndpoints::new(self.store.clone(), tokio::runtime::Handle::current())),
+            endpoints: Arc::new(endpoints::StoredEndpoints::new(
+                self.store.clone(),
+                tokio::runtime::Handle::current(),
+            )),
             plugins: self.plugins.clone(),
             slots: self.shared.slots.add_outbox(),
             paces_by_default: matches!(self.settings.concurrency, Concurrency::Automatic { .. }),
@@ -522,10 +578,13 @@ impl Relay {
         // of their ordered keys. It runs until `attempts` is dropped, so it gets a weak reference.
         let weak_attempts = Arc::downgrade(&attempts);
         let lease = self.settings.lease;
-        let successor_claim_for =
-            move |batch: &ResultBatch| weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease);
+        let successor_claim_for = move |batch: &ResultBatch| {
+            weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease)
+        };
         background.spawn(
-            batcher.run(lease, self.reports.clone(), end_renewals.clone(), successor_claim_for).in_current_span(),
+            batcher
+                .run(lease, self.reports.clone(), end_renewals.clone(), successor_claim_for)
+                .in_current_span(),
         );
         Tasks { attempts, end_renewals, background }
     }
@@ -534,14 +593,14 @@ impl Relay {
     /// results. The period starts when `grace_starts` is cancelled, or now if that is `None`.
     async fn shut_down(&self, tasks: Tasks, grace_starts: Option<CancellationToken>) -> Stopped {
         let Tasks { attempts, end_renewals, background } = tasks;
-        // The process may outlive this outbox, so lease renewal must also end if the wait below times out.
+        // The process may outlive this outbox, so lease renewal must also end if the wait below
+        // times out.
         let _end_on_return = end_renewals.clone().drop_guard();
         attempts.stopping.cancel();
         attempts.release_queued();
-        let in_flight: usize = self
-            .shared
-            .slots
-            .with(|capacity, _| capacity.accounts(attempts.slots.outbox_id).map(|account| account.running).sum());
+        let in_flight: usize = self.shared.slots.with(|capacity, _| {
+            capacity.accounts(attempts.slots.outbox_id).map(|account| account.running).sum()
+        });
 
         // Let the calls finish.
         let calls = attempts.running.clone();
@@ -551,12 +610,17 @@ impl Relay {
         }
         let grace_started_at = Instant::now();
         if in_flight > 0 && !calls.is_empty() {
-            info!("stopping: {in_flight} calls are in flight and have {:.0?} to finish", self.settings.grace);
+            info!(
+                "stopping: {in_flight} calls are in flight and have {:.0?} to finish",
+                self.settings.grace
+            );
         }
         let mut interrupted = 0;
         if timeout(self.settings.grace, calls.wait()).await.is_err() {
             interrupted = calls.len();
-            warn!("the grace period is over: interrupting {interrupted} calls and releasing their messages");
+            warn!(
+                "the grace period is over: interrupting {interrupted} calls and releasing their messages"
+            );
             self.leases.interrupt();
         }
 
@@ -569,23 +633,28 @@ impl Relay {
             background.close();
             background.wait().await;
         };
-        // Only the wait times out. A statement in flight is not dropped midway, and ends with the process.
-        if timeout_at(grace_started_at + self.settings.grace + AFTER_GRACE, written).await.is_err() {
+        // Only the wait times out. A statement in flight is not dropped midway, and ends with the
+        // process.
+        if timeout_at(grace_started_at + self.settings.grace + AFTER_GRACE, written).await.is_err()
+        {
             warn!(
                 "some results could not be written in time; their messages will be redelivered when their leases expire"
             );
             return Stopped::Unsettled;
         }
-        if interrupted == 0 { Stopped::Drained } else { Stopped::Interrupted { calls: interrupted } }
+        if interrupted == 0 {
+            Stopped::Drained
+        } else {
+            Stopped::Interrupted { calls: interrupted }
+        }
     }
 }
 
 /// Puts the outbox on the wait lists of these plugins, and takes it off all others.
 fn update_wait_list(attempts: &Attempts, awaited_plugins: &[Arc<str>], is_ready: bool) {
-    attempts
-        .slots
-        .pool
-        .with(|capacity, now| capacity.update_wait_list(attempts.slots.outbox_id, awaited_plugins, is_ready, now));
+    attempts.slots.pool.with(|capacity, now| {
+        capacity.update_wait_list(attempts.slots.outbox_id, awaited_plugins, is_ready, now)
+    });
 }
 
 /// Repeats `recheck` until it succeeds, and logs its error whenever that changes. This is safe to

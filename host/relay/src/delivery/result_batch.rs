@@ -55,9 +55,11 @@ pub enum CountedIn {
 }
 
 impl PendingResult {
-    /// Returns whether writing it inserts messages, which needs a privilege and may run the application's triggers.
+    /// Returns whether writing it inserts messages, which needs a privilege and may run the
+    /// application's triggers.
     pub fn publishes(&self) -> bool {
-        self.resources.publishing.is_some() || self.note.as_ref().is_some_and(|note| !note.events.is_empty())
+        self.resources.publishing.is_some()
+            || self.note.as_ref().is_some_and(|note| !note.events.is_empty())
     }
 }
 
@@ -81,7 +83,13 @@ pub struct ResultBatch {
 
 impl ResultBatch {
     pub fn new(statement: Statement, may_be_written: bool) -> ResultBatch {
-        ResultBatch { statement, settlements: Vec::new(), resources: Vec::new(), notes: Notes::new(), may_be_written }
+        ResultBatch {
+            statement,
+            settlements: Vec::new(),
+            resources: Vec::new(),
+            notes: Notes::new(),
+            may_be_written,
+        }
     }
 
     pub fn push(&mut self, settlement: Settlement, note: Option<Note>, resources: Resources) {
@@ -91,7 +99,9 @@ impl ResultBatch {
     }
 
     pub fn leases(&self) -> impl Iterator<Item = Held> {
-        self.settlements.iter().map(|settlement| Held { id: settlement.id, lease_id: settlement.lease_id })
+        self.settlements
+            .iter()
+            .map(|settlement| Held { id: settlement.id, lease_id: settlement.lease_id })
     }
 
     /// With `successors`, a settle also claims the next messages of its ordered keys.
@@ -102,7 +112,9 @@ impl ResultBatch {
     ) -> Result<Settled, StoreError> {
         match self.statement {
             Statement::Settle => store.settle(&self.settlements, &self.notes, successors).await,
-            Statement::Release => store.release(&self.settlements, &self.notes).await.map(Settled::from),
+            Statement::Release => {
+                store.release(&self.settlements, &self.notes).await.map(Settled::from)
+            }
         }
     }
 
@@ -122,7 +134,8 @@ impl ResultBatch {
     pub fn without_expired(self, now: Instant) -> ResultBatch {
         let empty = ResultBatch::new(self.statement, self.may_be_written);
         let mut by_is_expired = self.group_by(|_, _, resources| now >= resources.give_up_at);
-        let expired = by_is_expired.remove(&true).map(|batch| batch.settlements).unwrap_or_default();
+        let expired =
+            by_is_expired.remove(&true).map(|batch| batch.settlements).unwrap_or_default();
         for Settlement { id, .. } in expired {
             metrics::counter!("outboxd_settles_unknown_total").increment(1);
             warn!(message.id = %id, "the result of message {id} could not be saved before its lease expired; it will be claimed again");
@@ -131,7 +144,10 @@ impl ResultBatch {
     }
 
     /// Makes one batch for each key that `key_of` returns.
-    fn group_by<K: Ord>(self, key_of: impl Fn(usize, &Settlement, &Resources) -> K) -> BTreeMap<K, ResultBatch> {
+    fn group_by<K: Ord>(
+        self,
+        key_of: impl Fn(usize, &Settlement, &Resources) -> K,
+    ) -> BTreeMap<K, ResultBatch> {
         let ResultBatch { statement, settlements, resources, mut notes, may_be_written } = self;
         let mut groups = BTreeMap::new();
         for (index, (settlement, resources)) in settlements.into_iter().zip(resources).enumerate() {

@@ -41,8 +41,8 @@ pub const FLUSH_AT_KEYED: usize = FLUSH_AT / 3;
 /// The `flush_at` of a result that is written immediately, however small the batch is.
 pub const FLUSH_IMMEDIATELY: usize = 1;
 
-/// How long a small batch waits for more results. No call is blocked by this, but a crash in that time redelivers its
-/// messages.
+/// How long a small batch waits for more results. No call is blocked by this, but a crash in that
+/// time redelivers its messages.
 pub const LINGER: Duration = Duration::from_millis(10);
 
 /// The sending side, to which workers submit results.
@@ -150,10 +150,12 @@ impl Results {
 
     /// Queues a result for writing.
     pub fn submit(&self, result: PendingResult) {
-        let Sender { results, state } = if result.publishes() { &self.publishing } else { &self.plain };
+        let Sender { results, state } =
+            if result.publishes() { &self.publishing } else { &self.plain };
         let flush_at = result.flush_at;
         let queued = state.count.fetch_add(1, Relaxed) + 1;
-        // The batcher outlives this side. If it panicked, the leases expire and the messages are redelivered.
+        // The batcher outlives this side. If it panicked, the leases expire and the messages are
+        // redelivered.
         let _ = results.send(result);
         // Only the result that reaches `flush_at` ends the lingering, since later ones would cause
         // needless wakeups. A full buffer ends it too, since that blocks all calls.
@@ -167,8 +169,8 @@ impl Batcher {
     /// Writes results until every [`Results`] is dropped.
     ///
     /// The leases of results that wait for a lock are extended by `lease` at a time, until `end` is
-    /// cancelled. `successor_claim_for` decides whether a batch's settle also claims the next messages of its
-    /// ordered keys.
+    /// cancelled. `successor_claim_for` decides whether a batch's settle also claims the next
+    /// messages of its ordered keys.
     pub async fn run(
         self,
         lease: Duration,
@@ -177,9 +179,11 @@ impl Batcher {
         successor_claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
     ) {
         let outage = |doing: &str| Outage::reported(reports.add_on_demand("results"), doing);
-        let writer = |doing| Writer::new(outage(doing), self.store.clone(), self.due_time_changed.clone());
+        let writer =
+            |doing| Writer::new(outage(doing), self.store.clone(), self.due_time_changed.clone());
         // The isolator splits a failed batch until only the locked or rejected result is left.
-        let isolator = Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
+        let isolator =
+            Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
         let (to_isolator, failed_batches) = mpsc::unbounded_channel();
         tokio::join!(
             self.plain.write_all(writer("settling"), to_isolator.clone(), &successor_claim_for),
@@ -262,8 +266,9 @@ fn should_linger(ready: &[PendingResult]) -> bool {
     ready.len() >= LINGER_BATCH_MIN && ready.iter().all(|result| ready.len() < result.flush_at)
 }
 
-/// Sorts the results into one batch per statement, and leaves repeated results of the same message in `ready`. A relay that
-/// stalled past its lease may have claimed a message twice, and a statement can settle each message only once.
+/// Sorts the results into one batch per statement, and leaves repeated results of the same message
+/// in `ready`. A relay that stalled past its lease may have claimed a message twice, and a
+/// statement can settle each message only once.
 fn take_batches(ready: &mut Vec<PendingResult>) -> [ResultBatch; 3] {
     let mut seen = HashSet::with_capacity(ready.len());
     // This is the first try, so no earlier one can have written these results.
@@ -314,13 +319,25 @@ mod tests {
                 FLUSH_IMMEDIATELY,
                 Duration::ZERO,
             ),
-            ("a few whose keys' next messages would be queued", LINGER_BATCH_MIN, FLUSH_AT_KEYED, LINGER),
-            ("many whose keys' next messages would be queued", FLUSH_AT_KEYED, FLUSH_AT_KEYED, Duration::ZERO),
+            (
+                "a few whose keys' next messages would be queued",
+                LINGER_BATCH_MIN,
+                FLUSH_AT_KEYED,
+                LINGER,
+            ),
+            (
+                "many whose keys' next messages would be queued",
+                FLUSH_AT_KEYED,
+                FLUSH_AT_KEYED,
+                Duration::ZERO,
+            ),
         ] {
             let (results, batcher) = results(1000);
             submit(&results, count, flush_at).await;
             let started = Instant::now();
-            tokio::spawn(batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None));
+            tokio::spawn(
+                batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None),
+            );
 
             results.wait_until_written().await;
 
@@ -345,14 +362,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn lingering_ends_when_enough_results_have_arrived_or_no_more_can() {
-        assert_eq!(linger_time(1000, 1, FLUSH_IMMEDIATELY).await, Duration::ZERO, "one that is written at once");
+        assert_eq!(
+            linger_time(1000, 1, FLUSH_IMMEDIATELY).await,
+            Duration::ZERO,
+            "one that is written at once"
+        );
         assert_eq!(
             linger_time(2 * LINGER_BATCH_MIN, LINGER_BATCH_MIN, FLUSH_AT).await,
             Duration::ZERO,
             "the result buffer is full"
         );
-        assert_eq!(linger_time(1000, FLUSH_AT - LINGER_BATCH_MIN, FLUSH_AT).await, Duration::ZERO, "enough");
-        assert!(linger_time(1000, FLUSH_AT - LINGER_BATCH_MIN - 1, FLUSH_AT).await >= LINGER, "one less");
+        assert_eq!(
+            linger_time(1000, FLUSH_AT - LINGER_BATCH_MIN, FLUSH_AT).await,
+            Duration::ZERO,
+            "enough"
+        );
+        assert!(
+            linger_time(1000, FLUSH_AT - LINGER_BATCH_MIN - 1, FLUSH_AT).await >= LINGER,
+            "one less"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -362,9 +390,14 @@ mod tests {
             let siblings = TaskTracker::new();
             siblings.spawn(sleep(others_after));
             siblings.close();
-            results.submit(PendingResult { siblings: Some(siblings), ..delivered(&results, FLUSH_IMMEDIATELY).await });
+            results.submit(PendingResult {
+                siblings: Some(siblings),
+                ..delivered(&results, FLUSH_IMMEDIATELY).await
+            });
             let started = Instant::now();
-            tokio::spawn(batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None));
+            tokio::spawn(
+                batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None),
+            );
 
             results.wait_until_written().await;
 
@@ -398,7 +431,8 @@ mod tests {
         let settlement = Settlement::of(&claim("a", 0), Transition::Delivered);
         let give_up_at = Instant::now() + Duration::from_secs(60);
         let counted_in = CountedIn::ResultBuffer { _permit: results.buffer_permit().await };
-        let resources = Resources { give_up_at, counted_in, _suspect_permit: None, publishing: None };
+        let resources =
+            Resources { give_up_at, counted_in, _suspect_permit: None, publishing: None };
         PendingResult { settlement, note: None, resources, flush_at, siblings: None }
     }
 }

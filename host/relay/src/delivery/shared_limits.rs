@@ -53,7 +53,16 @@ impl Renewer {
         draw_jitter: DrawJitter,
     ) -> Renewer {
         let id = uuid::Uuid::new_v4().as_u64_pair().1;
-        Renewer { name: name.into(), store, pool, lease, draw_jitter, id, round_trip: None, has_share: false }
+        Renewer {
+            name: name.into(),
+            store,
+            pool,
+            lease,
+            draw_jitter,
+            id,
+            round_trip: None,
+            has_share: false,
+        }
     }
 
     /// Renews the share until `end` is cancelled, and then gives it up.
@@ -74,17 +83,21 @@ impl Renewer {
                 continue;
             }
             // Jitter of ±10% keeps relays from writing the row at the same moment.
-            let mut next_renewal = started + RENEW_EVERY.mul_f64(0.9 + 0.2 * (self.draw_jitter)().share());
+            let mut next_renewal =
+                started + RENEW_EVERY.mul_f64(0.9 + 0.2 * (self.draw_jitter)().share());
             match self.renew(request).await {
                 Ok(()) => outage.over(),
                 Err(error) => {
                     let retry_at = Instant::now() + outage.note(&error).min(BACKOFF_MAX);
                     next_renewal = next_renewal.max(retry_at);
                     let error = redact::text(&error.to_string()).into();
-                    pool.with(|capacity, _| capacity.shared_account(&self.name).error = Some(error));
+                    pool.with(|capacity, _| {
+                        capacity.shared_account(&self.name).error = Some(error)
+                    });
                 }
             }
-            // The share may have grown, so wake the messages, outboxes and batches that wait for it.
+            // The share may have grown, so wake the messages, outboxes and batches that wait for
+            // it.
             let except_outbox = None;
             pool.update(|capacity, now| capacity.wake_waiting(except_outbox, now));
             pool.shared_limit_may_have_room.notify_waiters();
@@ -138,11 +151,13 @@ impl Renewer {
                 // two round trips. All relays shift by about as much, so their starts stay apart.
                 let shift = 2 * round_trip;
                 let clock_read = (usual_end + shift)..(responded_at + shift);
-                self.pool
-                    .with(|capacity, _| capacity.shared_account(&self.name).apply_renewal(share, clock_read, expires));
+                self.pool.with(|capacity, _| {
+                    capacity.shared_account(&self.name).apply_renewal(share, clock_read, expires)
+                });
                 break;
             }
-            // Another relay has written first. Wait a random time, so as not to collide with it again.
+            // Another relay has written first. Wait a random time, so as not to collide with it
+            // again.
             sleep(round_trip.mul_f64(2.0 * (self.draw_jitter)().share())).await;
         }
         Ok(())

@@ -71,13 +71,21 @@ pub fn now() -> Instant {
 impl<M: Runnable> SlotPool<M> {
     pub fn new(capacity: Capacity<M>) -> Arc<Self> {
         let state = Mutex::new(State { capacity, outboxes: HashMap::new(), timer: None });
-        Arc::new(SlotPool { state, shared_limit_needed: Notify::new(), shared_limit_may_have_room: Notify::new() })
+        Arc::new(SlotPool {
+            state,
+            shared_limit_needed: Notify::new(),
+            shared_limit_may_have_room: Notify::new(),
+        })
     }
 
     pub fn add_outbox(self: &Arc<Self>) -> OutboxSlots<M> {
         let mut state = self.state.lock();
         let id = state.capacity.add_outbox();
-        OutboxSlots { pool: self.clone(), outbox_id: id, may_claim: state.outboxes.entry(id).or_default().clone() }
+        OutboxSlots {
+            pool: self.clone(),
+            outbox_id: id,
+            may_claim: state.outboxes.entry(id).or_default().clone(),
+        }
     }
 
     /// Reads or changes the capacity, and wakes outboxes. It starts no messages, so use
@@ -127,7 +135,12 @@ impl<M: Runnable> SlotPool<M> {
         drop(state);
 
         for Start { message, slot, has_waited } in others {
-            message.spawn_worker(Worker { pool: self.clone(), slot, has_waited, has_finished: false });
+            message.spawn_worker(Worker {
+                pool: self.clone(),
+                slot,
+                has_waited,
+                has_finished: false,
+            });
         }
         released.into_iter().for_each(M::release);
         if let Some(at) = new_timer {
@@ -182,7 +195,8 @@ impl<M: Runnable> Worker<M> {
 }
 
 impl<M: Runnable> Drop for Worker<M> {
-    /// Starts no other message, since the runtime may be shutting down. The next claim or timer does.
+    /// Starts no other message, since the runtime may be shutting down. The next claim or timer
+    /// does.
     fn drop(&mut self) {
         if !self.has_finished {
             self.pool.with(|capacity, now| capacity.finish(&self.slot, Finished::NotCalled, now));
@@ -193,7 +207,8 @@ impl<M: Runnable> Drop for Worker<M> {
 impl<M: Runnable> Pacer for SlotPool<M> {
     /// Decides when a running call may send a request to its destination.
     fn pace_request(self: Arc<Self>, caller: &Caller, request: PacingRequest) -> PacingDecision {
-        let (decision, has_freed_slot) = self.with(|capacity, now| capacity.take_turn(caller, request, now));
+        let (decision, has_freed_slot) =
+            self.with(|capacity, now| capacity.take_turn(caller, request, now));
         if has_freed_slot {
             // The call now counts against its destination's limit instead of its plugin's. An
             // update without a change starts a queued message in the slot that it has left.

@@ -17,7 +17,11 @@ use super::writer::SuccessorClaim;
 impl Attempts {
     /// Returns a claim for the successors of these results, or `None` if there can be none. It
     /// covers only topics in which an ordinary claim could take them now.
-    pub fn successor_claim(self: Arc<Self>, results: &[Settlement], lease: Duration) -> Option<SuccessorClaim> {
+    pub fn successor_claim(
+        self: Arc<Self>,
+        results: &[Settlement],
+        lease: Duration,
+    ) -> Option<SuccessorClaim> {
         // A lane is one topic's part of a claim. These allow one message for each freed key.
         let mut lanes = Successors::possible(results);
         lanes.retain(|lane| self.admits_successors(lane));
@@ -49,7 +53,9 @@ impl Attempts {
     }
 
     pub fn may_have_successor(&self, claim: &Claim) -> bool {
-        matches!(claim.order, Order::ByKey { .. }) && claim.message.key.is_some() && !self.all_are_crash_suspects()
+        matches!(claim.order, Order::ByKey { .. })
+            && claim.message.key.is_some()
+            && !self.all_are_crash_suspects()
     }
 
     /// If a single lease expiry dead-letters a message, every message is a crash suspect. Those run
@@ -68,7 +74,12 @@ impl Attempts {
             && !self.results.locked.blocks_topic(&lane.topic)
             && self.slots.pool.with(|capacity, now| {
                 capacity.set_limits(&route.plugin, &route.limits, now);
-                capacity.admits_successors(self.slots.outbox_id, &route.plugin, lane.slots as usize, now)
+                capacity.admits_successors(
+                    self.slots.outbox_id,
+                    &route.plugin,
+                    lane.slots as usize,
+                    now,
+                )
             })
     }
 }

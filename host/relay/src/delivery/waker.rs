@@ -21,7 +21,9 @@ use outboxd_base::outage::Outage;
 use outboxd_base::plugins::Plugins;
 use outboxd_core::Backoff;
 use outboxd_core::due_bounds::SWEEP_EVERY_MAX;
-use outboxd_core::failure::{DelayedMessage, Dependency, EarlyRetries, HOLD_MAX, Outages, Position, Wait};
+use outboxd_core::failure::{
+    DelayedMessage, Dependency, EarlyRetries, HOLD_MAX, Outages, Position, Wait,
+};
 use outboxd_store::delivery::{DeliveryStore, Scan, Waiting, WaitingPage};
 use outboxd_store::{SleeperPage, StoreError};
 use parking_lot::Mutex;
@@ -38,7 +40,8 @@ use crate::capacity::LineRoom;
 const PAGE_SIZE: u32 = 250;
 /// The most topics that are read in one round. Those that have waited longest go first.
 const TOPICS_AT_ONCE: usize = 16;
-/// How often pages are read. A slow query stretches this, so reading uses at most a fifth of the time.
+/// How often pages are read. A slow query stretches this, so reading uses at most a fifth of the
+/// time.
 const PAGE_EVERY: Duration = Duration::from_millis(100);
 /// How often to check whether the causes of retries have recovered. That needs no statement.
 const CHECK_CAUSES_EVERY: Duration = Duration::from_millis(500);
@@ -158,7 +161,8 @@ impl Waker {
     /// has held back.
     pub async fn discover_once(&self) -> Result<(), StoreError> {
         let became_due = Notify::new();
-        // A full scan without pages only discovers the topics. The rounds after it read their pages.
+        // A full scan without pages only discovers the topics. The rounds after it read their
+        // pages.
         let topic_count = self.read_and_wake(Vec::new(), Scan::Full, &became_due).await?;
         for _ in 0..topic_count.div_ceil(TOPICS_AT_ONCE) {
             self.read_and_wake(self.next_pages(), Scan::Quick, &became_due).await?;
@@ -173,10 +177,14 @@ impl Waker {
             return false;
         }
         let is_worth_waiting_for = |topic: &str, cause| {
-            self.plugins.route(topic).is_some_and(|route| !self.line_room(&route.plugin, cause).is_refused)
+            self.plugins
+                .route(topic)
+                .is_some_and(|route| !self.line_room(&route.plugin, cause).is_refused)
         };
         let topics = self.topics.lock();
-        topics.iter().any(|(name, topic)| topic.held_back.causes().any(|cause| is_worth_waiting_for(name, cause)))
+        topics.iter().any(|(name, topic)| {
+            topic.held_back.causes().any(|cause| is_worth_waiting_for(name, cause))
+        })
     }
 
     /// Returns the room for a plugin's held-back messages that wait for `cause`. `is_refused` means
@@ -184,13 +192,20 @@ impl Waker {
     /// of those, or it would last as long as the outage.
     fn line_room(&self, plugin: &str, cause: Dependency) -> LineRoom {
         match (self.read_line_room)(plugin, cause) {
-            room if room.is_refused && self.until == Until::NothingIsDue => LineRoom { calls: Some(0), ..room },
+            room if room.is_refused && self.until == Until::NothingIsDue => {
+                LineRoom { calls: Some(0), ..room }
+            }
             room => room,
         }
     }
 
     /// Runs until `end` is cancelled. `became_due` is notified when messages have become due.
-    pub async fn run(self: Arc<Self>, became_due: Arc<Notify>, mut outage: Outage, end: CancellationToken) {
+    pub async fn run(
+        self: Arc<Self>,
+        became_due: Arc<Notify>,
+        mut outage: Outage,
+        end: CancellationToken,
+    ) {
         let running_since = now();
         let mut next_discovery = running_since;
         loop {
@@ -212,15 +227,16 @@ impl Waker {
                     Err(error) => delay = delay.max(outage.note(error)),
                 }
                 if is_discovery_due {
-                    // The interval grows with the uptime. A failed discovery is repeated sooner, but
-                    // one that keeps timing out must leave time for reading the pages.
+                    // The interval grows with the uptime. A failed discovery is repeated sooner,
+                    // but one that keeps timing out must leave time for reading the pages.
                     let uptime = started - running_since;
                     let interval = if result.is_ok() { uptime } else { 2 * took };
                     next_discovery = now() + interval.clamp(DISCOVER_EVERY_MIN, SWEEP_EVERY_MAX);
                 }
             }
             let is_idle = !self.has_messages.load(Relaxed) && self.topics.lock().is_empty();
-            let wait = async { if is_idle { self.has_work.notified().await } else { sleep(delay).await } };
+            let wait =
+                async { if is_idle { self.has_work.notified().await } else { sleep(delay).await } };
             if end.run_until_cancelled(wait).await.is_none() {
                 return;
             }
@@ -239,12 +255,14 @@ impl Waker {
             };
             // Report the plugin's current version, since a new one may fix the retries.
             topic.retries.serve(&route.plugin, self.plugins.digest(name).as_ref(), now());
-            let wants_retries = self.wakes_retries() && topic.retries.wants_page(&mut self.outages.lock(), now());
+            let wants_retries =
+                self.wakes_retries() && topic.retries.wants_page(&mut self.outages.lock(), now());
             // The plugin version that chose a retry's delay may have allowed a longer one than this
             // version does.
             let delay_max = route.policy.backoff.max.max(Backoff::default().max);
             let retries = wants_retries.then(|| (topic.retries.position(), delay_max));
-            let held_back = topic.held_back.next_request(&|cause| self.line_room(&route.plugin, cause), now());
+            let held_back =
+                topic.held_back.next_request(&|cause| self.line_room(&route.plugin, cause), now());
             if retries.is_some() || held_back.is_some() {
                 let Topic { chosen_at, draining_until, .. } = *topic;
                 pages.push(TopicPages {
@@ -312,7 +330,11 @@ impl Waker {
             // This is a discovery: every live topic will be searched for waiting messages.
             self.has_messages.store(false, Relaxed);
             for name in due_for_ms.keys() {
-                topics.entry((*name).into()).or_insert_with(Topic::new).held_back.needs_first_page = true;
+                topics
+                    .entry((*name).into())
+                    .or_insert_with(Topic::new)
+                    .held_back
+                    .needs_first_page = true;
             }
         }
         Ok(live.len())
@@ -320,10 +342,19 @@ impl Waker {
 
     /// Reads a topic's pages, and returns the messages to wake. A topic that isn't live, such as a
     /// paused one, is treated as empty, so its messages stay as they are.
-    async fn read_pages(&self, pages: &TopicPages, is_live: bool) -> Result<Vec<Position>, StoreError> {
+    async fn read_pages(
+        &self,
+        pages: &TopicPages,
+        is_live: bool,
+    ) -> Result<Vec<Position>, StoreError> {
         let read_page = async |kind, after, within| match is_live {
             true => {
-                self.store.waiting(kind, SleeperPage { topic: &pages.topic, after, within, limit: PAGE_SIZE }).await
+                self.store
+                    .waiting(
+                        kind,
+                        SleeperPage { topic: &pages.topic, after, within, limit: PAGE_SIZE },
+                    )
+                    .await
             }
             false => Ok(WaitingPage::default()),
         };
@@ -333,7 +364,8 @@ impl Waker {
         }
         let mut held_back = None;
         if let Some(request) = pages.held_back {
-            held_back = Some((request, read_page(Waiting::HeldBack, request.after, HOLD_MAX).await?));
+            held_back =
+                Some((request, read_page(Waiting::HeldBack, request.after, HOLD_MAX).await?));
         }
 
         let mut topics = self.topics.lock();
@@ -346,7 +378,8 @@ impl Waker {
                 messages.push(DelayedMessage { position, last: None });
             }
             let is_last_page = next.is_none();
-            to_wake = topic.retries.choose(&messages, is_last_page, &mut self.outages.lock(), now());
+            to_wake =
+                topic.retries.choose(&messages, is_last_page, &mut self.outages.lock(), now());
         }
         if let Some((request, page)) = held_back {
             to_wake.extend(topic.held_back.choose_to_wake(
@@ -357,7 +390,8 @@ impl Waker {
             ));
         }
         // If several messages are woken, the next page waits until they have been claimed.
-        let drain_wait = if pages.held_back.is_some() { HELD_BACK_DRAIN_WAIT_MAX } else { DRAIN_WAIT_MAX };
+        let drain_wait =
+            if pages.held_back.is_some() { HELD_BACK_DRAIN_WAIT_MAX } else { DRAIN_WAIT_MAX };
         topic.draining_until = if to_wake.len() > 1 { now() + drain_wait } else { now() };
         Ok(to_wake)
     }

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use outboxd_base::plugins::Route;
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Admission, Claim, CopyTopic, EndpointStanding, Outcome, Reason, RetryPolicy, Settlement, Transition,
+    Admission, Claim, CopyTopic, EndpointStanding, Outcome, Reason, RetryPolicy, Settlement,
+    Transition,
 };
 use outboxd_store::delivery::Notes;
 use tokio::sync::OwnedSemaphorePermit;
@@ -33,13 +34,21 @@ impl Attempts {
     /// claim was sent to the database, from which its leases are timed.
     ///
     /// At most one crash suspect starts, and only after the other suspects have been released.
-    pub async fn start(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, drained: &[Arc<str>], requested_at: Instant) {
+    pub async fn start(
+        self: &Arc<Self>,
+        claims: Vec<(Claim, Previous)>,
+        drained: &[Arc<str>],
+        requested_at: Instant,
+    ) {
         // A message whose call is still running here continues that call under its new lease.
-        let claims = claims.into_iter().filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
+        let claims =
+            claims.into_iter().filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
         let (mut suspects, others): (Vec<_>, Vec<_>) =
             claims.partition(|(claim, _)| claim.lapses.saturating_add(1) == self.max_lapses);
         self.enqueue_claims(others, requested_at);
-        self.slots.pool.with(|capacity, now| capacity.end_claim(self.slots.outbox_id, drained, now));
+        self.slots
+            .pool
+            .with(|capacity, now| capacity.end_claim(self.slots.outbox_id, drained, now));
         if suspects.is_empty() {
             return;
         }
@@ -52,12 +61,18 @@ impl Attempts {
             let releases: Vec<Settlement> = suspects.iter().map(suspect_release).collect();
             if self.store.release(&releases, &Notes::new()).await.is_err() {
                 // This relay may still hold the other suspects, so the first must not start either.
-                let all_suspects = releases.into_iter().chain(first.iter().map(suspect_release)).collect();
+                let all_suspects =
+                    releases.into_iter().chain(first.iter().map(suspect_release)).collect();
                 return self.submit_releases(all_suspects, requested_at).await;
             }
         }
         if let Some(claim) = first {
-            self.enqueue(vec![self.track_lease(claim, &mut HashMap::new(), requested_at, suspect_permit)]);
+            self.enqueue(vec![self.track_lease(
+                claim,
+                &mut HashMap::new(),
+                requested_at,
+                suspect_permit,
+            )]);
         }
     }
 
@@ -65,7 +80,10 @@ impl Attempts {
     pub fn enqueue_claims(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, requested_at: Instant) {
         let mut routes = HashMap::new();
         self.enqueue(
-            claims.into_iter().map(|claim| self.track_lease(claim, &mut routes, requested_at, None)).collect(),
+            claims
+                .into_iter()
+                .map(|claim| self.track_lease(claim, &mut routes, requested_at, None))
+                .collect(),
         );
     }
 
@@ -73,8 +91,10 @@ impl Attempts {
     async fn submit_releases(&self, settlements: Vec<Settlement>, requested_at: Instant) {
         for settlement in settlements {
             let give_up_at = requested_at + self.settle_grace;
-            let counted_in = CountedIn::ResultBuffer { _permit: self.results.buffer_permit().await };
-            let resources = Resources { give_up_at, counted_in, _suspect_permit: None, publishing: None };
+            let counted_in =
+                CountedIn::ResultBuffer { _permit: self.results.buffer_permit().await };
+            let resources =
+                Resources { give_up_at, counted_in, _suspect_permit: None, publishing: None };
             self.results.submit(PendingResult {
                 settlement,
                 note: None,
@@ -118,7 +138,8 @@ impl Attempts {
         let same_claim = TaskTracker::new();
         same_claim.close();
         for message in &mut messages {
-            let takes_batches = message.route.as_ref().is_some_and(|route| route.limits.batch.is_some());
+            let takes_batches =
+                message.route.as_ref().is_some_and(|route| route.limits.batch.is_some());
             message.joining = takes_batches.then(|| same_claim.token());
         }
         let mut unrouted = Vec::new();
@@ -178,8 +199,14 @@ impl Attempts {
                 return Finished::NotCalled;
             }
         };
-        if leased.route.as_ref().is_some_and(|old_route| old_route.limits.concurrency != route.limits.concurrency) {
-            self.slots.pool.with(|capacity, now| capacity.set_limits(&route.plugin, &route.limits, now));
+        if leased
+            .route
+            .as_ref()
+            .is_some_and(|old_route| old_route.limits.concurrency != route.limits.concurrency)
+        {
+            self.slots
+                .pool
+                .with(|capacity, now| capacity.set_limits(&route.plugin, &route.limits, now));
         }
         // A message of a batch takes its permit only after the call. See `Attempts::attempt`.
         if leased.buffer_permit.is_none() && route.limits.batch.is_none() {
@@ -193,8 +220,13 @@ impl Attempts {
         self.attempt(leased, &route, worker).await
     }
 
-    /// Waits for the outbox's buffers without occupying a worker, and then queues the message again.
-    fn requeue_when_buffers_have_space(self: &Arc<Self>, mut leased: LeasedMessage, plugin: Arc<str>) {
+    /// Waits for the outbox's buffers without occupying a worker, and then queues the message
+    /// again.
+    fn requeue_when_buffers_have_space(
+        self: &Arc<Self>,
+        mut leased: LeasedMessage,
+        plugin: Arc<str>,
+    ) {
         let attempts = self.clone();
         self.spawn(async move {
             if attempts.follow_ups.is_full_for(&plugin) {
@@ -218,15 +250,22 @@ impl Attempts {
             return Err(host_fault(Reason::Interrupted, STOPPED_ERROR.into()));
         }
         if self.results.locked.blocks_topic(topic) {
-            return Err(host_fault(Reason::Interrupted, "too many results of its topic wait for a row lock".into()));
+            return Err(host_fault(
+                Reason::Interrupted,
+                "too many results of its topic wait for a row lock".into(),
+            ));
         }
         match route {
-            Some(route) if *route.plugin == *plugin && !matches!(route.admission, Admission::Parked { .. }) => {
+            Some(route)
+                if *route.plugin == *plugin
+                    && !matches!(route.admission, Admission::Parked { .. }) =>
+            {
                 Ok(Arc::new(route))
             }
-            _ => {
-                Err(host_fault(Reason::Overload, "its plugin was parked or replaced before the attempt started".into()))
-            }
+            _ => Err(host_fault(
+                Reason::Overload,
+                "its plugin was parked or replaced before the attempt started".into(),
+            )),
         }
     }
 }
@@ -239,13 +278,18 @@ impl Runnable for LeasedMessage {
     }
 
     fn release(released: Released<LeasedMessage>) {
-        // These are due again immediately: another relay may have capacity, and this one will when a call ends.
+        // These are due again immediately: another relay may have capacity, and this one will when
+        // a call ends.
         let (leased, error) = match released {
-            Released::Stale(leased) => (leased, "released because it waited too long for a free slot"),
+            Released::Stale(leased) => {
+                (leased, "released because it waited too long for a free slot")
+            }
             Released::Stopped(leased) => (leased, STOPPED_ERROR),
         };
         let attempts = leased.attempts.clone();
-        attempts.span.in_scope(|| attempts.skip(leased, host_fault(Reason::Interrupted, error.into())));
+        attempts
+            .span
+            .in_scope(|| attempts.skip(leased, host_fault(Reason::Interrupted, error.into())));
     }
 }
 
@@ -254,7 +298,9 @@ async fn run_worker(mut leased: LeasedMessage, mut worker: Worker<LeasedMessage>
     loop {
         let attempts = leased.attempts.clone();
         // Pinned first, or `instrument` would copy the large future.
-        let finished = pin!(attempts.attempt_or_requeue(leased, &worker)).instrument(attempts.span.clone()).await;
+        let finished = pin!(attempts.attempt_or_requeue(leased, &worker))
+            .instrument(attempts.span.clone())
+            .await;
         let Some(next) = worker.next(finished) else { return };
         leased = next;
         // Yield, because other plugins share these threads.

@@ -1,7 +1,7 @@
 //! Writes batches of results, and retries until it knows that they were written.
 //!
-//! If a row is locked or the database rejects a result, the batch goes to [`super::isolator`]. Later batches are not
-//! blocked, and the batch's other results only briefly.
+//! If a row is locked or the database rejects a result, the batch goes to [`super::isolator`].
+//! Later batches are not blocked, and the batch's other results only briefly.
 
 use std::sync::Arc;
 
@@ -37,7 +37,11 @@ pub struct Writer {
 }
 
 impl Writer {
-    pub fn new(outage: Outage, store: Arc<dyn DeliveryStore>, due_time_changed: Arc<Notify>) -> Self {
+    pub fn new(
+        outage: Outage,
+        store: Arc<dyn DeliveryStore>,
+        due_time_changed: Arc<Notify>,
+    ) -> Self {
         Writer { store, outage, due_time_changed }
     }
 
@@ -59,7 +63,11 @@ impl Writer {
     }
 
     /// Like [`Writer::write`], but its first try also claims successors.
-    pub async fn write_and_claim(&mut self, mut batch: ResultBatch, claim: SuccessorClaim) -> Option<ResultBatch> {
+    pub async fn write_and_claim(
+        &mut self,
+        mut batch: ResultBatch,
+        claim: SuccessorClaim,
+    ) -> Option<ResultBatch> {
         let SuccessorClaim { successors, start } = claim;
         let error = match self.try_once_with_successors(&batch, Some(&successors)).await {
             Ok(claims) => {
@@ -121,15 +129,18 @@ impl Writer {
 /// follow-up. The delivery loop then has to ask the database for the next due time, since those use
 /// the database's clock.
 fn schedules_work(settlement: &Settlement) -> bool {
-    let is_retried = matches!(settlement.transition, Transition::Pending { .. } | Transition::Released { .. });
+    let is_retried =
+        matches!(settlement.transition, Transition::Pending { .. } | Transition::Released { .. });
     let pauses_key = !settlement.rest.time.is_zero();
     is_retried || pauses_key || !settlement.published().is_empty()
 }
 
-/// Counts results whose lease was lost. On a first try, another relay has the message. On a retry, our own earlier
-/// statement may have succeeded, so the result is counted as unknown.
+/// Counts results whose lease was lost. On a first try, another relay has the message. On a retry,
+/// our own earlier statement may have succeeded, so the result is counted as unknown.
 fn count_lost(settlements: &[Settlement], statuses: &[LeaseStatus], may_be_written: bool) {
-    for (settlement, _) in settlements.iter().zip(statuses).filter(|(_, status)| **status == LeaseStatus::Lost) {
+    for (settlement, _) in
+        settlements.iter().zip(statuses).filter(|(_, status)| **status == LeaseStatus::Lost)
+    {
         let id = settlement.id;
         if !may_be_written {
             metrics::counter!("outboxd_settles_fenced_total").increment(1);

@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// Signals that an outbox may have changed, because its delivery loop ran a statement or an operator is looking at it.
+/// Signals that an outbox may have changed, because its delivery loop ran a statement or an
+/// operator is looking at it.
 #[derive(Default)]
 pub struct Activity(watch::Sender<()>);
 
@@ -84,7 +85,8 @@ mod tests {
     async fn a_task_runs_again_after_activity_or_if_it_is_not_done() {
         let activity = Activity::default();
         let mut cadence = activity.cadence(CancellationToken::new());
-        let mut runs = async |is_done| timeout(PAUSE * 1000, cadence.next(PAUSE, is_done)).await == Ok(true);
+        let mut runs =
+            async |is_done| timeout(PAUSE * 1000, cadence.next(PAUSE, is_done)).await == Ok(true);
 
         assert!(!runs(true).await);
         assert!(runs(false).await);

@@ -18,17 +18,23 @@ use super::cadence::Cadence;
 
 /// The most rows in one statement.
 const BATCH: u32 = 1000;
-/// The shortest interval between passes, which is used while producers keep cancelling or replacing.
+/// The shortest interval between passes, which is used while producers keep cancelling or
+/// replacing.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// A replace key is kept this long, so that a replacement still supersedes copies that wait for a subscriber.
+/// A replace key is kept this long, so that a replacement still supersedes copies that wait for a
+/// subscriber.
 const REPLACE_KEY_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 const PURGE_EVERY: Duration = Duration::from_secs(600);
 
 /// Completes cancellations until `end` is cancelled, at least once per `poll_interval` while the
 /// outbox is active. If the first message of an ordered key is cancelled, the key's other messages
 /// wait for this.
-pub async fn complete_until(store: Arc<dyn OutboxAdmin>, poll_interval: Duration, end: impl Into<Cadence>) {
+pub async fn complete_until(
+    store: Arc<dyn OutboxAdmin>,
+    poll_interval: Duration,
+    end: impl Into<Cadence>,
+) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("cancellations", "completing cancellations");
     let mut pause = poll_interval;
@@ -83,7 +89,9 @@ pub async fn purge_replace_keys_until(store: Arc<dyn OutboxAdmin>, end: impl Int
     while cadence.next(pause, pause == PURGE_EVERY).await {
         pause = PURGE_EVERY;
         let purged = match store.schema().await {
-            Ok(schema) if schema.has_features => store.purge_replacements(REPLACE_KEY_RETENTION, BATCH).await,
+            Ok(schema) if schema.has_features => {
+                store.purge_replacements(REPLACE_KEY_RETENTION, BATCH).await
+            }
             // Producers can't replace messages in this outbox, so it has no replace keys.
             Ok(_) => Ok(0),
             Err(error) => Err(error),

@@ -34,16 +34,23 @@ pub(super) const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The delay between batches, which keeps a purge from starving claims and settles.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// Purges every minute until `end` is cancelled. A change to `retention` applies from the next purge.
-/// `end` is a cancellation token, or a [`Cadence`], which can also skip passes in an idle outbox.
-pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Retention>>, end: impl Into<Cadence>) {
+/// Purges every minute until `end` is cancelled. A change to `retention` applies from the next
+/// purge. `end` is a cancellation token, or a [`Cadence`], which can also skip passes in an idle
+/// outbox.
+pub async fn purge_until(
+    store: Arc<dyn OutboxAdmin>,
+    retention: Arc<ArcSwap<Retention>>,
+    end: impl Into<Cadence>,
+) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("retention", "purging");
     loop {
         let mut wait = PURGE_EVERY;
         let mut result = Ok(());
         let retention = **retention.load();
-        for (state, period) in [(Finished::Delivered, retention.delivered), (Finished::Dead, retention.dead)] {
+        for (state, period) in
+            [(Finished::Delivered, retention.delivered), (Finished::Dead, retention.dead)]
+        {
             let Some(older_than) = period else { continue };
             match store.purge(state, older_than, BATCH).await {
                 Ok(0) => {}
@@ -93,9 +100,14 @@ mod tests {
 
     async fn store_with_a_delivered_message() -> Arc<MemoryStore> {
         let store = Arc::new(MemoryStore::default());
-        store.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        store.put(MemoryMessage {
+            topic: "a".into(),
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        });
         let lanes = [Lane::new("a", 1, Order::None)];
-        let claim = store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.unwrap().claims.remove(0);
+        let claim =
+            store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.unwrap().claims.remove(0);
         let transition = Transition::Delivered;
         store.settle(&[Settlement::of(&claim, transition)]).await.unwrap();
         store

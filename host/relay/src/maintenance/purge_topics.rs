@@ -31,7 +31,11 @@ const SWEEP_EVERY: Duration = Duration::from_secs(6 * 3600);
 const COMMIT_DELAY_MAX: Duration = Duration::from_secs(15);
 
 /// Purges until `end` is cancelled. A change of the rules applies from the next page.
-pub async fn purge_until(store: Arc<dyn OutboxAdmin>, rules: Arc<ArcSwap<TopicRetention>>, end: impl Into<Cadence>) {
+pub async fn purge_until(
+    store: Arc<dyn OutboxAdmin>,
+    rules: Arc<ArcSwap<TopicRetention>>,
+    end: impl Into<Cadence>,
+) {
     let purger = Purger { store, rules, cadence: end.into() };
     tokio::join!(purger.purge_every_minute(), purger.sweep_periodically());
 }
@@ -110,7 +114,11 @@ impl Purger {
 
     /// Reads the messages whose age is within `ages`, and deletes those that are older than their
     /// topic's period.
-    async fn purge(&self, state: Finished, mut ages: RangeInclusive<Duration>) -> Result<(), StoreError> {
+    async fn purge(
+        &self,
+        state: Finished,
+        mut ages: RangeInclusive<Duration>,
+    ) -> Result<(), StoreError> {
         let store = self.store.contents()?;
         let mut cursor = None;
         let mut purged = 0;
@@ -123,8 +131,8 @@ impl Purger {
                 break;
             }
             cursor = page.pop();
-            // The unread messages keep aging, and could pass the upper bound before they are read. So
-            // the later pages have none: they start after the cursor.
+            // The unread messages keep aging, and could pass the upper bound before they are read.
+            // So the later pages have none: they start after the cursor.
             ages = *ages.start()..=Duration::MAX;
         }
         if purged > 0 {

@@ -14,14 +14,18 @@ use super::cadence::Cadence;
 
 /// The most rows in one statement.
 const BATCH: u32 = 1000;
-/// The most statements per topic in one pass. If two relays have different manifests, one holds the messages that the
-/// other releases, and an unbounded pass would never end.
+/// The most statements per topic in one pass. If two relays have different manifests, one holds the
+/// messages that the other releases, and an unbounded pass would never end.
 const BATCHES_MAX: u32 = 100;
 const EVERY: Duration = Duration::from_secs(5);
 
 /// Runs [`unorder`] every few seconds until `end` is cancelled. Failures are logged, and listed
 /// among the relay's problems.
-pub async fn unorder_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: impl Into<Cadence>) {
+pub async fn unorder_until(
+    store: Arc<dyn OutboxAdmin>,
+    handlers: Arc<dyn Handlers>,
+    end: impl Into<Cadence>,
+) {
     let mut cadence: Cadence = end.into();
     let mut outage = cadence.outage("keys", "releasing messages that were held for their key");
     loop {
@@ -44,7 +48,8 @@ pub async fn unorder(
     end: &CancellationToken,
 ) -> Result<u64, StoreError> {
     let mut total = 0;
-    let is_unordered = |topic: &String| handlers.route(topic).is_some_and(|route| route.order == Order::None);
+    let is_unordered =
+        |topic: &String| handlers.route(topic).is_some_and(|route| route.order == Order::None);
     // The store also lists the topics that were once ordered. Only the route says which still are.
     for topic in store.ordered_topics().await?.into_iter().filter(is_unordered) {
         let mut changed = 0;

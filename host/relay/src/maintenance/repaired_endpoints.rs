@@ -27,7 +27,11 @@ const RESUMES_PER_CHANGE: u8 = 2;
 type ResumeCounts = BTreeMap<(String, String, i64), u8>;
 
 /// Checks for such endpoints every few seconds until `end` is cancelled.
-pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: impl Into<Cadence>) {
+pub async fn resume_until(
+    store: Arc<dyn OutboxAdmin>,
+    handlers: Arc<dyn Handlers>,
+    end: impl Into<Cadence>,
+) {
     let mut cadence: Cadence = end.into();
     // Logs this task's failures, and lists them among the relay's problems until `over` is called.
     let mut outage = cadence.outage("endpoints", "resuming repaired endpoints");
@@ -53,7 +57,10 @@ pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handler
 }
 
 /// Runs one pass, and returns whether any endpoint has undelivered copies.
-async fn resume(store: &dyn OutboxAdmin, resume_counts: &mut ResumeCounts) -> Result<bool, StoreError> {
+async fn resume(
+    store: &dyn OutboxAdmin,
+    resume_counts: &mut ResumeCounts,
+) -> Result<bool, StoreError> {
     // Despite its name, this also lists topics that are only limited by key. Endpoints' copies are,
     // with the endpoint's ID as their key.
     let mut topics = store.ordered_topics().await?;

@@ -1,4 +1,5 @@
-//! The name, type, labels and help text of every metric. `docs/reference/metrics.md` is generated from this list.
+//! The name, type, labels and help text of every metric. `docs/reference/metrics.md` is generated
+//! from this list.
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 
@@ -156,7 +157,9 @@ mod tests {
              [several outboxes](../guides/multiple-outboxes.md#metrics-logs-and-traces) adds the label `outbox`.\n"
         );
         for (heading, metrics) in GROUPS {
-            page += &format!("\n## {heading}\n\n| Metric and labels | Type | Description |\n|---|---|---|\n");
+            page += &format!(
+                "\n## {heading}\n\n| Metric and labels | Type | Description |\n|---|---|---|\n"
+            );
             page.extend(metrics.iter().map(row));
         }
         // The last section is written by hand.
@@ -171,10 +174,14 @@ mod tests {
     fn the_catalog_lists_exactly_the_metrics_that_the_code_records() {
         let pattern = r#"(counter|gauge|histogram)!\("outboxd_[a-z0-9_]+"#;
         let mut grep = Command::new("grep");
-        let output = grep.args(["-rhoE", "--include=*.rs", pattern, "host"]).current_dir(repository()).output();
+        let output = grep
+            .args(["-rhoE", "--include=*.rs", pattern, "host"])
+            .current_dir(repository())
+            .output();
         let calls = String::from_utf8(output.unwrap().stdout).unwrap();
 
-        let recorded: BTreeSet<&str> = calls.lines().filter_map(|call| call.split('"').nth(1)).collect();
+        let recorded: BTreeSet<&str> =
+            calls.lines().filter_map(|call| call.split('"').nth(1)).collect();
 
         let listed: BTreeSet<&str> = all().map(Metric::name).collect();
         assert_eq!(recorded, listed);

@@ -69,7 +69,11 @@ impl FleetMetrics {
     }
 
     /// Exports the gauges every few seconds until `end` is cancelled.
-    pub async fn export_until(self: Arc<Self>, handlers: Arc<dyn Handlers>, end: CancellationToken) {
+    pub async fn export_until(
+        self: Arc<Self>,
+        handlers: Arc<dyn Handlers>,
+        end: CancellationToken,
+    ) {
         let mut sums = Sums::default();
         // The first export comes early, when most outboxes have just been opened.
         let mut pause = EXPORT_EVERY / 5;
@@ -99,7 +103,8 @@ impl FleetMetrics {
                     continue;
                 }
                 // A topic's series may have another `outbox` label than the outbox's own series.
-                let topic_sum = sums.0.entry(self.labels.outbox_in_topic(name, &topic)).or_default();
+                let topic_sum =
+                    sums.0.entry(self.labels.outbox_in_topic(name, &topic)).or_default();
                 if snapshot.counted_at.is_some() {
                     topic_sum.counted.insert(topic.clone());
                 }
@@ -114,7 +119,8 @@ impl FleetMetrics {
 impl Sum {
     /// Sets the totals to those of no outbox, but keeps every series that has been exported.
     fn reset(&mut self) {
-        let topics = std::mem::take(&mut self.topics).into_keys().map(|topic| (topic, Default::default()));
+        let topics =
+            std::mem::take(&mut self.topics).into_keys().map(|topic| (topic, Default::default()));
         *self = Sum {
             topics: topics.collect(),
             counted: std::mem::take(&mut self.counted),
@@ -142,7 +148,8 @@ impl Sum {
             sum.newly_failing += counts.newly_failing;
             sum.failing += counts.failing;
         }
-        let age_s = snapshot.current_holder().and_then(|oldest_transaction| oldest_transaction.age_s);
+        let age_s =
+            snapshot.current_holder().and_then(|oldest_transaction| oldest_transaction.age_s);
         self.oldest_transaction_s = self.oldest_transaction_s.max(age_s.unwrap_or(0.0));
     }
 }
@@ -164,15 +171,18 @@ impl Sums {
         for (outbox, sum) in &self.0 {
             gauge!("outboxd_outboxes", "outbox" => outbox.clone(), "state" => "up").set(sum.up);
             gauge!("outboxd_outboxes", "outbox" => outbox.clone(), "state" => "down").set(sum.down);
-            gauge!("outboxd_oldest_snapshot_seconds", "outbox" => outbox.clone()).set(sum.oldest_transaction_s);
+            gauge!("outboxd_oldest_snapshot_seconds", "outbox" => outbox.clone())
+                .set(sum.oldest_transaction_s);
             if let Some(is_listening) = sum.is_listening {
-                gauge!("outboxd_listener_up", "outbox" => outbox.clone()).set(u8::from(is_listening));
+                gauge!("outboxd_listener_up", "outbox" => outbox.clone())
+                    .set(u8::from(is_listening));
             }
             if let Some(counts) = sum.endpoints {
                 export_endpoints(&[Label::new("outbox", outbox.clone())], counts);
             }
             for (topic, (stats, ages)) in &sum.topics {
-                let labels = [Label::new("outbox", outbox.clone()), Label::new("topic", topic.clone())];
+                let labels =
+                    [Label::new("outbox", outbox.clone()), Label::new("topic", topic.clone())];
                 if sum.counted.contains(topic) {
                     let has_plugin = handlers.route(topic).is_some();
                     export_topic(&labels, stats, has_plugin);
@@ -193,7 +203,8 @@ mod tests {
     use outboxd_base::handler::Route;
     use outboxd_core::{Lane, Order, Reason, Settlement, Transition};
     use outboxd_store::{
-        MemoryMessage, MemoryStore, NewEndpoint, OutboxEndpoints as _, OutboxStore as _, new_endpoint_secret,
+        MemoryMessage, MemoryStore, NewEndpoint, OutboxEndpoints as _, OutboxStore as _,
+        new_endpoint_secret,
     };
     use tokio::time::Instant;
 
@@ -234,19 +245,39 @@ mod tests {
         let topics = vec!["*".into()];
         let secret = new_endpoint_secret();
         store
-            .add_endpoint(&NewEndpoint { tenant: "acme".into(), url, topics, headers: BTreeMap::new(), secret })
+            .add_endpoint(&NewEndpoint {
+                tenant: "acme".into(),
+                url,
+                topics,
+                headers: BTreeMap::new(),
+                secret,
+            })
             .await
             .unwrap();
-        store.put(MemoryMessage { topic: TOPIC.into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
-        let claim = store.claim(&[Lane::new(TOPIC, 1, Order::None)], hour, u32::MAX).await.unwrap().claims.remove(0);
-        let retry = Transition::Pending { after: hour, reason: Reason::Retry, error: "later".into() };
+        store.put(MemoryMessage {
+            topic: TOPIC.into(),
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        });
+        let claim = store
+            .claim(&[Lane::new(TOPIC, 1, Order::None)], hour, u32::MAX)
+            .await
+            .unwrap()
+            .claims
+            .remove(0);
+        let retry =
+            Transition::Pending { after: hour, reason: Reason::Retry, error: "later".into() };
         store.settle(&[Settlement::of(&claim, retry)]).await.unwrap();
         let fleet = FleetMetrics::default();
         let mut sums = Sums::default();
         let snapshot = Arc::<ArcSwap<Snapshot>>::default();
         fleet.set(
             "eu".into(),
-            Some(Figures { snapshot: snapshot.clone(), recent: recent.clone(), store: store.clone() }),
+            Some(Figures {
+                snapshot: snapshot.clone(),
+                recent: recent.clone(),
+                store: store.clone(),
+            }),
         );
         let cadence = recent.activity.cadence(CancellationToken::new());
         tokio::spawn(count_until(
@@ -278,7 +309,8 @@ mod tests {
     async fn outboxes_past_the_limit_are_summed_and_a_removed_one_counts_nothing() {
         let fleet = FleetMetrics::default();
         let mut sums = Sums::default();
-        (0..OUTBOX_LABELS_MAX + 3).for_each(|n| fleet.set(format!("tenants/{n:03}").into(), with_pending(2)));
+        (0..OUTBOX_LABELS_MAX + 3)
+            .for_each(|n| fleet.set(format!("tenants/{n:03}").into(), with_pending(2)));
         fleet.set("us".into(), None);
         fleet.add_up(&mut sums);
         fleet.remove("tenants/000");
@@ -295,7 +327,10 @@ mod tests {
             r#"outboxd_outboxes{outbox="tenants/*",state="up"} 3"#,
             r#"outboxd_outboxes{outbox="us",state="down"} 1"#,
         ] {
-            assert!(rendered.lines().any(|rendered| rendered == line), "{line} is not in {rendered}");
+            assert!(
+                rendered.lines().any(|rendered| rendered == line),
+                "{line} is not in {rendered}"
+            );
         }
     }
 }

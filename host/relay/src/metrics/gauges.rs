@@ -33,7 +33,8 @@ const UNAVAILABLE_AFTER: Duration = Duration::from_secs(30);
 /// Counts that are older than this are stale.
 const STALE_AFTER: Duration = Duration::from_secs(120);
 
-/// The latest figures from the database. They are cached so that health checks and metrics work during an outage.
+/// The latest figures from the database. They are cached so that health checks and metrics work
+/// during an outage.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     /// When the database last responded. `None` while it is unavailable.
@@ -47,8 +48,8 @@ pub struct Snapshot {
     pub holder: Option<SnapshotHolder>,
     /// Whether the database notifies this relay of new messages.
     pub listening: Listening,
-    /// Whether the store reports an outage by itself. An idle outbox is then not pinged, and its last response stays
-    /// valid.
+    /// Whether the store reports an outage by itself. An idle outbox is then not pinged, and its
+    /// last response stays valid.
     pub is_watched: bool,
 }
 
@@ -74,8 +75,8 @@ impl Snapshot {
         let is_old = self.answered_at.unwrap_or_else(Instant::now) > counted_at + STALE_AFTER;
         // An idle outbox that becomes active is pinged first, and counted right after that. Its
         // counts look old in between, so they get a second to catch up.
-        let may_be_counting =
-            self.is_watched && self.answered_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1));
+        let may_be_counting = self.is_watched
+            && self.answered_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1));
         is_old && !may_be_counting
     }
 
@@ -193,14 +194,15 @@ struct Poller {
 #[derive(PartialEq, Eq)]
 enum Count {
     Current,
-    /// An operator changed a topic after the count started. The count may not reflect that, so it is discarded.
+    /// An operator changed a topic after the count started. The count may not reflect that, so it
+    /// is discarded.
     Outdated,
     Failed,
 }
 
 impl Poller {
-    /// Reads the database's state and returns whether it is reachable. It uses a ping, because counting a large table
-    /// can be slow or time out.
+    /// Reads the database's state and returns whether it is reachable. It uses a ping, because
+    /// counting a large table can be slow or time out.
     async fn poll(&mut self) -> bool {
         let answered_at = self.store.ping().await.ok().map(|()| Instant::now());
         let listening = self.store.listening();
@@ -272,7 +274,9 @@ impl Poller {
     async fn read_lag(&mut self) {
         // Errors are ignored, because the delivery loop runs the same statement and reports them.
         // The timeout keeps a slow scan from delaying the next ping.
-        let Ok(Ok(due)) = timeout(UNAVAILABLE_AFTER / 3, self.outbox.due_topics()).await else { return };
+        let Ok(Ok(due)) = timeout(UNAVAILABLE_AFTER / 3, self.outbox.due_topics()).await else {
+            return;
+        };
         self.latest.rcu(|last| with_lag(last, &due.topics));
         if self.gauges == Gauges::Own {
             export_lag(&self.latest.load().topics, &mut self.exported);
@@ -312,15 +316,22 @@ impl Poller {
     }
 }
 
-/// Logs each topic that no plugin of this relay handles. `logged` suppresses repeats until the topic has a plugin.
+/// Logs each topic that no plugin of this relay handles. `logged` suppresses repeats until the
+/// topic has a plugin.
 pub fn tell_unrouted(topics: &[TopicStats], handlers: &dyn Handlers, logged: &mut HashSet<String>) {
     if handlers.is_loading() {
         return;
     }
     logged.retain(|topic| handlers.route(topic).is_none());
-    for stats in topics.iter().filter(|stats| stats.live() > 0 && handlers.route(&stats.topic).is_none()) {
+    for stats in
+        topics.iter().filter(|stats| stats.live() > 0 && handlers.route(&stats.topic).is_none())
+    {
         if logged.len() < TOPIC_LABELS_MAX && logged.insert(stats.topic.clone()) {
-            warn!("no plugin of this relay handles topic {:?}; messages waiting: {}", stats.topic, stats.live());
+            warn!(
+                "no plugin of this relay handles topic {:?}; messages waiting: {}",
+                stats.topic,
+                stats.live()
+            );
         }
     }
 }
@@ -333,7 +344,8 @@ fn export_database(listening: Listening, holder: Option<&SnapshotHolder>) {
     if listening != Listening::Never {
         gauge!("outboxd_listener_up").set(f64::from(u8::from(listening == Listening::Yes)));
     }
-    gauge!("outboxd_oldest_snapshot_seconds").set(holder.and_then(|holder| holder.age_s).unwrap_or(0.0));
+    gauge!("outboxd_oldest_snapshot_seconds")
+        .set(holder.and_then(|holder| holder.age_s).unwrap_or(0.0));
 }
 
 /// Adds topics to those that have gauges, up to [`TOPIC_LABELS_MAX`].
@@ -349,11 +361,16 @@ fn add_exported<'a>(topics: impl Iterator<Item = &'a str>, exported: &mut HashSe
 fn with_lag(last: &Snapshot, due: &[DueTopic]) -> Snapshot {
     let mut topics = last.topics.clone();
     // A topic may have become due since the last count.
-    let uncounted = due.iter().filter(|due| last.topics.iter().all(|stats| stats.topic != due.topic));
-    topics.extend(uncounted.map(|due| TopicStats { topic: due.topic.clone(), ..TopicStats::default() }));
+    let uncounted =
+        due.iter().filter(|due| last.topics.iter().all(|stats| stats.topic != due.topic));
+    topics.extend(
+        uncounted.map(|due| TopicStats { topic: due.topic.clone(), ..TopicStats::default() }),
+    );
     for stats in topics.iter_mut().filter(|stats| !stats.paused) {
-        stats.oldest_due_ms =
-            due.iter().find(|due| due.topic == stats.topic).map(|due| due.oldest_due.as_millis() as u64);
+        stats.oldest_due_ms = due
+            .iter()
+            .find(|due| due.topic == stats.topic)
+            .map(|due| due.oldest_due.as_millis() as u64);
     }
     Snapshot { topics, ..last.clone() }
 }
@@ -361,8 +378,10 @@ fn with_lag(last: &Snapshot, due: &[DueTopic]) -> Snapshot {
 fn export_lag(topics: &[TopicStats], exported: &mut HashSet<String>) {
     add_exported(topics.iter().map(|stats| &*stats.topic), exported);
     for name in exported.iter() {
-        let oldest_ms = topics.iter().find(|stats| stats.topic == *name).and_then(|stats| stats.oldest_due_ms);
-        gauge!("outboxd_oldest_due_seconds", "topic" => name.clone()).set(oldest_ms.unwrap_or(0) as f64 / 1000.0);
+        let oldest_ms =
+            topics.iter().find(|stats| stats.topic == *name).and_then(|stats| stats.oldest_due_ms);
+        gauge!("outboxd_oldest_due_seconds", "topic" => name.clone())
+            .set(oldest_ms.unwrap_or(0) as f64 / 1000.0);
     }
 }
 
@@ -386,17 +405,23 @@ pub(super) fn export_topic(labels: &[Label], stats: &TopicStats, is_routed: bool
         ("dead", stats.dead),
     ];
     for (state, count) in by_state {
-        let labels: Vec<Label> = labels.iter().cloned().chain([Label::new("state", state)]).collect();
+        let labels: Vec<Label> =
+            labels.iter().cloned().chain([Label::new("state", state)]).collect();
         gauge!("outboxd_messages", labels).set(count as f64);
     }
     export_topic_lag(labels, stats);
     gauge!("outboxd_blocked_keys", labels.to_vec()).set(stats.blocked_keys as f64);
     gauge!("outboxd_resting_keys", labels.to_vec()).set(stats.resting_keys as f64);
-    gauge!("outboxd_unrouted_messages", labels.to_vec()).set(if is_routed { 0.0 } else { stats.live() as f64 });
+    gauge!("outboxd_unrouted_messages", labels.to_vec()).set(if is_routed {
+        0.0
+    } else {
+        stats.live() as f64
+    });
 }
 
 pub(super) fn export_topic_lag(labels: &[Label], stats: &TopicStats) {
-    gauge!("outboxd_oldest_due_seconds", labels.to_vec()).set(stats.oldest_due_ms.unwrap_or(0) as f64 / 1000.0);
+    gauge!("outboxd_oldest_due_seconds", labels.to_vec())
+        .set(stats.oldest_due_ms.unwrap_or(0) as f64 / 1000.0);
 }
 
 pub(super) fn export_parked(topic: &str, handlers: &dyn Handlers) {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use metrics::{Histogram, histogram};
-use outboxd_base::plugins::{CallControl, CallResult, Handler, Layer, PluginStatus, Plugins, Route};
+use outboxd_base::plugins::{
+    CallControl, CallResult, Handler, Layer, PluginStatus, Plugins, Route,
+};
 use outboxd_core::Claim;
 use outboxd_core::failure::Previous;
 use parking_lot::Mutex;
@@ -32,7 +34,11 @@ impl Layer for MeteredHandlers {
     }
 
     fn wrap_route(&self, route: Route) -> Route {
-        let handler = MeteredHandler { inner: route.handler, plugin: route.plugin.clone(), times: self.times.clone() };
+        let handler = MeteredHandler {
+            inner: route.handler,
+            plugin: route.plugin.clone(),
+            times: self.times.clone(),
+        };
         Route { handler: Arc::new(handler), ..route }
     }
 
@@ -49,11 +55,18 @@ struct MeteredHandler {
 
 #[async_trait]
 impl Handler for MeteredHandler {
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         let started = Instant::now();
         let result = self.inner.attempt(claim, previous, call).await;
         if !result.paced.is_held_back() {
-            self.times.of(&claim.message.topic, &self.plugin).record(started.elapsed().as_secs_f64());
+            self.times
+                .of(&claim.message.topic, &self.plugin)
+                .record(started.elapsed().as_secs_f64());
         }
         result
     }
@@ -63,7 +76,8 @@ impl Handler for MeteredHandler {
     }
 }
 
-/// Histograms by plugin and topic. They are cached because a lookup by labels costs more than recording a value.
+/// Histograms by plugin and topic. They are cached because a lookup by labels costs more than
+/// recording a value.
 #[derive(Default)]
 struct CallTimes {
     topics: TopicLabels,
@@ -79,8 +93,7 @@ impl CallTimes {
         if let Some(histogram) = histograms.get(plugin).and_then(|topics| topics.get(&topic)) {
             return histogram.clone();
         }
-        let histogram =
-            histogram!("outboxd_call_seconds", "topic" => topic.to_string(), "plugin" => plugin.to_string());
+        let histogram = histogram!("outboxd_call_seconds", "topic" => topic.to_string(), "plugin" => plugin.to_string());
         histograms.entry(plugin.clone()).or_default().insert(topic, histogram.clone());
         histogram
     }

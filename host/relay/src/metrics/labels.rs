@@ -68,7 +68,8 @@ impl Discovered {
     }
 }
 
-/// Topics with their own label: the first [`TOPIC_LABELS_MAX`] that were seen. The others share one.
+/// Topics with their own label: the first [`TOPIC_LABELS_MAX`] that were seen. The others share
+/// one.
 #[derive(Default)]
 pub(super) struct TopicLabels(Mutex<HashSet<Arc<str>>>);
 
@@ -94,7 +95,9 @@ mod tests {
     #[test]
     fn pairs_of_a_discovered_outbox_and_a_topic_are_limited() {
         let labels = OutboxLabels::default();
-        let label = |outbox: &str, topic: usize| labels.outbox_in_topic(&outbox.into(), &topic.to_string().into());
+        let label = |outbox: &str, topic: usize| {
+            labels.outbox_in_topic(&outbox.into(), &topic.to_string().into())
+        };
         for topic in 0..PAIRS_MAX {
             assert_eq!(&*label("tenants/a", topic), "tenants/a");
         }

@@ -16,9 +16,12 @@ pub async fn export_limits_until(plugins: Arc<dyn Plugins>, end: CancellationTok
     let mut previous: Vec<Gauge> = Vec::new();
     while end.run_until_cancelled(tokio::time::sleep(EXPORT_EVERY)).await.is_some() {
         let mut current = Vec::new();
-        for PluginStatus { plugin, concurrency, waits_for, paced_destinations } in plugins.statuses() {
+        for PluginStatus { plugin, concurrency, waits_for, paced_destinations } in
+            plugins.statuses()
+        {
             if let Some(concurrency) = concurrency {
-                gauge!("outboxd_plugin_concurrency", "plugin" => plugin.clone()).set(concurrency.limit as f64);
+                gauge!("outboxd_plugin_concurrency", "plugin" => plugin.clone())
+                    .set(concurrency.limit as f64);
                 current.push(gauge!("outboxd_plugin_concurrency_cause", "plugin" => plugin.clone(), "cause" => concurrency.restraint.as_str()));
             }
             if let Some(Bottleneck::Shared { name, problem }) = waits_for {

@@ -8,9 +8,12 @@ use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
 use outboxd_core::failure::{Position, Previous};
 use outboxd_core::{
-    Checkpoint, Claim, Held, KeyPauseCause, Lane, LeaseStatus, Reason, Settlement, Transition, one_line,
+    Checkpoint, Claim, Held, KeyPauseCause, Lane, LeaseStatus, Reason, Settlement, Transition,
+    one_line,
 };
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
 use outboxd_store::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 use super::fleet::FleetMetrics;
@@ -43,13 +46,20 @@ impl Metered {
 
     /// Adds the label `outbox` to the series that have a topic.
     pub fn in_fleet(self, fleet: &FleetMetrics, outbox: Arc<str>) -> Self {
-        Metered { topics: fleet.labels.topics.clone(), outbox: Some((outbox, fleet.labels.clone())), ..self }
+        Metered {
+            topics: fleet.labels.topics.clone(),
+            outbox: Some((outbox, fleet.labels.clone())),
+            ..self
+        }
     }
 
     /// Returns the labels of a topic's series, followed by the `extra` label. `topic` is a label
     /// from `self.topics`.
     fn labels(&self, topic: &Arc<str>, extra: Option<(&'static str, &'static str)>) -> Vec<Label> {
-        let outbox = self.outbox.iter().map(|(name, labels)| Label::new("outbox", labels.outbox_in_topic(name, topic)));
+        let outbox = self
+            .outbox
+            .iter()
+            .map(|(name, labels)| Label::new("outbox", labels.outbox_in_topic(name, topic)));
         let extra = extra.map(|(name, value)| Label::new(name, value));
         outbox.chain([Label::new("topic", topic.clone())]).chain(extra).collect()
     }
@@ -63,7 +73,8 @@ impl Metered {
             }
         }
         for (topic, count) in counts {
-            counter!("outboxd_claimed_total", self.labels(&self.topics.label(topic), None)).increment(count);
+            counter!("outboxd_claimed_total", self.labels(&self.topics.label(topic), None))
+                .increment(count);
         }
     }
 
@@ -83,16 +94,22 @@ impl Metered {
                 .or_insert_with(|| TopicResults::of(self.topics.label(&settlement.topic)));
             *totals.results.entry(settlement.transition.result()).or_default() += 1;
             if settlement.transition == Transition::Delivered {
-                let look_up = || histogram!("outboxd_delivery_seconds", self.labels(&totals.label, None));
-                let since_publish = now.saturating_sub(Duration::from_millis(settlement.created_at_ms));
-                totals.delivery_times.get_or_insert_with(look_up).record(since_publish.as_secs_f64());
+                let look_up =
+                    || histogram!("outboxd_delivery_seconds", self.labels(&totals.label, None));
+                let since_publish =
+                    now.saturating_sub(Duration::from_millis(settlement.created_at_ms));
+                totals
+                    .delivery_times
+                    .get_or_insert_with(look_up)
+                    .record(since_publish.as_secs_f64());
             }
             if settlement.routed_copies().is_some() {
                 totals.routed += 1;
             }
             self.count_pause(settlement, &totals.label);
             // A call that was held back has sent nothing, so it has not failed.
-            let is_held_back = notes.get(&settlement.id).is_some_and(|note| note.carryover.held_back);
+            let is_held_back =
+                notes.get(&settlement.id).is_some_and(|note| note.carryover.held_back);
             if !is_held_back {
                 self.record_if_failed(settlement, &totals.label, now);
             }
@@ -100,7 +117,8 @@ impl Metered {
         for (topic, totals) in topics {
             if totals.routed > 0 {
                 self.recent.routed(topic, totals.routed);
-                counter!("outboxd_routed_total", self.labels(&totals.label, None)).increment(totals.routed);
+                counter!("outboxd_routed_total", self.labels(&totals.label, None))
+                    .increment(totals.routed);
             }
             for (result, count) in totals.results {
                 self.recent.settled(result, count);
@@ -108,8 +126,11 @@ impl Metered {
                 if result == Transition::Delivered.result() && count > totals.routed {
                     self.recent.delivered(topic, count - totals.routed);
                 }
-                counter!("outboxd_settled_total", self.labels(&totals.label, Some(("result", result))))
-                    .increment(count);
+                counter!(
+                    "outboxd_settled_total",
+                    self.labels(&totals.label, Some(("result", result)))
+                )
+                .increment(count);
             }
         }
         // This wakes the maintenance tasks, which sleep while the outbox is idle.
@@ -126,7 +147,11 @@ impl Metered {
             && let Some(cause) = pause.cause
             && cause != KeyPauseCause::Rate
         {
-            counter!("outboxd_key_rests_total", self.labels(topic, Some(("cause", cause.as_str())))).increment(1);
+            counter!(
+                "outboxd_key_rests_total",
+                self.labels(topic, Some(("cause", cause.as_str())))
+            )
+            .increment(1);
         }
     }
 
@@ -148,7 +173,8 @@ impl Metered {
         let stored_error = outboxd_core::safe_text(error, STORED_ERROR_BYTES_MAX);
         let cause = outboxd_core::cause(reason.as_str(), &stored_error, status, &clues);
         self.recent.failed(cause, failure);
-        counter!("outboxd_failures_total", self.labels(topic, Some(("reason", reason.as_str())))).increment(1);
+        counter!("outboxd_failures_total", self.labels(topic, Some(("reason", reason.as_str()))))
+            .increment(1);
         if reason == Reason::Interrupted {
             counter!("outboxd_calls_interrupted_total").increment(1);
         }
@@ -192,7 +218,10 @@ impl DeliveryStore for Metered {
         self.inner.saved(held).await
     }
 
-    async fn cancelled(&self, ids: &[outboxd_core::MessageId]) -> Result<Vec<outboxd_core::MessageId>, StoreError> {
+    async fn cancelled(
+        &self,
+        ids: &[outboxd_core::MessageId],
+    ) -> Result<Vec<outboxd_core::MessageId>, StoreError> {
         self.inner.cancelled(ids).await
     }
 
@@ -224,7 +253,10 @@ impl DeliveryStore for Metered {
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         let claimed = self.inner.claim(lanes, terms).await;
-        self.recent.writes.note(Statement::Claim, claimed).inspect(|claimed| self.record_claims(&claimed.claims))
+        self.recent
+            .writes
+            .note(Statement::Claim, claimed)
+            .inspect(|claimed| self.record_claims(&claimed.claims))
     }
 
     async fn settle(
@@ -244,21 +276,33 @@ impl DeliveryStore for Metered {
         self.inner.release_successors(successors).await
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.inner.release(released, notes).await.inspect(|statuses| self.record_results(released, notes, statuses))
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.inner
+            .release(released, notes)
+            .await
+            .inspect(|statuses| self.record_results(released, notes, statuses))
     }
 
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         self.inner.live_topics(scan).await
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         self.inner.waiting(kind, page).await
     }
 
     async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let woken = self.inner.wake(topic, messages).await?;
-        counter!("outboxd_retries_woken_total", self.labels(&self.topics.label(topic), None)).increment(woken);
+        counter!("outboxd_retries_woken_total", self.labels(&self.topics.label(topic), None))
+            .increment(woken);
         Ok(woken)
     }
 }
@@ -282,7 +326,9 @@ mod tests {
         let recorder = PrometheusBuilder::new().build_recorder();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
 
-        metrics::with_local_recorder(&recorder, || runtime.block_on(lose_a_lease_and_release_twice()));
+        metrics::with_local_recorder(&recorder, || {
+            runtime.block_on(lose_a_lease_and_release_twice())
+        });
 
         let rendered = recorder.handle().render();
         assert!(rendered.contains("outboxd_leases_lapsed_total 1\n"), "{rendered}");
@@ -292,7 +338,11 @@ mod tests {
     async fn lose_a_lease_and_release_twice() {
         const LEASE: Duration = Duration::from_secs(30);
         let memory = Arc::new(MemoryStore::default());
-        memory.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        memory.put(MemoryMessage {
+            topic: "a".into(),
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        });
         let store = Metered::new(memory.clone(), Arc::default());
         let claim = async || {
             let lanes = [Lane::new("a", 1, Order::None)];
@@ -302,8 +352,11 @@ mod tests {
         memory.advance(LEASE);
         for _ in 0..2 {
             let claim = claim().await;
-            let transition =
-                Transition::Released { after: Duration::ZERO, reason: Reason::Overload, error: "later".into() };
+            let transition = Transition::Released {
+                after: Duration::ZERO,
+                reason: Reason::Overload,
+                error: "later".into(),
+            };
             store.release(&[settlement(&claim, transition)]).await.unwrap();
         }
         assert_eq!(claim().await.lapses, 1);
@@ -317,9 +370,14 @@ mod tests {
         for n in 0..TOPIC_LABELS_MAX {
             store.topics.label(&format!("topic-{n}"));
         }
-        memory.put(MemoryMessage { topic: "one-more".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        memory.put(MemoryMessage {
+            topic: "one-more".into(),
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        });
         let lanes = [Lane::new("one-more", 1, Order::None)];
-        let claim = store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.unwrap().claims.remove(0);
+        let claim =
+            store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.unwrap().claims.remove(0);
 
         let transition = Transition::Dead { reason: Reason::Cancelled, error: "gone".into() };
         store.settle(&[settlement(&claim, transition)]).await.unwrap();
@@ -336,17 +394,28 @@ mod tests {
         let recorder = PrometheusBuilder::new().build_recorder();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
 
-        metrics::with_local_recorder(&recorder, || runtime.block_on(settle_under_a_lost_lease_and_under_the_next()));
+        metrics::with_local_recorder(&recorder, || {
+            runtime.block_on(settle_under_a_lost_lease_and_under_the_next())
+        });
 
         let rendered = recorder.handle().render();
-        let settled: Vec<_> = rendered.lines().filter(|line| line.starts_with("outboxd_settled_total{")).collect();
-        assert_eq!(settled, ["outboxd_settled_total{topic=\"a\",result=\"delivered\"} 1"], "{rendered}");
+        let settled: Vec<_> =
+            rendered.lines().filter(|line| line.starts_with("outboxd_settled_total{")).collect();
+        assert_eq!(
+            settled,
+            ["outboxd_settled_total{topic=\"a\",result=\"delivered\"} 1"],
+            "{rendered}"
+        );
     }
 
     async fn settle_under_a_lost_lease_and_under_the_next() {
         const LEASE: Duration = Duration::from_secs(30);
         let memory = Arc::new(MemoryStore::default());
-        memory.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        memory.put(MemoryMessage {
+            topic: "a".into(),
+            payload: b"{}".to_vec(),
+            ..MemoryMessage::default()
+        });
         let store = Metered::new(memory.clone(), Arc::default());
         let lanes = [Lane::new("a", 1, Order::None)];
         let stale = store.claim(&lanes, LEASE, u32::MAX).await.unwrap().claims.remove(0);
@@ -363,10 +432,13 @@ mod tests {
         let recorder = PrometheusBuilder::new().build_recorder();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
 
-        metrics::with_local_recorder(&recorder, || runtime.block_on(settle_with_each_cause_of_a_pause()));
+        metrics::with_local_recorder(&recorder, || {
+            runtime.block_on(settle_with_each_cause_of_a_pause())
+        });
 
         let rendered = recorder.handle().render();
-        let pauses: Vec<_> = rendered.lines().filter(|line| line.starts_with("outboxd_key_rests_total{")).collect();
+        let pauses: Vec<_> =
+            rendered.lines().filter(|line| line.starts_with("outboxd_key_rests_total{")).collect();
         assert_eq!(pauses.len(), 3, "{rendered}");
         for cause in ["failures", "plugin", "retry-after"] {
             let counted = format!("outboxd_key_rests_total{{topic=\"a\",cause=\"{cause}\"}} 1");
@@ -379,16 +451,37 @@ mod tests {
         let store = Metered::new(memory.clone(), Arc::default());
         let lanes = [Lane::new("a", 1, Order::None)];
         let claim = async |cause| {
-            memory.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
-            let claim = store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.unwrap().claims.remove(0);
-            let rest = KeyPause { time: Duration::from_secs(1), cause: Some(cause), failures: None };
+            memory.put(MemoryMessage {
+                topic: "a".into(),
+                payload: b"{}".to_vec(),
+                ..MemoryMessage::default()
+            });
+            let claim = store
+                .claim(&lanes, Duration::from_secs(30), u32::MAX)
+                .await
+                .unwrap()
+                .claims
+                .remove(0);
+            let rest =
+                KeyPause { time: Duration::from_secs(1), cause: Some(cause), failures: None };
             Settlement { rest, ..settlement(&claim, Transition::Delivered) }
         };
-        for cause in [KeyPauseCause::Plugin, KeyPauseCause::RetryAfter, KeyPauseCause::Failures, KeyPauseCause::Rate] {
+        for cause in [
+            KeyPauseCause::Plugin,
+            KeyPauseCause::RetryAfter,
+            KeyPauseCause::Failures,
+            KeyPauseCause::Rate,
+        ] {
             store.settle(&[claim(cause).await]).await.unwrap();
         }
-        let transition =
-            Transition::Released { after: Duration::ZERO, reason: Reason::Overload, error: "later".into() };
-        store.release(&[Settlement { transition, ..claim(KeyPauseCause::Plugin).await }]).await.unwrap();
+        let transition = Transition::Released {
+            after: Duration::ZERO,
+            reason: Reason::Overload,
+            error: "later".into(),
+        };
+        store
+            .release(&[Settlement { transition, ..claim(KeyPauseCause::Plugin).await }])
+            .await
+            .unwrap();
     }
 }

@@ -40,8 +40,10 @@ pub use writes::Writes;
 const UPKEEP_EVERY: Duration = Duration::from_secs(5);
 
 /// Upper bounds of the buckets of every histogram, in seconds.
-const BUCKETS_SECONDS: &[f64] =
-    &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 3600.0];
+const BUCKETS_SECONDS: &[f64] = &[
+    0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0,
+    300.0, 3600.0,
+];
 
 /// Aggregates the histograms' samples every few seconds, until `end` is cancelled. They would
 /// otherwise pile up forever if nobody reads the metrics.

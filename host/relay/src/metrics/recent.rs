@@ -73,7 +73,11 @@ impl Recent {
 
     /// Counts attempts that delivered, for the charts only. [`Recent::settled`] adds to the totals.
     pub fn delivered(&self, topic: &str, count: u64) {
-        self.tallying.note(Tally { topic: topic.into(), delivered: count as i64, ..Tally::default() });
+        self.tallying.note(Tally {
+            topic: topic.into(),
+            delivered: count as i64,
+            ..Tally::default()
+        });
     }
 
     /// Counts messages that the host has copied for their recipients.
@@ -96,7 +100,12 @@ impl Recent {
     /// Counts a failed attempt for the charts, which group it by `cause`, and adds it to the latest
     /// failures.
     pub fn failed(&self, cause: String, failure: Failure) {
-        self.tallying.note(Tally { topic: failure.topic.clone(), cause, failed: 1, ..Tally::default() });
+        self.tallying.note(Tally {
+            topic: failure.topic.clone(),
+            cause,
+            failed: 1,
+            ..Tally::default()
+        });
         let mut state = self.state.lock();
         state.failures.truncate(FAILURES_MAX - 1);
         state.failures.push_front(failure);
@@ -166,6 +175,9 @@ mod tests {
         }
 
         let failures = recent.failures();
-        assert_eq!((failures.len(), failures[0].at_ms), (FAILURES_MAX, 2 * FAILURES_MAX as i64 - 1));
+        assert_eq!(
+            (failures.len(), failures[0].at_ms),
+            (FAILURES_MAX, 2 * FAILURES_MAX as i64 - 1)
+        );
     }
 }

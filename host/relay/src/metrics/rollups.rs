@@ -64,7 +64,8 @@ impl Tallying {
     /// Adds to the unwritten counts.
     pub fn note(&self, mut tally: Tally) {
         let Unwritten { topics, causes } = &mut *self.unwritten.lock();
-        let has_room_for_topic = topics.len() < TOPIC_LABELS_MAX || topics.contains_key(&tally.topic);
+        let has_room_for_topic =
+            topics.len() < TOPIC_LABELS_MAX || topics.contains_key(&tally.topic);
         if tally.topic.len() > TOPIC_BYTES_MAX || !has_room_for_topic {
             // A tally without a topic counts only in the totals.
             tally.topic.clear();
@@ -72,7 +73,8 @@ impl Tallying {
         let sums = topics.entry(tally.topic.clone()).or_default();
         if tally.failed > 0 && !sums.contains_key(&tally.cause) {
             *causes += 1;
-            // Each topic keeps at least one cause, so that an outage of all topics is attributed in each.
+            // Each topic keeps at least one cause, so that an outage of all topics is attributed in
+            // each.
             let topic_has_cause = || sums.values().any(|sum| sum.failed > 0);
             if *causes > CAUSES_MAX && topic_has_cause() {
                 tally.cause = OTHER_CAUSES.into();
@@ -94,7 +96,8 @@ impl Tallying {
     async fn try_share(&self, store: &dyn OutboxAdmin) -> Option<Result<(), StoreError>> {
         let _writing = self.writing.lock().await;
         let unwritten = std::mem::take(&mut *self.unwritten.lock());
-        let tallies: Vec<Tally> = unwritten.topics.into_values().flat_map(BTreeMap::into_values).collect();
+        let tallies: Vec<Tally> =
+            unwritten.topics.into_values().flat_map(BTreeMap::into_values).collect();
         if tallies.is_empty() {
             return None;
         }
@@ -106,10 +109,17 @@ impl Tallying {
 
     /// Periodically writes the counts, and how long each topic's oldest due message has waited. It
     /// writes once more after `cadence` ends.
-    pub async fn share_until(&self, store: &dyn OutboxAdmin, snapshot: Arc<ArcSwap<Snapshot>>, mut cadence: Cadence) {
+    pub async fn share_until(
+        &self,
+        store: &dyn OutboxAdmin,
+        snapshot: Arc<ArcSwap<Snapshot>>,
+        mut cadence: Cadence,
+    ) {
         // This reports failing writes as one of the relay's problems.
-        let mut outage =
-            Outage::reported(cadence.reports.add_on_demand("rollups"), "writing the counts for the charts");
+        let mut outage = Outage::reported(
+            cadence.reports.add_on_demand("rollups"),
+            "writing the counts for the charts",
+        );
         // Each round writes everything, so `cadence` may skip rounds while the outbox is idle.
         let is_done = true;
         while cadence.next(SHARE_EVERY, is_done).await {
@@ -145,9 +155,13 @@ impl Tallying {
 
     /// Runs a statement, unless the table or a privilege was recently missing. It then returns that
     /// error again.
-    async fn query<T>(&self, statement: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+    async fn query<T>(
+        &self,
+        statement: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
         let missing = self.missing.lock().clone();
-        if let Some((_, error)) = missing.filter(|(since, _)| since.elapsed() < PAUSE_AFTER_MISSING) {
+        if let Some((_, error)) = missing.filter(|(since, _)| since.elapsed() < PAUSE_AFTER_MISSING)
+        {
             return Err(error);
         }
         let result = statement.await;

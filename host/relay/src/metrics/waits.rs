@@ -9,8 +9,8 @@ use outboxd_store::{EndpointCounts, OutboxAdmin, StoreError, TopicStats, TopicWa
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-/// An endpoint counts as newly failing for this long. Some customers' endpoints are always broken, so only new failures
-/// can show a common cause.
+/// An endpoint counts as newly failing for this long. Some customers' endpoints are always broken,
+/// so only new failures can show a common cause.
 const NEWLY_FAILING_FOR: Duration = Duration::from_secs(6 * 3600);
 
 /// An outbox's latest reading. It is passed from the task that polls the outbox to the task that
@@ -49,11 +49,18 @@ pub(super) struct Ages {
 impl Waits {
     /// Updates the reading. It skips the statements that `counts` show to be unnecessary. After an
     /// error, whatever was not read keeps its last value.
-    pub(super) async fn read(&mut self, store: &dyn OutboxAdmin, counts: &[TopicStats]) -> Result<(), StoreError> {
-        let may_wait = |stats: &TopicStats| stats.held > 0 || (stats.live() > 0 && stats.last_error.is_some());
+    pub(super) async fn read(
+        &mut self,
+        store: &dyn OutboxAdmin,
+        counts: &[TopicStats],
+    ) -> Result<(), StoreError> {
+        let may_wait =
+            |stats: &TopicStats| stats.held > 0 || (stats.live() > 0 && stats.last_error.is_some());
         self.topics = if counts.iter().any(may_wait) { store.waits().await? } else { Vec::new() };
         self.read_at = Some(Instant::now());
-        if self.endpoints.is_some() || counts.iter().any(|stats| CopyTopic::is_for_endpoints(&stats.topic)) {
+        if self.endpoints.is_some()
+            || counts.iter().any(|stats| CopyTopic::is_for_endpoints(&stats.topic))
+        {
             self.endpoints = Some(store.endpoint_counts(NEWLY_FAILING_FOR).await?);
         }
         Ok(())
@@ -62,10 +69,13 @@ impl Waits {
     /// Returns a topic's current ages. They keep growing after the reading, because an idle outbox
     /// is not read again for minutes.
     pub(super) fn ages(&self, topic: &str) -> Ages {
-        let Some((waits, read_at)) = self.topics.iter().find(|waits| waits.topic == topic).zip(self.read_at) else {
+        let Some((waits, read_at)) =
+            self.topics.iter().find(|waits| waits.topic == topic).zip(self.read_at)
+        else {
             return Ages::default();
         };
-        let current_age = |age: Option<Duration>| age.map_or(Duration::ZERO, |age| age + read_at.elapsed());
+        let current_age =
+            |age: Option<Duration>| age.map_or(Duration::ZERO, |age| age + read_at.elapsed());
         Ages { failed: current_age(waits.failed), held: current_age(waits.held) }
     }
 }
@@ -77,14 +87,17 @@ impl Ages {
 
     pub(super) fn export(self, labels: &[Label]) {
         for (cause, age) in [("failure", self.failed), ("key", self.held)] {
-            gauge!("outboxd_oldest_waiting_seconds", with_label(labels, "cause", cause)).set(age.as_secs_f64());
+            gauge!("outboxd_oldest_waiting_seconds", with_label(labels, "cause", cause))
+                .set(age.as_secs_f64());
         }
     }
 }
 
 pub(super) fn export_endpoints(labels: &[Label], counts: EndpointCounts) {
     let EndpointCounts { healthy, newly_failing, failing, .. } = counts;
-    for (state, count) in [("healthy", healthy), ("newly-failing", newly_failing), ("failing", failing)] {
+    for (state, count) in
+        [("healthy", healthy), ("newly-failing", newly_failing), ("failing", failing)]
+    {
         gauge!("outboxd_endpoints", with_label(labels, "state", state)).set(count as f64);
     }
 }

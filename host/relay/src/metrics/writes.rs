@@ -25,7 +25,11 @@ pub struct Writes(Mutex<[Option<Instant>; 3]>);
 
 impl Writes {
     /// Records whether a statement failed, and passes its result on.
-    pub(super) fn note<T>(&self, statement: Statement, result: Result<T, StoreError>) -> Result<T, StoreError> {
+    pub(super) fn note<T>(
+        &self,
+        statement: Statement,
+        result: Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
         // A locked or rejected row affects only its own message.
         let has_failed = matches!(result, Err(StoreError::Unavailable(_) | StoreError::Broken(_)));
         self.0.lock()[statement as usize] = has_failed.then(Instant::now);
@@ -44,7 +48,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_failure_counts_until_the_same_statement_succeeds_or_is_no_longer_tried() {
         let writes = Writes::default();
-        let fail = |statement| writes.note::<()>(statement, Err(StoreError::Unavailable("the disk is full".into())));
+        let fail = |statement| {
+            writes.note::<()>(statement, Err(StoreError::Unavailable("the disk is full".into())))
+        };
 
         fail(Statement::Settle).unwrap_err();
         writes.note(Statement::Claim, Ok(())).unwrap();

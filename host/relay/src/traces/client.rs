@@ -40,14 +40,18 @@ pub struct CollectorTls {
 
 impl CollectorTls {
     /// Trusts Mozilla's certificate authorities.
-    #[expect(deprecated, reason = "it lacks post-quantum keys, and the other provider compiles C for minutes")]
+    #[expect(
+        deprecated,
+        reason = "it lacks post-quantum keys, and the other provider compiles C for minutes"
+    )]
     pub(super) fn public() -> Result<CollectorTls, String> {
         let roots = rustls::RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.into() };
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| format!("TLS cannot be set up: {error}"))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let config =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+                .with_safe_default_protocol_versions()
+                .map_err(|error| format!("TLS cannot be set up: {error}"))?
+                .with_root_certificates(roots)
+                .with_no_client_auth();
         Ok(CollectorTls { config: Arc::new(config), describe: ToString::to_string })
     }
 }
@@ -75,18 +79,27 @@ impl CollectorClient {
     /// Takes the cached client, or makes a new one if there is none or it is too old. It is put
     /// back only after a successful request.
     fn take_pooled(&self) -> (PooledClient, Instant) {
-        self.pooled.lock().take().filter(|(_, expires_at)| Instant::now() < *expires_at).unwrap_or_else(|| {
-            let mut tcp = HttpConnector::new();
-            tcp.enforce_http(false);
-            let client = Client::builder(TokioExecutor::new()).build((tcp, self.tls.config.clone()).into());
-            // A single connection needs no jitter.
-            (client, Instant::now() + age_max(Jitter::new(0.0)))
-        })
+        self.pooled
+            .lock()
+            .take()
+            .filter(|(_, expires_at)| Instant::now() < *expires_at)
+            .unwrap_or_else(|| {
+                let mut tcp = HttpConnector::new();
+                tcp.enforce_http(false);
+                let client = Client::builder(TokioExecutor::new())
+                    .build((tcp, self.tls.config.clone()).into());
+                // A single connection needs no jitter.
+                (client, Instant::now() + age_max(Jitter::new(0.0)))
+            })
     }
 
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, String> {
         let (client, expires_at) = self.take_pooled();
-        let sent = self.runtime.spawn(exchange(client.clone(), request)).await.map_err(|error| error.to_string())?;
+        let sent = self
+            .runtime
+            .spawn(exchange(client.clone(), request))
+            .await
+            .map_err(|error| error.to_string())?;
         let response = sent.map_err(|error| self.describe(&*error))?;
         if response.status().is_success() {
             *self.pooled.lock() = Some((client, expires_at));
@@ -108,11 +121,15 @@ impl CollectorClient {
     }
 }
 
-async fn exchange(client: PooledClient, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+async fn exchange(
+    client: PooledClient,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, HttpError> {
     let exchange = async {
         let (head, body) = client.request(request.map(Full::new)).await?.into_parts();
         // The status is enough if the body is too large or incomplete.
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|body| body.to_bytes());
+        let body =
+            Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map(|body| body.to_bytes());
         Ok(Response::from_parts(head, body.unwrap_or_default()))
     };
     let timed_out = |_| format!("no response within {} s", REQUEST_TIMEOUT.as_secs());

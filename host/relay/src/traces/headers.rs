@@ -13,7 +13,9 @@ const VARIABLES: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_HEADERS", "OTEL_EXPORTE
 pub(super) fn check_environment() {
     for variable in VARIABLES {
         let Ok(list) = std::env::var(variable) else { continue };
-        for (index, entry) in list.split(',').enumerate().filter(|(_, entry)| !entry.trim().is_empty()) {
+        for (index, entry) in
+            list.split(',').enumerate().filter(|(_, entry)| !entry.trim().is_empty())
+        {
             match header_value(entry) {
                 Some(value) => {
                     // A credential may be echoed without its scheme, such as `Bearer`, so both
@@ -21,7 +23,9 @@ pub(super) fn check_environment() {
                     let last_word = value.rsplit(' ').next().unwrap_or_default();
                     redact::configure([last_word, value.as_str()]);
                 }
-                None => warn!("entry {} of {variable} is ignored; write it as name=value", index + 1),
+                None => {
+                    warn!("entry {} of {variable} is ignored; write it as name=value", index + 1)
+                }
             }
         }
     }
@@ -31,6 +35,7 @@ pub(super) fn check_environment() {
 fn header_value(entry: &str) -> Option<String> {
     let (name, value) = entry.split_once('=')?;
     let value = percent_decode_str(value.trim()).decode_utf8_lossy();
-    let is_valid = name.trim().parse::<HeaderName>().is_ok() && HeaderValue::from_str(&value).is_ok();
+    let is_valid =
+        name.trim().parse::<HeaderName>().is_ok() && HeaderValue::from_str(&value).is_ok();
     (is_valid && !value.is_empty()).then(|| value.into_owned())
 }

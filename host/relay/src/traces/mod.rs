@@ -14,14 +14,18 @@ use async_trait::async_trait;
 use client::CollectorClient;
 pub use client::CollectorTls;
 use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
-use opentelemetry::trace::{Span as _, SpanKind, Status, TraceContextExt as _, Tracer as _, TracerProvider as _};
+use opentelemetry::trace::{
+    Span as _, SpanKind, Status, TraceContextExt as _, Tracer as _, TracerProvider as _,
+};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig as _, WithHttpConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use outboxd_base::handler::{Handlers, adapt};
-use outboxd_base::plugins::{CallControl, CallResult, Handler, Layer, PluginStatus, Plugins, Route};
+use outboxd_base::plugins::{
+    CallControl, CallResult, Handler, Layer, PluginStatus, Plugins, Route,
+};
 use outboxd_core::failure::Previous;
 use outboxd_core::{Claim, Outcome};
 
@@ -35,8 +39,9 @@ const SCOPE: &str = "outboxd";
 pub struct Traces(SdkTracerProvider);
 
 impl Traces {
-    /// Sends spans to `collector`, for example `http://127.0.0.1:4318`, by OTLP over HTTP. If the collector is
-    /// unavailable, spans are lost and delivery continues. Must be called within a Tokio runtime.
+    /// Sends spans to `collector`, for example `http://127.0.0.1:4318`, by OTLP over HTTP. If the
+    /// collector is unavailable, spans are lost and delivery continues. Must be called within a
+    /// Tokio runtime.
     pub fn start(collector: &str) -> Result<Traces, String> {
         Traces::start_with_tls(collector, CollectorTls::public()?)
     }
@@ -78,7 +83,8 @@ impl Traces {
 
     /// Sends the last spans, within `at_most`.
     pub async fn finish(self, at_most: Duration) {
-        // The call blocks, so it has its own thread. The exporter has logged the spans that were lost.
+        // The call blocks, so it has its own thread. The exporter has logged the spans that were
+        // lost.
         let _ = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(at_most)).await;
     }
 }
@@ -117,11 +123,20 @@ impl Handler for TracedHandler {
         self.inner.threads()
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         let message = &claim.message;
         let propagator = TraceContextPropagator::new();
-        let producer_context = propagator.extract_with_context(&Context::new(), &Headers(&message.headers));
-        let builder = self.tracer.span_builder(format!("deliver {}", message.topic)).with_kind(SpanKind::Consumer);
+        let producer_context =
+            propagator.extract_with_context(&Context::new(), &Headers(&message.headers));
+        let builder = self
+            .tracer
+            .span_builder(format!("deliver {}", message.topic))
+            .with_kind(SpanKind::Consumer);
         let span = builder.with_attributes([
             KeyValue::new("messaging.system", "outboxd"),
             KeyValue::new("messaging.operation.name", "deliver"),
@@ -135,7 +150,8 @@ impl Handler for TracedHandler {
             span.set_attribute(KeyValue::new("outboxd.outbox", outbox.clone()));
         }
 
-        // The plugin's requests carry the message's `traceparent`, so replace that with this span's.
+        // The plugin's requests carry the message's `traceparent`, so replace that with this
+        // span's.
         let mut headers = HashMap::new();
         let attempt_context = Context::new().with_remote_span_context(span.span_context().clone());
         propagator.inject_context(&attempt_context, &mut headers);
@@ -155,7 +171,8 @@ impl Handler for TracedHandler {
         if let Some(error) = error {
             span.set_status(Status::error(error.to_owned()));
             // The clues go into the message's history, so an operator can find the failure's trace.
-            handled.clues.get_or_insert_default().trace_id = Some(span.span_context().trace_id().to_string());
+            handled.clues.get_or_insert_default().trace_id =
+                Some(span.span_context().trace_id().to_string());
         }
         span.end();
         result
@@ -179,7 +196,9 @@ fn name_and_error(outcome: &Outcome) -> (&'static str, Option<&str>) {
         Outcome::Success => ("success", None),
         Outcome::Retry { error, .. } => ("retry", Some(error)),
         Outcome::Cancel { error } => ("cancel", Some(error)),
-        Outcome::Fault { reason, error, .. } | Outcome::Refused { reason, error } => (reason.as_str(), Some(error)),
+        Outcome::Fault { reason, error, .. } | Outcome::Refused { reason, error } => {
+            (reason.as_str(), Some(error))
+        }
     }
 }
 

@@ -8,7 +8,9 @@ use metrics::Counter;
 use opentelemetry::Context;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
-use opentelemetry_sdk::trace::{BatchConfigBuilder, BatchSpanProcessor, Span, SpanData, SpanExporter, SpanProcessor};
+use opentelemetry_sdk::trace::{
+    BatchConfigBuilder, BatchSpanProcessor, Span, SpanData, SpanExporter, SpanProcessor,
+};
 use tokio::sync::Semaphore;
 
 /// The default of `OTEL_BSP_MAX_QUEUE_SIZE`.
@@ -26,11 +28,13 @@ struct Counted<T> {
 
 /// Returns a span processor that queues spans for `exporter`.
 pub(super) fn counting_processor(exporter: impl SpanExporter + 'static) -> impl SpanProcessor {
-    let spans_max = std::env::var("OTEL_BSP_MAX_QUEUE_SIZE").ok().and_then(|text| text.parse::<u32>().ok());
+    let spans_max =
+        std::env::var("OTEL_BSP_MAX_QUEUE_SIZE").ok().and_then(|text| text.parse::<u32>().ok());
     let spans_max = spans_max.map_or(SPANS_MAX_DEFAULT, |number| number as usize);
     let room = Arc::new(Semaphore::new(spans_max));
     let dropped = |reason| metrics::counter!("outboxd_spans_dropped_total", "reason" => reason);
-    let exporter = Counted { inner: exporter, room: room.clone(), dropped: dropped("export_failed") };
+    let exporter =
+        Counted { inner: exporter, room: room.clone(), dropped: dropped("export_failed") };
     let config = BatchConfigBuilder::default().with_max_queue_size(spans_max).build();
     let inner = BatchSpanProcessor::builder(exporter).with_batch_config(config).build();
     Counted { inner, room, dropped: dropped("queue_full") }

@@ -56,8 +56,12 @@ impl Database {
     pub(super) async fn prepare(url: Option<&str>, folder: &Path) -> anyhow::Result<Self> {
         let kind = url.map(DatabaseKind::of).transpose().map_err(anyhow::Error::msg)?;
         match (url, kind) {
-            (Some(url), Some(DatabaseKind::Postgres)) => Self::postgres(&try_connection(url).await?).await,
-            (Some(url), Some(DatabaseKind::MySql)) => Self::mysql(&try_connection(url).await?).await,
+            (Some(url), Some(DatabaseKind::Postgres)) => {
+                Self::postgres(&try_connection(url).await?).await
+            }
+            (Some(url), Some(DatabaseKind::MySql)) => {
+                Self::mysql(&try_connection(url).await?).await
+            }
             // The user's own SQLite file is not used, because it has no schemas to keep the demo's
             // tables apart.
             _ => Self::sqlite(&folder.join("shop.db")).await,
@@ -77,8 +81,10 @@ impl Database {
 
     async fn postgres(url: &str) -> anyhow::Result<Self> {
         let options = url.parse::<PgConnectOptions>().context("the database URL is wrong")?;
-        // Notices are silenced, since dropping the schema in the end would print one for each table.
-        let options = options.application_name("outboxd demo").options([("client_min_messages", "warning")]);
+        // Notices are silenced, since dropping the schema in the end would print one for each
+        // table.
+        let options =
+            options.application_name("outboxd demo").options([("client_min_messages", "warning")]);
         let pool = PgPoolOptions::new().max_connections(2).connect_lazy_with(options);
         let schema = format!("outboxd_demo_{:08x}", fastrand::u32(..));
         let create = AssertSqlSafe(format!("create schema {schema}"));
@@ -87,11 +93,16 @@ impl Database {
         Self::new(Pool::Postgres { pool, schema }, url.to_owned(), table)
     }
 
-    /// A schema is a database in MySQL, and few users may create one. The demo's tables get a prefix instead.
+    /// A schema is a database in MySQL, and few users may create one. The demo's tables get a
+    /// prefix instead.
     async fn mysql(url: &str) -> anyhow::Result<Self> {
         let options = url.parse::<MySqlConnectOptions>().context("the database URL is wrong")?;
         let pool = MySqlPoolOptions::new().max_connections(2).connect_lazy_with(options);
-        Self::new(Pool::MySql(pool), url.to_owned(), format!("outboxd_demo_{:08x}", fastrand::u32(..)))
+        Self::new(
+            Pool::MySql(pool),
+            url.to_owned(),
+            format!("outboxd_demo_{:08x}", fastrand::u32(..)),
+        )
     }
 
     fn new(pool: Pool, url: String, table: String) -> anyhow::Result<Self> {
@@ -114,10 +125,14 @@ impl Database {
                 pool.execute(AssertSqlSafe(format!("create table orders {columns}"))).await?;
             }
             Pool::Postgres { pool, schema } => {
-                pool.execute(AssertSqlSafe(format!("create table {schema}.orders {columns}"))).await?;
+                pool.execute(AssertSqlSafe(format!("create table {schema}.orders {columns}")))
+                    .await?;
             }
             Pool::MySql(pool) => {
-                let create = format!("create table {}_orders {columns} engine = InnoDB charset utf8mb4", self.table);
+                let create = format!(
+                    "create table {}_orders {columns} engine = InnoDB charset utf8mb4",
+                    self.table
+                );
                 pool.execute(AssertSqlSafe(create)).await?;
             }
         }
@@ -126,7 +141,11 @@ impl Database {
 
     /// Writes an order and its message in one transaction, which then commits or rolls back.
     /// Returns the message's ID.
-    pub(super) async fn place_order(&self, order: &Order, end: TransactionEnd) -> anyhow::Result<Uuid> {
+    pub(super) async fn place_order(
+        &self,
+        order: &Order,
+        end: TransactionEnd,
+    ) -> anyhow::Result<Uuid> {
         let message = NewMessage::new(TOPIC, &order.payload());
         match &self.pool {
             Pool::Sqlite(pool) => {
@@ -141,7 +160,9 @@ impl Database {
             }
             Pool::Postgres { pool, schema } => {
                 let mut tx = pool.begin().await?;
-                let insert = format!("insert into {schema}.orders (number, customer, cents) values ($1, $2, $3)");
+                let insert = format!(
+                    "insert into {schema}.orders (number, customer, cents) values ($1, $2, $3)"
+                );
                 sqlx::query(AssertSqlSafe(insert))
                     .bind(i64::from(order.number))
                     .bind(&order.customer)
@@ -152,8 +173,12 @@ impl Database {
             }
             Pool::MySql(pool) => {
                 let mut tx = pool.begin().await?;
-                let insert = format!("insert into {}_orders (number, customer, cents) values (?, ?, ?)", self.table);
-                let insert = sqlx::query(AssertSqlSafe(insert)).bind(order.number).bind(&order.customer);
+                let insert = format!(
+                    "insert into {}_orders (number, customer, cents) values (?, ?, ?)",
+                    self.table
+                );
+                let insert =
+                    sqlx::query(AssertSqlSafe(insert)).bind(order.number).bind(&order.customer);
                 insert.bind(order.cents).execute(&mut *tx).await?;
                 self.publish_and_end(tx, message, end).await
             }
@@ -177,10 +202,13 @@ impl Database {
 
     /// Counts the messages in the outbox.
     pub(super) async fn count_messages(&self) -> anyhow::Result<MessageCounts> {
-        let query = format!("select state, attempts > 1, count(*) from {} group by 1, 2", self.table());
+        let query =
+            format!("select state, attempts > 1, count(*) from {} group by 1, 2", self.table());
         let rows: Vec<(String, bool, i64)> = match &self.pool {
             Pool::Sqlite(pool) => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
-            Pool::Postgres { pool, .. } => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
+            Pool::Postgres { pool, .. } => {
+                sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?
+            }
             Pool::MySql(pool) => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
         };
         let mut counts = MessageCounts::default();
@@ -228,17 +256,21 @@ impl Database {
                      drop procedure if exists {table}_publish;
                      drop procedure if exists {table}_publish_with"
                 ));
-                pool.execute(drop).await.with_context(|| format!("cannot drop the tables {table}*"))?;
+                pool.execute(drop)
+                    .await
+                    .with_context(|| format!("cannot drop the tables {table}*"))?;
             }
         }
         Ok(())
     }
 }
 
-/// Connects once outside the pool, which would report every error as a timeout. Returns the URL in the driver's form.
+/// Connects once outside the pool, which would report every error as a timeout. Returns the URL in
+/// the driver's form.
 async fn try_connection(url: &str) -> anyhow::Result<String> {
     let options = StoreOptions { url: url.to_owned(), ..StoreOptions::default() };
-    let found =
-        timeout(Duration::from_secs(10), primary_url(&options)).await.context("the database does not respond")?;
+    let found = timeout(Duration::from_secs(10), primary_url(&options))
+        .await
+        .context("the database does not respond")?;
     found.map_err(|error| anyhow!("cannot connect to the database: {error}"))
 }

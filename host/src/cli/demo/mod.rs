@@ -39,14 +39,19 @@ const RECEIVER_DOWNTIME: Duration = Duration::from_secs(1);
 const STALL_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs the demo and prints the report. Its processes, files and tables are removed afterwards, even after Ctrl-C.
+/// Runs the demo and prints the report. Its processes, files and tables are removed afterwards,
+/// even after Ctrl-C.
 pub(super) async fn run(global: &Global, args: DemoArgs) -> anyhow::Result<ExitCode> {
     let mut interrupted = Interrupt::new()?;
     let setup = Setup::build(&args, global.database.as_deref()).await?;
     let mut receiver = Receiver::new(&setup);
     let mut relay = RelayProcess::new(&setup);
     let narrator = Narrator::new(args.orders);
-    if global.database.as_deref().is_some_and(|url| DatabaseKind::of(url) == Ok(DatabaseKind::Sqlite)) {
+    if global
+        .database
+        .as_deref()
+        .is_some_and(|url| DatabaseKind::of(url) == Ok(DatabaseKind::Sqlite))
+    {
         narrator.print("the demo uses its own SQLite file and does not touch yours\n");
     }
 
@@ -96,9 +101,15 @@ async fn run_scenario(
         ));
         Ok(())
     };
-    let ((), ()) = tokio::try_join!(place_orders, inject_failures(&shop, setup, receiver, relay, narrator))?;
+    let ((), ()) =
+        tokio::try_join!(place_orders, inject_failures(&shop, setup, receiver, relay, narrator))?;
 
-    Ok(Report::new(&shop.orders(), &receiver.deliveries(), &setup.database.count_messages().await?, started))
+    Ok(Report::new(
+        &shop.orders(),
+        &receiver.deliveries(),
+        &setup.database.count_messages().await?,
+        started,
+    ))
 }
 
 /// Kills the receiver when a third of the messages have arrived, and the relay when two thirds
@@ -121,11 +132,14 @@ async fn inject_failures(
     receiver.start().context("cannot restart the receiver")?;
     narrator.event("the receiver is back");
 
-    if wait_for_deliveries(expected * 2 / 3, receiver, relay, narrator).await? == WaitResult::Stalled {
+    if wait_for_deliveries(expected * 2 / 3, receiver, relay, narrator).await?
+        == WaitResult::Stalled
+    {
         return Ok(());
     }
     relay.kill().await;
-    narrator.event("the relay is killed with SIGKILL; another can take its messages over after 2 s");
+    narrator
+        .event("the relay is killed with SIGKILL; another can take its messages over after 2 s");
     relay.start()?;
     narrator.event("another relay is started");
 
@@ -182,7 +196,10 @@ struct Interrupt {
 
 impl Interrupt {
     fn new() -> anyhow::Result<Self> {
-        Ok(Interrupt { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
+        Ok(Interrupt {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+        })
     }
 
     async fn wait(&mut self) {

@@ -14,7 +14,8 @@ impl Narrator {
     pub(super) fn new(orders: u32) -> Self {
         let expected = super::shop::commits_planned(orders) as u64;
         let bar = ProgressBar::with_draw_target(Some(expected), ProgressDrawTarget::stderr());
-        let style = ProgressStyle::with_template("{elapsed:>6}  {bar:40.green} {pos}/{len} delivered");
+        let style =
+            ProgressStyle::with_template("{elapsed:>6}  {bar:40.green} {pos}/{len} delivered");
         bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()).progress_chars("━╸─"));
         Narrator { bar, started: Instant::now() }
     }

@@ -66,7 +66,8 @@ impl Receiver {
     /// Starts listening, on the same port each time. The receiver has its own runtime, because
     /// shutting that down also closes its open connections.
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
-        let listener = TcpListener::bind(self.address).with_context(|| format!("{} is taken", self.address))?;
+        let listener = TcpListener::bind(self.address)
+            .with_context(|| format!("{} is taken", self.address))?;
         listener.set_nonblocking(true)?;
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -87,7 +88,10 @@ impl Receiver {
         if let Some(runtime) = self.runtime.take() {
             // The shutdown blocks, so it runs on its own thread. An error means that the thread
             // panicked, which has dropped the runtime too.
-            let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(Duration::from_secs(2))).await;
+            let _ = tokio::task::spawn_blocking(move || {
+                runtime.shutdown_timeout(Duration::from_secs(2))
+            })
+            .await;
         }
     }
 
@@ -132,7 +136,8 @@ impl Records {
         }
         let times = self.deliveries.accepted.entry(id).or_default();
         *times += 1;
-        // A duplicate gets the same response and has no effect, as docs/guides/idempotent-receivers.md advises.
+        // A duplicate gets the same response and has no effect, as
+        // docs/guides/idempotent-receivers.md advises.
         if *times == 1 {
             self.deliveries.arrivals.push(Instant::now());
         }
@@ -147,7 +152,10 @@ fn verified_id(key: &[u8], headers: &HeaderMap, body: &[u8]) -> Option<Uuid> {
     let timestamp = header("webhook-timestamp")?;
     let signature = STANDARD.decode(header("webhook-signature")?.strip_prefix("v1,")?).ok()?;
     let mac = Hmac::<sha2::Sha256>::new_from_slice(key).ok()?;
-    mac.chain_update(format!("{id}.{timestamp}.")).chain_update(body).verify_slice(&signature).ok()?;
+    mac.chain_update(format!("{id}.{timestamp}."))
+        .chain_update(body)
+        .verify_slice(&signature)
+        .ok()?;
     Uuid::parse_str(id).ok()
 }
 
@@ -160,8 +168,11 @@ mod tests {
         let mut records = Records::default();
         let ids: Vec<Uuid> = (0..100).map(Uuid::from_u128).collect();
 
-        let refused: Vec<Uuid> =
-            ids.iter().copied().filter(|id| records.record_attempt(*id).is_server_error()).collect();
+        let refused: Vec<Uuid> = ids
+            .iter()
+            .copied()
+            .filter(|id| records.record_attempt(*id).is_server_error())
+            .collect();
         let again: Vec<StatusCode> = refused.iter().map(|id| records.record_attempt(*id)).collect();
 
         assert_eq!(refused.len(), 5);
@@ -185,11 +196,16 @@ mod tests {
         let id = "0190a5b0-0000-7000-8000-000000000001";
         let body = b"{\"order\":1}";
         let mac = Hmac::<sha2::Sha256>::new_from_slice(key).unwrap();
-        let mac = mac.chain_update(format!("{id}.1700000000.")).chain_update(body).finalize().into_bytes();
+        let mac = mac
+            .chain_update(format!("{id}.1700000000."))
+            .chain_update(body)
+            .finalize()
+            .into_bytes();
         let mut headers = HeaderMap::new();
         headers.insert("webhook-id", id.parse().unwrap());
         headers.insert("webhook-timestamp", "1700000000".parse().unwrap());
-        headers.insert("webhook-signature", format!("v1,{}", STANDARD.encode(mac)).parse().unwrap());
+        headers
+            .insert("webhook-signature", format!("v1,{}", STANDARD.encode(mac)).parse().unwrap());
 
         assert_eq!(verified_id(key, &headers, body), Uuid::parse_str(id).ok());
         assert_eq!(verified_id(key, &headers, b"{\"order\":2}"), None);

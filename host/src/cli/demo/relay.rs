@@ -25,7 +25,8 @@ impl RelayProcess {
 
     /// Creates the outbox table.
     pub(super) async fn migrate(&self) -> anyhow::Result<()> {
-        let status = self.command("migrate")?.status().await.context("outboxd migrate cannot be started")?;
+        let status =
+            self.command("migrate")?.status().await.context("outboxd migrate cannot be started")?;
         if !status.success() {
             bail!("outboxd migrate failed ({status}): {}", self.log_tail());
         }
@@ -57,13 +58,20 @@ impl RelayProcess {
 
     fn command(&self, command: &str) -> anyhow::Result<Command> {
         let log = OpenOptions::new().append(true).create(true).open(&self.log)?;
-        let mut process = Command::new(std::env::current_exe().context("cannot find the path of this executable")?);
+        let mut process = Command::new(
+            std::env::current_exe().context("cannot find the path of this executable")?,
+        );
         process.arg(command).arg("--config").arg(&self.config).kill_on_drop(true);
         process.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         // These variables would override the demo's configuration and select another outbox.
-        for variable in
-            ["OUTBOXD_DATABASE", "OUTBOXD_TABLE", "OUTBOXD_PLUGINS", "OUTBOXD_ADMIN", "OUTBOXD_CONFIG", "DATABASE_URL"]
-        {
+        for variable in [
+            "OUTBOXD_DATABASE",
+            "OUTBOXD_TABLE",
+            "OUTBOXD_PLUGINS",
+            "OUTBOXD_ADMIN",
+            "OUTBOXD_CONFIG",
+            "DATABASE_URL",
+        ] {
             process.env_remove(variable);
         }
         Ok(process)

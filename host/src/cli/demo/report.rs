@@ -39,10 +39,16 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(orders: &Orders, deliveries: &Deliveries, counts: &MessageCounts, started: Instant) -> Self {
+    pub(super) fn new(
+        orders: &Orders,
+        deliveries: &Deliveries,
+        counts: &MessageCounts,
+        started: Instant,
+    ) -> Self {
         let accepted = &deliveries.accepted;
         // If nothing arrived, the endless duration makes the rate 0.
-        let took = deliveries.arrivals.last().map_or(Duration::MAX, |last| last.duration_since(started));
+        let took =
+            deliveries.arrivals.last().map_or(Duration::MAX, |last| last.duration_since(started));
         let duplicates = accepted.iter().filter(|(_, times)| **times > 1).map(|(id, _)| *id);
         Report {
             committed: orders.committed.len(),
@@ -50,7 +56,12 @@ impl Report {
             delivered: orders.committed.iter().filter(|id| accepted.contains_key(id)).count(),
             retried: counts.retried,
             duplicates: duplicates.collect(),
-            lost: orders.committed.iter().filter(|id| !accepted.contains_key(id)).copied().collect(),
+            lost: orders
+                .committed
+                .iter()
+                .filter(|id| !accepted.contains_key(id))
+                .copied()
+                .collect(),
             phantom: accepted.keys().filter(|id| !orders.committed.contains(id)).copied().collect(),
             bad_signatures: deliveries.bad_signatures,
             unfinished: counts.waiting + counts.dead,
@@ -59,7 +70,8 @@ impl Report {
         }
     }
 
-    /// Returns whether every guarantee held. Duplicates are allowed, since delivery is at least once.
+    /// Returns whether every guarantee held. Duplicates are allowed, since delivery is at least
+    /// once.
     pub(super) fn passed(&self) -> bool {
         self.lost.is_empty()
             && self.phantom.is_empty()
@@ -71,7 +83,10 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rate = format!("on average, failures included; {} in the best second", number(self.best_second as u64));
+        let rate = format!(
+            "on average, failures included; {} in the best second",
+            number(self.best_second as u64)
+        );
         let rows: [(&str, usize, &str); 10] = [
             ("committed", self.committed, "transactions: an order and its message"),
             ("rolled back", self.rolled_back, "transactions: neither"),
@@ -80,14 +95,20 @@ impl fmt::Display for Report {
             ("duplicates", self.duplicates.len(), "accepted again, and recognised by webhook-id"),
             ("lost", self.lost.len(), "committed, never accepted: must be 0"),
             ("phantom", self.phantom.len(), "accepted, never committed: must be 0"),
-            ("bad signatures", self.bad_signatures, "requests that the key did not sign: must be 0"),
+            (
+                "bad signatures",
+                self.bad_signatures,
+                "requests that the key did not sign: must be 0",
+            ),
             ("unfinished", self.unfinished, "not delivered, according to the outbox: must be 0"),
             ("messages/s", self.rate, &rate),
         ];
         for (name, count, meaning) in rows {
             writeln!(f, "  {name:<14} {:>9}   {meaning}", number(count as u64))?;
         }
-        for (name, ids) in [("duplicates", &self.duplicates), ("lost", &self.lost), ("phantom", &self.phantom)] {
+        for (name, ids) in
+            [("duplicates", &self.duplicates), ("lost", &self.lost), ("phantom", &self.phantom)]
+        {
             if !ids.is_empty() {
                 writeln!(f, "\n  {name}, by webhook-id:\n{}", list_ids(ids))?;
             }
@@ -190,7 +211,8 @@ mod tests {
     #[test]
     fn the_best_second_may_begin_at_any_time() {
         let start = Instant::now();
-        let at = |ms: &[u64]| ms.iter().map(|ms| start + Duration::from_millis(*ms)).collect::<Vec<_>>();
+        let at =
+            |ms: &[u64]| ms.iter().map(|ms| start + Duration::from_millis(*ms)).collect::<Vec<_>>();
 
         assert_eq!(best_second(&[]), 0);
         assert_eq!(best_second(&at(&[0, 900, 1_000, 1_500, 1_899, 1_900, 5_000])), 4);

@@ -1,4 +1,5 @@
-//! Prepares the demo: a folder with the relay's configuration, a plugin and its manifest, and a database.
+//! Prepares the demo: a folder with the relay's configuration, a plugin and its manifest, and a
+//! database.
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -16,10 +17,12 @@ use super::database::Database;
 
 #[derive(Clone, Debug, Args)]
 pub struct DemoArgs {
-    /// Folder whose webhook.wasm delivers the messages, if it has one [default: the webhook plugin in this program]
+    /// Folder whose webhook.wasm delivers the messages, if it has one [default: the webhook plugin
+    /// in this program]
     #[arg(long, value_name = "DIR", env = "OUTBOXD_PLUGINS", hide_env_values = true)]
     pub plugins: Option<PathBuf>,
-    /// Number of orders that the shop writes. Every tenth is rolled back, and no message of it may arrive
+    /// Number of orders that the shop writes. Every tenth is rolled back, and no message of it may
+    /// arrive
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
     pub orders: u32,
     /// Keep the relay running afterwards, and say how to look at it
@@ -40,9 +43,15 @@ pub(super) struct Setup {
 
 impl Setup {
     pub(super) async fn build(args: &DemoArgs, database: Option<&str>) -> anyhow::Result<Self> {
-        let component = args.plugins.as_ref().map(|folder| folder.join("webhook.wasm")).filter(|file| file.is_file());
-        let folder =
-            tempfile::Builder::new().prefix("outboxd-demo-").tempdir().context("cannot create a temporary folder")?;
+        let component = args
+            .plugins
+            .as_ref()
+            .map(|folder| folder.join("webhook.wasm"))
+            .filter(|file| file.is_file());
+        let folder = tempfile::Builder::new()
+            .prefix("outboxd-demo-")
+            .tempdir()
+            .context("cannot create a temporary folder")?;
         let database = Database::prepare(database, folder.path()).await?;
         // Two random UUIDs make a key of 32 bytes.
         let key = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
@@ -63,7 +72,10 @@ impl Setup {
             }
             None => "component = \"builtin:webhook\"\n",
         };
-        std::fs::write(self.path("plugins/webhook.toml"), format!("{component_line}{}", self.manifest()))?;
+        std::fs::write(
+            self.path("plugins/webhook.toml"),
+            format!("{component_line}{}", self.manifest()),
+        )?;
         std::fs::write(self.config_file(), self.config())?;
         write_secret(&self.path("demo.key"), &format!("whsec_{}", STANDARD.encode(&self.key)))?;
         // The URL may contain a password, so it goes in a file that only its owner can read.
@@ -194,7 +206,8 @@ impl Setup {
     }
 }
 
-/// Finds two free ports. They are below the range that the kernel assigns, so they stay free while the relay restarts.
+/// Finds two free ports. They are below the range that the kernel assigns, so they stay free while
+/// the relay restarts.
 fn free_ports() -> Option<(u16, u16)> {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 2_000;
@@ -211,7 +224,8 @@ fn quoted(text: &str) -> String {
 }
 
 fn write_secret(path: &Path, secret: &str) -> anyhow::Result<()> {
-    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file =
+        std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     Ok(file.write_all(secret.as_bytes())?)
 }
 
@@ -232,7 +246,9 @@ mod tests {
 
         let setup = Setup::build(&arguments(plugins.path()), None).await.unwrap();
 
-        let read = |name| std::fs::read_to_string(setup.path(name)).unwrap().parse::<toml::Table>().unwrap();
+        let read = |name| {
+            std::fs::read_to_string(setup.path(name)).unwrap().parse::<toml::Table>().unwrap()
+        };
         let config = read("outboxd.toml");
         let manifest = read("plugins/webhook.toml");
         let target = format!("http://127.0.0.1:{}", setup.receiver_port);

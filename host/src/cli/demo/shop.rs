@@ -87,7 +87,11 @@ pub(super) fn commits_planned(orders: u32) -> usize {
 }
 
 fn transaction_end(number: u32) -> TransactionEnd {
-    if number.is_multiple_of(ROLLBACK_EVERY) { TransactionEnd::RollBack } else { TransactionEnd::Commit }
+    if number.is_multiple_of(ROLLBACK_EVERY) {
+        TransactionEnd::RollBack
+    } else {
+        TransactionEnd::Commit
+    }
 }
 
 #[cfg(test)]
@@ -100,7 +104,9 @@ mod tests {
 
     #[test]
     fn every_tenth_transaction_is_rolled_back() {
-        let rolled_back = (1..=2_000).filter(|number| transaction_end(*number) == TransactionEnd::RollBack).count();
+        let rolled_back = (1..=2_000)
+            .filter(|number| transaction_end(*number) == TransactionEnd::RollBack)
+            .count();
 
         assert_eq!(rolled_back, 200);
         assert_eq!(commits_planned(2_000), 1_800);
@@ -111,7 +117,10 @@ mod tests {
     async fn on_sqlite_only_committed_orders_have_a_message() {
         let folder = tempfile::tempdir().unwrap();
 
-        only_committed_orders_have_a_message(&Database::prepare(None, folder.path()).await.unwrap()).await;
+        only_committed_orders_have_a_message(
+            &Database::prepare(None, folder.path()).await.unwrap(),
+        )
+        .await;
     }
 
     #[tokio::test]
@@ -130,7 +139,9 @@ mod tests {
 
     async fn only_committed_orders_have_a_message(database: &Database) {
         let table = outboxd_store::TableName::parse(database.table()).unwrap();
-        migrate(&StoreOptions { url: database.url().into(), table, ..StoreOptions::default() }).await.unwrap();
+        migrate(&StoreOptions { url: database.url().into(), table, ..StoreOptions::default() })
+            .await
+            .unwrap();
         database.create_orders_table().await.unwrap();
         let shop = Shop::new(100);
 
@@ -138,6 +149,9 @@ mod tests {
 
         assert_eq!(shop.counts(), (90, 10));
         assert!(shop.orders().committed.is_disjoint(&shop.orders().rolled_back));
-        assert_eq!(database.count_messages().await.unwrap(), MessageCounts { waiting: 90, dead: 0, retried: 0 });
+        assert_eq!(
+            database.count_messages().await.unwrap(),
+            MessageCounts { waiting: 90, dead: 0, retried: 0 }
+        );
     }
 }

@@ -17,10 +17,12 @@ pub async fn examine(config: &Config, folder: &PluginFolder) -> Vec<Finding> {
     let mut findings = join_all(routes.iter().map(|(name, route)| check_broker(name, route))).await;
     let granted: BTreeSet<&String> =
         folder.plugins.iter().flat_map(|manifest| manifest.grants.brokers.keys()).collect();
-    findings.extend(granted.into_iter().filter(|name| !config.brokers.contains_key(*name)).map(|name| {
-        let found = format!("a manifest grants {name:?}, but there is no such broker");
-        Finding::fail(CHECK, found, "add it to [brokers] of outboxd.toml")
-    }));
+    findings.extend(granted.into_iter().filter(|name| !config.brokers.contains_key(*name)).map(
+        |name| {
+            let found = format!("a manifest grants {name:?}, but there is no such broker");
+            Finding::fail(CHECK, found, "add it to [brokers] of outboxd.toml")
+        },
+    ));
     findings
 }
 
@@ -28,12 +30,20 @@ async fn check_broker(name: &str, route: &Route) -> Finding {
     let broker = format!("{name} ({})", route.options.url());
     match connect(route).await {
         Ok(connection) => match route.limited(connection.probe()).await {
-            Ok(()) => Finding::ok(CHECK, format!("{broker} is reachable and accepts the connection")),
-            Err(why) => Finding::fail(CHECK, format!("{broker} takes no messages: {why}"), "check the broker's log"),
+            Ok(()) => {
+                Finding::ok(CHECK, format!("{broker} is reachable and accepts the connection"))
+            }
+            Err(why) => Finding::fail(
+                CHECK,
+                format!("{broker} takes no messages: {why}"),
+                "check the broker's log",
+            ),
         },
-        Err(SendError::Denied(why)) => {
-            Finding::fail(CHECK, format!("{broker}: {why}"), format!("correct brokers.{name} in outboxd.toml"))
-        }
+        Err(SendError::Denied(why)) => Finding::fail(
+            CHECK,
+            format!("{broker}: {why}"),
+            format!("correct brokers.{name} in outboxd.toml"),
+        ),
         Err(why) => Finding::fail(
             CHECK,
             format!("{broker} cannot be reached: {why}"),

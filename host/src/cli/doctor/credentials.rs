@@ -1,4 +1,5 @@
-//! Examines the credentials: fetches each token, checks each certificate, and compares them with the manifests' grants.
+//! Examines the credentials: fetches each token, checks each certificate, and compares them with
+//! the manifests' grants.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -15,10 +16,17 @@ const CHECK: &str = "credential";
 const RENEW_WITHIN: Duration = Duration::from_secs(14 * 24 * 3600);
 
 pub async fn examine(credentials: &Credentials, folder: &PluginFolder) -> Vec<Finding> {
-    let mut findings = join_all(credentials.names().into_iter().map(|name| check_credential(credentials, name))).await;
+    let mut findings =
+        join_all(credentials.names().into_iter().map(|name| check_credential(credentials, name)))
+            .await;
     let grants = folder.plugins.iter().flat_map(|manifest| &manifest.grants.credentials);
-    let unusable: BTreeSet<String> = grants.filter_map(|grant| credentials.check_grant(grant).err()).collect();
-    findings.extend(unusable.into_iter().map(|why| Finding::fail(CHECK, why, "fix it: messages that need it wait")));
+    let unusable: BTreeSet<String> =
+        grants.filter_map(|grant| credentials.check_grant(grant).err()).collect();
+    findings.extend(
+        unusable
+            .into_iter()
+            .map(|why| Finding::fail(CHECK, why, "fix it: messages that need it wait")),
+    );
     findings
 }
 
@@ -27,7 +35,8 @@ async fn check_credential(credentials: &Credentials, name: String) -> Finding {
     let Examined { token_valid_for, certificate_expires } = match credentials.examine(&name).await {
         Ok(examined) => examined,
         Err(why) => {
-            let advice = format!("check credentials.{name} in outboxd.toml: messages that need it wait");
+            let advice =
+                format!("check credentials.{name} in outboxd.toml: messages that need it wait");
             return Finding::fail(CHECK, format!("{name}: {why}"), advice);
         }
     };
@@ -37,7 +46,8 @@ async fn check_credential(credentials: &Credentials, name: String) -> Finding {
         None => " is loaded; only a target can tell whether it is accepted".into(),
     };
     let Some(expires) = certificate_expires else { return Finding::ok(CHECK, found) };
-    found += &format!("; its certificate expires at {}", humantime::format_rfc3339_seconds(expires));
+    found +=
+        &format!("; its certificate expires at {}", humantime::format_rfc3339_seconds(expires));
     if expires < SystemTime::now() + RENEW_WITHIN {
         Finding::warn(CHECK, found, "renew it, unless that happens automatically")
     } else {

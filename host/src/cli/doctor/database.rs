@@ -5,7 +5,9 @@ use std::time::Duration;
 use outboxd_admin::operations::environment;
 use outboxd_admin::problems::{self, TopicFacts};
 use outboxd_core::DatabaseKind;
-use outboxd_store::{Feature, Finding, Notify, OutboxAdmin, Store, StoreError, StoreOptions, Verdict};
+use outboxd_store::{
+    Feature, Finding, Notify, OutboxAdmin, Store, StoreError, StoreOptions, Verdict,
+};
 
 use super::manifests::PluginFolder;
 use super::{retention, schedules};
@@ -22,25 +24,34 @@ pub async fn examine(
     snapshot_max: Duration,
 ) -> Result<Vec<Finding>, StoreError> {
     let mut findings = outboxd_store::examine_for(&options, snapshot_max, features).await?;
-    let has_failed_check =
-        |check: &str| findings.iter().any(|finding| finding.check == check && finding.verdict == Verdict::Fail);
+    let has_failed_check = |check: &str| {
+        findings.iter().any(|finding| finding.check == check && finding.verdict == Verdict::Fail)
+    };
     // Opening an SQLite file as an outbox changes its journal mode, so that is done only if no
     // check has failed.
     let is_sqlite = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
     let has_any_failure = findings.iter().any(|finding| finding.verdict == Verdict::Fail);
     let can_open = if is_sqlite { !has_any_failure } else { !has_failed_check("database") };
     if !can_open {
-        findings.push(Finding::warn("messages", "the outbox's content was not checked", "fix the failure above first"));
+        findings.push(Finding::warn(
+            "messages",
+            "the outbox's content was not checked",
+            "fix the failure above first",
+        ));
         return Ok(findings);
     }
     let lacks_tables = has_failed_check("schema");
     // Without the full schema and all manifests, a passed check of privileges proves nothing, so
     // it is reported as unknown.
-    let why_unknown =
-        if lacks_tables { Some("the schema is incomplete".into()) } else { folder.why_incomplete(config) };
+    let why_unknown = if lacks_tables {
+        Some("the schema is incomplete".into())
+    } else {
+        folder.why_incomplete(config)
+    };
     if let Some(why) = why_unknown
-        && let Some(passed) =
-            findings.iter_mut().find(|finding| finding.check == "privileges" && finding.verdict == Verdict::Ok)
+        && let Some(passed) = findings
+            .iter_mut()
+            .find(|finding| finding.check == "privileges" && finding.verdict == Verdict::Ok)
     {
         *passed = Finding::unknown("privileges", &why);
     }
@@ -51,36 +62,57 @@ pub async fn examine(
         Err(error) if lacks_tables && error.is_missing_object() => {}
         Err(error) => findings.push(Finding::unknown(check, &error)),
     };
-    let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
+    let store =
+        Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
     let admin = &*store.admin;
-    add("follow-ups", check_insert_privilege(&store, folder.inserting_key).await.map(Vec::from_iter));
+    add(
+        "follow-ups",
+        check_insert_privilege(&store, folder.inserting_key).await.map(Vec::from_iter),
+    );
     // Schedules are not supported on Citus, which `outboxes.rs` reports.
     if options.shard.is_none() {
-        add("schedules", schedules::examine(admin, &options.table, folder).await.map(Vec::from_iter));
+        add(
+            "schedules",
+            schedules::examine(admin, &options.table, folder).await.map(Vec::from_iter),
+        );
     }
     add("messages", check_messages(admin, folder).await);
     // An outbox's *stamp* is the name of its environment, which is stored in its database.
     let other_stamp = environment::foreign_stamp(admin, config.environment.as_deref()).await;
-    add("environment", other_stamp.map(|stamp| Vec::from_iter(stamp.as_deref().map(other_environment))));
-    add("retention", retention::examine(admin, config.retention.delivered).await.map(|finding| vec![finding]));
+    add(
+        "environment",
+        other_stamp.map(|stamp| Vec::from_iter(stamp.as_deref().map(other_environment))),
+    );
+    add(
+        "retention",
+        retention::examine(admin, config.retention.delivered).await.map(|finding| vec![finding]),
+    );
     Ok(findings)
 }
 
 /// Checks that the role may insert messages. `key` is the manifest key that requires this. Without
 /// one, there is nothing to check.
-async fn check_insert_privilege(store: &Store, key: Option<&str>) -> Result<Option<Finding>, StoreError> {
+async fn check_insert_privilege(
+    store: &Store,
+    key: Option<&str>,
+) -> Result<Option<Finding>, StoreError> {
     const CHECK: &str = "follow-ups";
     let Some(key) = key else { return Ok(None) };
     Ok(Some(match store.outbox.missing_insert().await? {
         None => Finding::ok(CHECK, "this role may publish them"),
-        Some(grant) => {
-            Finding::fail(CHECK, format!("{key} needs the privilege to insert messages"), format!("run: {grant}"))
-        }
+        Some(grant) => Finding::fail(
+            CHECK,
+            format!("{key} needs the privilege to insert messages"),
+            format!("run: {grant}"),
+        ),
     }))
 }
 
 /// Reports messages that need an operator, by the same rules as a relay.
-async fn check_messages(store: &dyn OutboxAdmin, folder: &PluginFolder) -> Result<Vec<Finding>, StoreError> {
+async fn check_messages(
+    store: &dyn OutboxAdmin,
+    folder: &PluginFolder,
+) -> Result<Vec<Finding>, StoreError> {
     const CHECK: &str = "messages";
     let topics = store.bounded_stats().await?;
     let waits = store.waits().await?;
@@ -91,11 +123,17 @@ async fn check_messages(store: &dyn OutboxAdmin, folder: &PluginFolder) -> Resul
         is_unrouted: !folder.handles_topic(topic),
         has_failed: waits.iter().any(|waits| waits.topic == topic && waits.failed.is_some()),
     };
-    let problems = Vec::from_iter(problems::of_topics(&topics, facts).into_iter().map(|problem| problem.message));
+    let problems = Vec::from_iter(
+        problems::of_topics(&topics, facts).into_iter().map(|problem| problem.message),
+    );
     let finding = if problems.is_empty() {
         Finding::ok(CHECK, "none needs your attention")
     } else {
-        Finding::warn(CHECK, problems.join(" "), "look at \"outboxd stats\" or at a relay's admin UI")
+        Finding::warn(
+            CHECK,
+            problems.join(" "),
+            "look at \"outboxd stats\" or at a relay's admin UI",
+        )
     };
     let orphans = folder
         .check_orphaned_copies(store, &topics)
@@ -106,6 +144,8 @@ async fn check_messages(store: &dyn OutboxAdmin, folder: &PluginFolder) -> Resul
 
 /// The finding for an outbox that is stamped with another environment's name.
 pub fn other_environment(stamp: &str) -> Finding {
-    let advice = format!("set environment = {stamp:?}, or if this is a copy, run \"outboxd environment adopt\"");
+    let advice = format!(
+        "set environment = {stamp:?}, or if this is a copy, run \"outboxd environment adopt\""
+    );
     Finding::fail("environment", format!("the outbox belongs to the environment {stamp:?}"), advice)
 }

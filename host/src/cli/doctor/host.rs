@@ -32,36 +32,45 @@ pub fn examine(config: &Config, plugins: &PluginFolder) -> Vec<Finding> {
 /// what is delivered and gets secrets.
 fn check_permissions(dir: &Path) -> Finding {
     const CHECK: &str = "plugins folder";
-    let (entries, resolved) = match fs::read_dir(dir).and_then(|entries| Ok((entries, fs::canonicalize(dir)?))) {
-        Ok(found) => found,
-        Err(error) => {
-            return Finding::warn(
-                CHECK,
-                format!("{dir:?}: {error}"),
-                "create it, or name another folder with --plugins",
-            );
-        }
-    };
+    let (entries, resolved) =
+        match fs::read_dir(dir).and_then(|entries| Ok((entries, fs::canonicalize(dir)?))) {
+            Ok(found) => found,
+            Err(error) => {
+                return Finding::warn(
+                    CHECK,
+                    format!("{dir:?}: {error}"),
+                    "create it, or name another folder with --plugins",
+                );
+            }
+        };
     let files: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
     let plugin_count = files.iter().filter(|file| outboxd_plugin::is_plugin(file)).count();
     // Anyone who can write a parent folder can replace this one, unless the parent has the sticky
     // bit, as /tmp does.
-    let parents =
-        resolved.ancestors().skip(1).filter(|path| fs::metadata(path).is_ok_and(|meta| meta.mode() & STICKY_BIT == 0));
+    let parents = resolved
+        .ancestors()
+        .skip(1)
+        .filter(|path| fs::metadata(path).is_ok_and(|meta| meta.mode() & STICKY_BIT == 0));
     let paths = parents.map(Path::to_path_buf).chain([resolved.clone()]).chain(files);
     let most_dangerous = paths.filter_map(|path| other_writer(&path).map(|who| (who, path))).max();
     let Some((who, path)) = most_dangerous else {
-        return Finding::ok(CHECK, format!("{plugin_count} plugins in {dir:?}, only their owner may write"));
+        return Finding::ok(
+            CHECK,
+            format!("{plugin_count} plugins in {dir:?}, only their owner may write"),
+        );
     };
     let path = shell_quote(&path.to_string_lossy());
     let found = format!("{path} may be written by {}", who.name());
     match who {
         Writer::Everybody => {
-            let advice = format!("run \"chmod o-w {path}\": a plugin that is put there gets messages and secrets");
+            let advice = format!(
+                "run \"chmod o-w {path}\": a plugin that is put there gets messages and secrets"
+            );
             Finding::fail(CHECK, found, advice)
         }
         Writer::Group => {
-            let advice = format!("run \"chmod g-w {path}\", unless the group is meant to deploy plugins");
+            let advice =
+                format!("run \"chmod g-w {path}\", unless the group is meant to deploy plugins");
             Finding::warn(CHECK, found, advice)
         }
     }
@@ -83,8 +92,8 @@ impl Writer {
     }
 }
 
-/// Returns who besides the owner may write `path`. The mode is irrelevant on a read-only file system such as a
-/// ConfigMap.
+/// Returns who besides the owner may write `path`. The mode is irrelevant on a read-only file
+/// system such as a ConfigMap.
 fn other_writer(path: &Path) -> Option<Writer> {
     if statvfs(path).is_ok_and(|system| system.f_flag.contains(StatVfsMountFlags::RDONLY)) {
         return None;
@@ -123,10 +132,17 @@ fn check_certificate_authorities(config: &Config) -> Finding {
             "install ca-certificates, or set tls_roots = \"webpki\" under [sandbox]",
         ),
         Ok(count) => {
-            let base = if config.roots.base == RootsBase::Webpki { "Mozilla's, built in" } else { "this machine's" };
+            let base = if config.roots.base == RootsBase::Webpki {
+                "Mozilla's, built in"
+            } else {
+                "this machine's"
+            };
             Finding::ok(
                 CHECK,
-                format!("{count} certificate authorities: {base}, and {} extra files", config.roots.extra_ca.len()),
+                format!(
+                    "{count} certificate authorities: {base}, and {} extra files",
+                    config.roots.extra_ca.len()
+                ),
             )
         }
         Err(error) => Finding::fail(CHECK, error, "fix extra_ca under [sandbox]"),
@@ -135,9 +151,13 @@ fn check_certificate_authorities(config: &Config) -> Finding {
 
 fn check_sandbox_version(version: &str) -> Finding {
     const CHECK: &str = "sandbox";
-    let numbers = |version: &str| version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>();
+    let numbers = |version: &str| {
+        version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>()
+    };
     if numbers(version) < numbers(ENGINE_VERSION_MIN) {
-        let found = format!("{ENGINE_NAME} {version} has known security holes, which {ENGINE_VERSION_MIN} closes");
+        let found = format!(
+            "{ENGINE_NAME} {version} has known security holes, which {ENGINE_VERSION_MIN} closes"
+        );
         return Finding::fail(CHECK, found, "install a newer outboxd");
     }
     Finding::ok(CHECK, format!("{ENGINE_NAME} {version}, without a known security hole"))

@@ -43,9 +43,11 @@ pub struct PluginFolder {
 
 impl PluginFolder {
     pub fn read(config: &Config) -> PluginFolder {
-        let rules = ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
+        let rules =
+            ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
         let entries = fs::read_dir(&config.plugins).into_iter().flatten();
-        let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
+        let mut paths: Vec<PathBuf> =
+            entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
         paths.sort();
         let mut plugins = Vec::new();
         let mut routing = Vec::new();
@@ -60,7 +62,11 @@ impl PluginFolder {
             }
             // A manifest is optional. One that is invalid is skipped here, and appears in `files`.
             let file = component.with_extension("toml");
-            let text = if file.is_file() { input::text_file(file, SETTINGS_BYTES_MAX) } else { Ok(String::new()) };
+            let text = if file.is_file() {
+                input::text_file(file, SETTINGS_BYTES_MAX)
+            } else {
+                Ok(String::new())
+            };
             let Ok(text) = text else { continue };
             let Ok(manifest) = rules.parse_for(name, &text, &config.secrets) else { continue };
             routing.push(manifest.routing(name));
@@ -92,17 +98,29 @@ impl PluginFolder {
 
     /// Returns the features that the plugins use in this outbox besides delivery. Each needs its
     /// own database privileges.
-    pub fn features(&self, outbox: &OutboxConfig, limits: &BTreeMap<String, LimitConfig>) -> Vec<Feature> {
-        let is_scheduled_here = |schedule: &Schedule| schedule.outbox.is_none() || schedule.names(&outbox.name);
+    pub fn features(
+        &self,
+        outbox: &OutboxConfig,
+        limits: &BTreeMap<String, LimitConfig>,
+    ) -> Vec<Feature> {
+        let is_scheduled_here =
+            |schedule: &Schedule| schedule.outbox.is_none() || schedule.names(&outbox.name);
         // A shared limit has a row in the outbox that it names, or else in the relay's only outbox.
-        let is_stored_here = |limit: &LimitConfig| limit.outbox.as_ref().is_none_or(|other| other.name == outbox.name);
+        let is_stored_here = |limit: &LimitConfig| {
+            limit.outbox.as_ref().is_none_or(|other| other.name == outbox.name)
+        };
         let uses = [
             (Feature::FollowUps, self.inserting_key.is_some()),
-            (Feature::Schedules, self.plugins.iter().flat_map(|manifest| &manifest.schedules).any(is_scheduled_here)),
+            (
+                Feature::Schedules,
+                self.plugins.iter().flat_map(|manifest| &manifest.schedules).any(is_scheduled_here),
+            ),
             (Feature::Endpoints, self.plugins.iter().any(|manifest| manifest.endpoints.is_some())),
             (
                 Feature::SharedLimits,
-                self.shared_limits.iter().any(|name| limits.get(&**name).is_none_or(is_stored_here)),
+                self.shared_limits
+                    .iter()
+                    .any(|name| limits.get(&**name).is_none_or(is_stored_here)),
             ),
         ];
         uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect()
@@ -112,7 +130,10 @@ impl PluginFolder {
     /// manifest is invalid.
     pub fn why_incomplete(&self, config: &Config) -> Option<String> {
         if !self.exists {
-            return Some(format!("the plugin directory {:?} does not exist; name it with --plugins", config.plugins));
+            return Some(format!(
+                "the plugin directory {:?} does not exist; name it with --plugins",
+                config.plugins
+            ));
         }
         let validity = self.check_manifests();
         (validity.verdict == Verdict::Fail).then_some(validity.found)
@@ -148,15 +169,22 @@ impl PluginFolder {
             }
         }
         if !invalid.is_empty() {
-            let consequence =
-                if has_fan_out { format!(", and until then it {GETS_ALL_COPIES}") } else { String::new() };
+            let consequence = if has_fan_out {
+                format!(", and until then it {GETS_ALL_COPIES}")
+            } else {
+                String::new()
+            };
             let advice = format!("fix it: a relay does not load that plugin{consequence}");
             return Finding::fail(CHECK, [invalid, empty].concat().join("; "), advice);
         }
         if empty.is_empty() {
             Finding::ok(CHECK, "all are valid")
         } else {
-            Finding::warn(CHECK, empty.join("; "), format!("complete or remove it: until then it {GETS_ALL_COPIES}"))
+            Finding::warn(
+                CHECK,
+                empty.join("; "),
+                format!("complete or remove it: until then it {GETS_ALL_COPIES}"),
+            )
         }
     }
 
@@ -166,16 +194,20 @@ impl PluginFolder {
         store: &dyn OutboxAdmin,
         topics: &[TopicStats],
     ) -> Result<Vec<Finding>, StoreError> {
-        let lacks_component =
-            |file: &ManifestFile| !outboxd_plugin::is_plugin(&file.path) && !outboxd_files::has_code(&file.path);
+        let lacks_component = |file: &ManifestFile| {
+            !outboxd_plugin::is_plugin(&file.path) && !outboxd_files::has_code(&file.path)
+        };
         let broken = self.files.iter().filter(|file| file.flaw.is_some() || lacks_component(file));
         let broken: Vec<String> = broken.map(|file| file.name().to_owned()).collect();
         // This guesses from the topics' names, so the store then confirms that they hold copies.
         let suspected = orphans::find(topics, |topic| self.handles_topic(topic), &broken);
         let confirmed = copies::confirmed(store, suspected, Orphans::topic).await?;
         let findings = confirmed.iter().take(ORPHANS_MAX).map(|orphans| {
-            let advice =
-                format!("to deliver them, {}; to drop them, run: {}", orphans.to_deliver(), orphans.to_discard());
+            let advice = format!(
+                "to deliver them, {}; to drop them, run: {}",
+                orphans.to_deliver(),
+                orphans.to_discard()
+            );
             Finding::warn("copies", orphans.problem(), advice)
         });
         Ok(findings.collect())

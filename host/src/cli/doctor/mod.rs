@@ -31,7 +31,11 @@ use crate::config::{Overrides, Purpose, Settings};
 
 /// Prints the findings. The exit code is 1 if one of them is a failure.
 pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCode> {
-    let overrides = || Overrides { plugins: args.plugins.clone(), admin: args.admin.clone(), ..Overrides::default() };
+    let overrides = || Overrides {
+        plugins: args.plugins.clone(),
+        admin: args.admin.clone(),
+        ..Overrides::default()
+    };
     // `Purpose::Outbox` tolerates secrets without a value, so that the checks can still run.
     let Settings { config, limits, .. } = settings::load_all(global, overrides(), Purpose::Outbox)?;
     let folder = PluginFolder::read(&config);
@@ -45,14 +49,17 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
         let options = crate::daemon::store_options(&config)?;
         // These are the features that the plugins use, such as schedules. Each needs privileges.
         let features = folder.features(&config.single_outbox(), &limits);
-        let database_findings = database::examine(options, &config, &folder, &features, args.snapshot_max).await?;
+        let database_findings =
+            database::examine(options, &config, &folder, &features, args.snapshot_max).await?;
         findings.extend(database_findings.into_iter().map(unnamed));
     } else {
-        findings.extend(outboxes::examine(global, &config, &limits, &folder, args.snapshot_max).await?);
+        findings
+            .extend(outboxes::examine(global, &config, &limits, &folder, args.snapshot_max).await?);
     }
     findings.extend(host::examine(&config, &folder).into_iter().map(unnamed));
     findings.extend(proxy::examine(&config, &folder).await.map(unnamed));
-    findings.extend(credentials::examine(&config.credentials, &folder).await.into_iter().map(unnamed));
+    findings
+        .extend(credentials::examine(&config.credentials, &folder).await.into_iter().map(unnamed));
     findings.extend(brokers::examine(&config, &folder).await.into_iter().map(unnamed));
     // The running relay is asked last, so that it doesn't repeat what is already known.
     let known = Vec::from_iter(findings.iter().map(|finding| &finding.item));
@@ -67,8 +74,11 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     if args.json {
         output::json(&findings)?;
     } else {
-        let mut outbox_names: Vec<&String> =
-            findings.iter().map(|finding| &finding.outbox).filter(|name| !name.is_empty()).collect();
+        let mut outbox_names: Vec<&String> = findings
+            .iter()
+            .map(|finding| &finding.outbox)
+            .filter(|name| !name.is_empty())
+            .collect();
         outbox_names.dedup();
         // With several outboxes, show only each one's problems, or one line if it has none.
         let shown = if outbox_names.len() > 1 { outboxes::condensed(&findings) } else { findings };
@@ -86,9 +96,11 @@ fn check_configuration(error: Option<anyhow::Error>) -> Finding {
             wrong.to_string().replace('\n', "; "),
             "fix it: \"outboxd run\" refuses to start",
         ),
-        Some(Err(error)) => {
-            Finding::fail("configuration", format!("{error:#}"), "fix it: \"outboxd run\" refuses to start")
-        }
+        Some(Err(error)) => Finding::fail(
+            "configuration",
+            format!("{error:#}"),
+            "fix it: \"outboxd run\" refuses to start",
+        ),
     }
 }
 
@@ -100,9 +112,12 @@ fn format_finding(Named { outbox, item: finding }: &Named<Finding>) -> String {
         Verdict::Warn => output::yellow("warn"),
         Verdict::Fail => output::red("fail"),
     };
-    let line = format!("{verdict}  {:<15} {outbox}{}", finding.check, one_line(&finding.found, 1000));
+    let line =
+        format!("{verdict}  {:<15} {outbox}{}", finding.check, one_line(&finding.found, 1000));
     match &finding.advice {
-        Some(advice) => format!("{line}\n      {:<15} {}", "", one_line(&format!("→ {advice}"), 1000)),
+        Some(advice) => {
+            format!("{line}\n      {:<15} {}", "", one_line(&format!("→ {advice}"), 1000))
+        }
         None => line,
     }
 }

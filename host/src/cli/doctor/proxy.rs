@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_egress::{AddressGuard, Connector, Destination, Lookups, Proxy, SystemResolver, TlsRoots, client_config};
+use outboxd_egress::{
+    AddressGuard, Connector, Destination, Lookups, Proxy, SystemResolver, TlsRoots, client_config,
+};
 use outboxd_plugin::Manifest;
 use outboxd_store::Finding;
 
@@ -18,7 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// set, which outboxd ignores.
 pub async fn examine(config: &Config, folder: &PluginFolder) -> Option<Finding> {
     let Some(first_proxy) = config.proxies.https.as_ref().or(config.proxies.http.as_ref()) else {
-        return proxy::ignored(&config.proxies).map(|found| Finding::warn(CHECK, found, proxy::ADVICE));
+        return proxy::ignored(&config.proxies)
+            .map(|found| Finding::warn(CHECK, found, proxy::ADVICE));
     };
     let mut connector = Connector {
         guard: Arc::default(),
@@ -26,7 +29,8 @@ pub async fn examine(config: &Config, folder: &PluginFolder) -> Option<Finding> 
         lookups: Lookups::new(Arc::new(SystemResolver)),
         proxies: config.proxies.clone(),
     };
-    let checked = match folder.plugins.iter().find_map(|manifest| proxied_target(config, manifest)) {
+    let checked = match folder.plugins.iter().find_map(|manifest| proxied_target(config, manifest))
+    {
         Some((guard, proxy, target)) => {
             connector.guard = Arc::new(guard);
             let opened = connector.check_route(&target, TIMEOUT).await;
@@ -39,21 +43,37 @@ pub async fn examine(config: &Config, folder: &PluginFolder) -> Option<Finding> 
     };
     Some(match checked {
         Ok(found) => Finding::ok(CHECK, found),
-        Err(error) => Finding::fail(CHECK, error.to_string(), "check [proxy] in outboxd.toml, and the proxy's log"),
+        Err(error) => Finding::fail(
+            CHECK,
+            error.to_string(),
+            "check [proxy] in outboxd.toml, and the proxy's log",
+        ),
     })
 }
 
 /// Finds the plugin's first granted host that has no wildcard and is reached through a proxy.
 /// Returns the plugin's SSRF protection, the proxy and the host.
-fn proxied_target<'a>(config: &'a Config, manifest: &Manifest) -> Option<(AddressGuard, &'a Proxy, Destination)> {
+fn proxied_target<'a>(
+    config: &'a Config,
+    manifest: &Manifest,
+) -> Option<(AddressGuard, &'a Proxy, Destination)> {
     let grants = &manifest.grants;
-    let mut targets = grants.hosts.iter().filter_map(|host| Destination::of(&host.to_string().parse().ok()?).ok());
-    let (proxy, target) = targets.find_map(|target| Some((config.proxies.for_destination(&target)?, target)))?;
+    let mut targets = grants
+        .hosts
+        .iter()
+        .filter_map(|host| Destination::of(&host.to_string().parse().ok()?).ok());
+    let (proxy, target) =
+        targets.find_map(|target| Some((config.proxies.for_destination(&target)?, target)))?;
     // `literals` lets a URL use an IP address that a grant names. `manifest` is a name for errors.
     let private_networks = grants.private_networks.clone();
     let literals = grants.hosts.clone();
     Some((
-        AddressGuard { private_networks, literals, manifest: grants.manifest.clone(), ..AddressGuard::default() },
+        AddressGuard {
+            private_networks,
+            literals,
+            manifest: grants.manifest.clone(),
+            ..AddressGuard::default()
+        },
         proxy,
         target,
     ))

@@ -33,9 +33,11 @@ pub async fn examine(config: &Config, has_admin_flag: bool, known: &[&Finding]) 
         return vec![Finding::ok(CHECK, format!("the one at {address} reports no problem"))];
     }
     let message = |problem: &Value| problem["message"].as_str().unwrap_or_default().to_owned();
-    let is_new = |problem: &&Value| !known.iter().any(|finding| finding.found.contains(&message(problem)));
+    let is_new =
+        |problem: &&Value| !known.iter().any(|finding| finding.found.contains(&message(problem)));
     let finding = |problem: &Value| {
-        let outbox = problem["outbox"].as_str().map(|outbox| format!("{outbox}: ")).unwrap_or_default();
+        let outbox =
+            problem["outbox"].as_str().map(|outbox| format!("{outbox}: ")).unwrap_or_default();
         Finding::warn(
             CHECK,
             outbox + &message(problem),

@@ -12,12 +12,17 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How long a message may outlive its retention before purging counts as behind.
 const PURGED_WITHIN: Duration = Duration::from_secs(3600);
 
-pub async fn examine(store: &dyn OutboxAdmin, retention: Option<Duration>) -> Result<Finding, StoreError> {
+pub async fn examine(
+    store: &dyn OutboxAdmin,
+    retention: Option<Duration>,
+) -> Result<Finding, StoreError> {
     let delivered = store.kept().await?;
     // The rollups are the counts for the admin UI's charts. Schema 4 has none, and a role may lack
     // the privilege to read them. The size is then not projected.
     let rollups = store.tallies(Period::Day).await.unwrap_or_default().rows;
-    let per_day = rollups.iter().fold(0_u64, |sum, (_, tally)| sum.saturating_add(tally.delivered.unsigned_abs()));
+    let per_day = rollups
+        .iter()
+        .fold(0_u64, |sum, (_, tally)| sum.saturating_add(tally.delivered.unsigned_abs()));
     Ok(assess(retention, delivered, per_day))
 }
 
@@ -34,21 +39,29 @@ fn assess(retention: Option<Duration>, delivered: Option<Kept>, per_day: u64) ->
     if per_day > 0 && retention != Some(Duration::ZERO) {
         let bytes_per_day = per_day as f64 * stored_bytes(delivered.content_bytes);
         // If messages are kept forever, the size has no limit, so report one day's growth.
-        let bytes = DecimalBytes((bytes_per_day * retention.unwrap_or(DAY).div_duration_f64(DAY)) as u64);
+        let bytes =
+            DecimalBytes((bytes_per_day * retention.unwrap_or(DAY).div_duration_f64(DAY)) as u64);
         let period = if retention.is_none() { " more each day" } else { "" };
         let rate = counted(per_day, "message");
-        found += &format!("; at the last 24 hours' rate of {rate}, they take about {bytes}{period}");
+        found +=
+            &format!("; at the last 24 hours' rate of {rate}, they take about {bytes}{period}");
     }
     match retention {
-        Some(retention) if delivered.oldest > retention.saturating_add(PURGED_WITHIN) => Finding::warn(
-            CHECK,
-            format!("purging is behind: the oldest was delivered {} ago, but {found}", format_span(delivered.oldest)),
-            // Without the flag, the command deletes by its own default instead of the retention.
-            format!(
-                "check that a relay runs without --once and look for \"purg\" in its log, or run \"outboxd purge --older-than {}\"",
-                flag_value(retention)
-            ),
-        ),
+        Some(retention) if delivered.oldest > retention.saturating_add(PURGED_WITHIN) => {
+            Finding::warn(
+                CHECK,
+                format!(
+                    "purging is behind: the oldest was delivered {} ago, but {found}",
+                    format_span(delivered.oldest)
+                ),
+                // Without the flag, the command deletes by its own default instead of the
+                // retention.
+                format!(
+                    "check that a relay runs without --once and look for \"purg\" in its log, or run \"outboxd purge --older-than {}\"",
+                    flag_value(retention)
+                ),
+            )
+        }
         _ => Finding::ok(CHECK, found),
     }
 }
@@ -58,7 +71,8 @@ fn flag_value(time: Duration) -> String {
     humantime::format_duration(time).to_string().replace(' ', "")
 }
 
-/// Estimates a message's bytes on disk: its content, the other columns, index entries, and the free space in pages.
+/// Estimates a message's bytes on disk: its content, the other columns, index entries, and the free
+/// space in pages.
 fn stored_bytes(content_bytes: u64) -> f64 {
     1.25 * content_bytes as f64 + 230.0
 }
@@ -77,7 +91,9 @@ mod tests {
     fn the_size_is_projected_from_the_rate_and_the_retention() {
         let found = |retention| assess(retention, kept(Duration::ZERO), 1_000_000).found;
 
-        assert!(found(Some(7 * DAY)).ends_with("rate of 1,000,000 messages, they take about 7.00 GB"));
+        assert!(
+            found(Some(7 * DAY)).ends_with("rate of 1,000,000 messages, they take about 7.00 GB")
+        );
         assert!(found(Some(DAY / 4)).ends_with("about 250.00 MB"));
         assert!(found(None).ends_with("about 1.00 GB more each day"));
         assert_eq!(found(Some(Duration::ZERO)), "messages are deleted on delivery");
@@ -86,10 +102,12 @@ mod tests {
 
     #[test]
     fn the_advised_command_deletes_exactly_what_has_outlived_the_retention() {
-        for retention in [Duration::ZERO, 30 * DAY, 90 * DAY, 400 * DAY + Duration::from_millis(1)] {
+        for retention in [Duration::ZERO, 30 * DAY, 90 * DAY, 400 * DAY + Duration::from_millis(1)]
+        {
             let advice = assess(Some(retention), kept(1000 * DAY), 0).advice.unwrap();
 
-            let flag = advice.split_once("outboxd purge --older-than ").unwrap().1.trim_end_matches('"');
+            let flag =
+                advice.split_once("outboxd purge --older-than ").unwrap().1.trim_end_matches('"');
             assert!(!flag.contains(' '), "{flag}");
             assert_eq!(humantime::parse_duration(flag), Ok(retention));
         }

@@ -19,7 +19,8 @@ pub async fn examine(
     let table = outbox.derived("schedules");
     let stored = match store.schedules().await {
         Err(StoreError::Broken(why)) => {
-            let advice = "run \"outboxd migrate\", and the statements that \"outboxd privileges\" prints";
+            let advice =
+                "run \"outboxd migrate\", and the statements that \"outboxd privileges\" prints";
             return Ok(Some(Finding::fail(CHECK, format!("none can run: {why}"), advice)));
         }
         stored => stored?,
@@ -36,7 +37,10 @@ pub async fn examine(
         None => Finding::ok(CHECK, "the outbox records their ticks"),
         Some((name, tick)) => Finding::warn(
             CHECK,
-            format!("{name:?} waits until {}, the time of its last tick; the database's clock went back", moment(tick)),
+            format!(
+                "{name:?} waits until {}, the time of its last tick; the database's clock went back",
+                moment(tick)
+            ),
             format!("to restart it now, delete its row from {table}"),
         ),
     }))

@@ -18,11 +18,12 @@ pub enum PluginCommand {
     List(ListArgs),
     /// Create a plugin: a single source file, or a project in a new directory
     ///
-    /// "outboxd plugin new plugins/orders.ts" writes a handler that needs no build, with a manifest, test cases and types
-    /// for your editor. "outboxd plugin new orders --lang ts" creates a project, which can use libraries
+    /// "outboxd plugin new plugins/orders.ts" writes a handler that needs no build, with a
+    /// manifest, test cases and types for your editor. "outboxd plugin new orders --lang ts"
+    /// creates a project, which can use libraries
     New {
-        /// Path of a .ts or .js file, or the name of a project. The name is also the topic: lower-case letters, digits
-        /// and "-"
+        /// Path of a .ts or .js file, or the name of a project. The name is also the topic:
+        /// lower-case letters, digits and "-"
         name: String,
         /// Programming language of the project
         #[arg(long)]
@@ -36,8 +37,8 @@ pub enum PluginCommand {
         #[arg(long)]
         lang: Lang,
     },
-    /// Convert a JavaScript bundle, or a plain WebAssembly module of a C or Go compiler, into a component that a relay
-    /// can load
+    /// Convert a JavaScript bundle, or a plain WebAssembly module of a C or Go compiler, into a
+    /// component that a relay can load
     ///
     /// A project of "outboxd plugin new" is built by its own script, NAME/build
     Build(BuildArgs),
@@ -49,10 +50,11 @@ pub enum PluginCommand {
     },
     /// Check that a relay would load a plugin, and show its grants and costs
     ///
-    /// With a directory, it loads all plugins together and runs their test cases, as a relay does. That needs no database
-    /// and no secrets, so you can run it in CI
+    /// With a directory, it loads all plugins together and runs their test cases, as a relay does.
+    /// That needs no database and no secrets, so you can run it in CI
     Check {
-        /// Plugin directory, or one component or source file, whose manifest is the .toml file of the same name
+        /// Plugin directory, or one component or source file, whose manifest is the .toml file of
+        /// the same name
         file: PathBuf,
         /// Print JSON
         #[arg(long)]
@@ -60,8 +62,8 @@ pub enum PluginCommand {
     },
     /// Run a plugin on its saved test cases, without sending anything
     ///
-    /// Each file in NAME.tests/*.json contains a message, the target's responses and the expected outcome. Warns if an
-    /// idempotency key changes on a retry
+    /// Each file in NAME.tests/*.json contains a message, the target's responses and the expected
+    /// outcome. Warns if an idempotency key changes on a retry
     Test {
         /// Component or source file to test, or a directory of them
         path: PathBuf,
@@ -72,8 +74,8 @@ pub enum PluginCommand {
     Invoke(InvokeArgs),
     /// Run a plugin on messages from the outbox, without sending anything by default
     ///
-    /// Prints the outcome for each dead letter, or compares two versions. Only --live sends requests, and the outbox is
-    /// never changed
+    /// Prints the outcome for each dead letter, or compares two versions. Only --live sends
+    /// requests, and the outbox is never changed
     Try(Box<TryArgs>),
 }
 
@@ -84,7 +86,8 @@ pub struct BuildArgs {
     /// Component to write [default: NAME.wasm in the same directory]
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Store a bundle as bytecode. The component needs no compilation, but each new instance loads the bundle again
+    /// Store a bundle as bytecode. The component needs no compilation, but each new instance loads
+    /// the bundle again
     #[arg(long, env = "OUTBOXD_DEV", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub no_snapshot: bool,
 }
@@ -106,8 +109,8 @@ pub struct TryArgs {
     /// IDs of the messages [default: the dead letters of the plugin's topics]
     #[arg(value_name = "ID", conflicts_with_all = ["filters", "dead"])]
     pub ids: Vec<IdPart>,
-    /// Compare with this version on recent delivered and dead messages, using their recorded responses. Exits with 1 if
-    /// anything differs or nothing could be compared
+    /// Compare with this version on recent delivered and dead messages, using their recorded
+    /// responses. Exits with 1 if anything differs or nothing could be compared
     #[arg(long, value_name = "OLD", conflicts_with_all = ["live", "response"])]
     pub against: Option<PathBuf>,
     /// Try dead letters: short for --state dead
@@ -159,8 +162,8 @@ pub struct InvokeArgs {
     /// Checkpoint of an earlier attempt, for example '{"charge": "ch_1"}'
     #[arg(long, value_name = "TEXT")]
     pub saved: Option<String>,
-    /// Let the component reach this address too, whatever its manifest and outboxd.toml say, for example
-    /// http://127.0.0.1:9000
+    /// Let the component reach this address too, whatever its manifest and outboxd.toml say, for
+    /// example http://127.0.0.1:9000
     #[arg(long, value_name = "HOST", value_parser = HostPattern::parse)]
     pub allow: Vec<HostPattern>,
     /// Print JSON

@@ -14,7 +14,8 @@ use outboxd_base::input;
 use outboxd_files::is_source;
 use outboxd_plugin::{COMPONENT_BYTES_MAX, Kind, error_chain, kind};
 use wasi_preview1_component_adapter_provider::{
-    WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME as ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER as ADAPTER,
+    WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME as ADAPTER_NAME,
+    WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER as ADAPTER,
 };
 use wasmparser::{Parser, Payload};
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
@@ -35,7 +36,8 @@ const VERSIONS: [&str; 4] = [NEWEST_VERSION, "1.2.0", "1.1.0", "1.0.0"];
 /// uses.
 const WORLD: &str = "plugin-wasi-http";
 
-/// Writes the component to `--output`, or by default to `NAME.wasm` if the file is `NAME.core.wasm` or `NAME.js`.
+/// Writes the component to `--output`, or by default to `NAME.wasm` if the file is `NAME.core.wasm`
+/// or `NAME.js`.
 pub async fn build(global: &Global, args: BuildArgs) -> anyhow::Result<()> {
     let file = &*args.file;
     let output_file = match args.output {
@@ -53,10 +55,17 @@ pub async fn build(global: &Global, args: BuildArgs) -> anyhow::Result<()> {
         component_of(content)
     };
     let component = component.map_err(|why| anyhow!("{file:?} cannot become a plugin: {why}"))?;
-    write_atomically(&output_file, &component).with_context(|| format!("cannot write {output_file:?}"))?;
-    output::line(format!("wrote {}, a component of {} bytes", output_file.display(), component.len()));
+    write_atomically(&output_file, &component)
+        .with_context(|| format!("cannot write {output_file:?}"))?;
+    output::line(format!(
+        "wrote {}, a component of {} bytes",
+        output_file.display(),
+        component.len()
+    ));
     if is_source(file) && form == Form::Bytecode {
-        output::line("it is not a snapshot, so each new instance loads the bundle again; rebuild it before you deploy");
+        output::line(
+            "it is not a snapshot, so each new instance loads the bundle again; rebuild it before you deploy",
+        );
     }
     Ok(())
 }
@@ -64,7 +73,8 @@ pub async fn build(global: &Global, args: BuildArgs) -> anyhow::Result<()> {
 /// Writes a temporary file and renames it, so that a relay that watches the folder never reads a
 /// partial file.
 fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let folder =
+        path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // Use the mode of an ordinary new file. By default, only its owner can read a temporary file.
     let permissions = std::fs::Permissions::from_mode(0o666);
     let temporary = tempfile::Builder::new().permissions(permissions).tempfile_in(folder)?;
@@ -78,10 +88,17 @@ fn default_output(file: &Path) -> anyhow::Result<PathBuf> {
     if is_source(file) {
         return Ok(file.with_extension("wasm"));
     }
-    let stem = file.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(".core.wasm"));
-    let named = stem.filter(|stem| !stem.is_empty()).map(|stem| file.with_file_name(format!("{stem}.wasm")));
+    let stem = file
+        .file_name()
+        .and_then(|name| name.to_str())
+        .and_then(|name| name.strip_suffix(".core.wasm"));
+    let named = stem
+        .filter(|stem| !stem.is_empty())
+        .map(|stem| file.with_file_name(format!("{stem}.wasm")));
     named.ok_or_else(|| {
-        WrongSettings::one(format!("{file:?} is not named NAME.core.wasm; name the component to write with --output"))
+        WrongSettings::one(format!(
+            "{file:?} is not named NAME.core.wasm; name the component to write with --output"
+        ))
     })
 }
 
@@ -117,7 +134,9 @@ fn parse_contract(version: &str) -> anyhow::Result<(Resolve, wit_parser::WorldId
         packages.entry(package).or_default().push_str(path, *text);
     }
     let main = packages.remove("wit/plugin.wit").context("it lacks wit/plugin.wit")?;
-    let parse = |sources: SourceMap| sources.parse().map_err(|(sources, error)| anyhow!(error.render(&sources)));
+    let parse = |sources: SourceMap| {
+        sources.parse().map_err(|(sources, error)| anyhow!(error.render(&sources)))
+    };
     let deps = packages.into_values().map(parse).collect::<anyhow::Result<Vec<_>>>()?;
     let mut resolve = Resolve::default();
     let package = resolve.push_groups(parse(main)?, deps)?;
@@ -172,14 +191,21 @@ impl ModuleInterface {
 
     /// The version of the contract that the module's export names.
     fn version(&self) -> Result<&'static str, String> {
-        VERSIONS.into_iter().find(|version| self.exports.contains(&handler_export_name(version))).ok_or_else(|| {
-            let listed = if self.exports.is_empty() { "nothing".to_owned() } else { self.exports.join(", ") };
-            let listed = outboxd_core::safe_text(&listed, 500);
-            format!(
-                "it exports {listed}, but no {:?}, which is what a relay calls",
-                handler_export_name(NEWEST_VERSION)
-            )
-        })
+        VERSIONS
+            .into_iter()
+            .find(|version| self.exports.contains(&handler_export_name(version)))
+            .ok_or_else(|| {
+                let listed = if self.exports.is_empty() {
+                    "nothing".to_owned()
+                } else {
+                    self.exports.join(", ")
+                };
+                let listed = outboxd_core::safe_text(&listed, 500);
+                format!(
+                    "it exports {listed}, but no {:?}, which is what a relay calls",
+                    handler_export_name(NEWEST_VERSION)
+                )
+            })
     }
 
     /// Finds common mistakes, and says what to do about them.
@@ -232,8 +258,14 @@ mod tests {
 
         assert_eq!(kind(&component), Ok(Kind::Component));
         let text = String::from_utf8_lossy(&component).into_owned();
-        assert!(text.contains("outboxd:plugin/context@1.3.0") && text.contains("wasi:random/random@0.2"));
-        assert!(!text.contains("outboxd:plugin/secrets@1.3.0") && !text.contains("wasi:http/outgoing-handler"));
+        assert!(
+            text.contains("outboxd:plugin/context@1.3.0")
+                && text.contains("wasi:random/random@0.2")
+        );
+        assert!(
+            !text.contains("outboxd:plugin/secrets@1.3.0")
+                && !text.contains("wasi:http/outgoing-handler")
+        );
     }
 
     #[test]
@@ -258,7 +290,10 @@ mod tests {
     #[test]
     fn a_module_that_names_its_world_keeps_it() {
         let (resolve, _) = parse_contract(NEWEST_VERSION).unwrap();
-        let package = resolve.worlds.iter().find_map(|(_, world)| world.package.filter(|_| world.name == "plugin"));
+        let package = resolve
+            .worlds
+            .iter()
+            .find_map(|(_, world)| world.package.filter(|_| world.name == "plugin"));
         let world = resolve.select_world(&[package.unwrap()], Some("plugin")).unwrap();
         let streaming = r#"(import "wasi:http/outgoing-handler@0.2.12" "handle" (func (param i32 i32 i32 i32)))"#;
         let built = |imports: &str| {
@@ -289,11 +324,23 @@ mod tests {
             ),
             (module("", &later), "it exports outboxd:plugin/handler@1.9.0#handle, "),
             (module("", r#"(func (export "_start"))"#), "-mexec-model=reactor"),
-            (module(r#"(import "env" "cJSON_Parse" (func))"#, HANDLER), "it imports \"cJSON_Parse\" from \"env\""),
-            (module(r#"(import "outboxd:plugin/queue@1.3.0" "push" (func))"#, HANDLER), "outboxd:plugin/queue@1.3.0"),
-            (module(r#"(import "outboxd:plugin/context@1.3.0" "deadline" (func))"#, HANDLER), "deadline"),
+            (
+                module(r#"(import "env" "cJSON_Parse" (func))"#, HANDLER),
+                "it imports \"cJSON_Parse\" from \"env\"",
+            ),
+            (
+                module(r#"(import "outboxd:plugin/queue@1.3.0" "push" (func))"#, HANDLER),
+                "outboxd:plugin/queue@1.3.0",
+            ),
+            (
+                module(r#"(import "outboxd:plugin/context@1.3.0" "deadline" (func))"#, HANDLER),
+                "deadline",
+            ),
             (module(r#"(import "wasi_snapshot_preview1" "fork" (func))"#, HANDLER), "fork"),
-            (module("", r#"(func (export "outboxd:plugin/handler@1.3.0#handle"))"#), "handler@1.3.0#handle"),
+            (
+                module("", r#"(func (export "outboxd:plugin/handler@1.3.0#handle"))"#),
+                "handler@1.3.0#handle",
+            ),
         ] {
             let error = component_of(bytes).unwrap_err();
             assert!(error.contains(words) && !error.contains('\n'), "{error}");
@@ -302,7 +349,8 @@ mod tests {
 
     #[test]
     fn the_templates_have_bindings_for_every_function_of_the_contract() {
-        let text = |lang| templates::sdk(lang).into_iter().map(|(_, text)| text).collect::<String>();
+        let text =
+            |lang| templates::sdk(lang).into_iter().map(|(_, text)| text).collect::<String>();
         let go = text(Lang::Go);
         let c = text(Lang::C);
         let (resolve, _) = parse_contract(NEWEST_VERSION).unwrap();
@@ -316,8 +364,12 @@ mod tests {
             let name = resolve.id_of(interface).unwrap();
             for function in resolve.interfaces[interface].functions.keys() {
                 count += 1;
-                assert!(go.contains(&format!("//go:wasmimport {name} {function}\n")), "Go lacks {name} {function}");
-                let import = format!("__import_module__(\"{name}\"), __import_name__(\"{function}\")");
+                assert!(
+                    go.contains(&format!("//go:wasmimport {name} {function}\n")),
+                    "Go lacks {name} {function}"
+                );
+                let import =
+                    format!("__import_module__(\"{name}\"), __import_name__(\"{function}\")");
                 assert!(c.contains(&import), "C lacks {name} {function}");
             }
         }
@@ -326,7 +378,10 @@ mod tests {
 
     #[test]
     fn the_default_output_is_in_the_core_modules_folder() {
-        assert_eq!(default_output(Path::new("a/orders.core.wasm")).unwrap(), Path::new("a/orders.wasm"));
+        assert_eq!(
+            default_output(Path::new("a/orders.core.wasm")).unwrap(),
+            Path::new("a/orders.wasm")
+        );
         assert!(default_output(Path::new("a/orders.wasm")).is_err());
         assert!(default_output(Path::new(".core.wasm")).is_err());
     }

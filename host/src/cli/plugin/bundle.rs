@@ -24,7 +24,12 @@ pub enum Form {
 }
 
 /// Builds the component for `source`, the content of `file`. A source map is read from `FILE.map`.
-pub async fn component_of(config: &Config, file: &Path, source: Vec<u8>, form: Form) -> Result<Vec<u8>, String> {
+pub async fn component_of(
+    config: &Config,
+    file: &Path,
+    source: Vec<u8>,
+    form: Form,
+) -> Result<Vec<u8>, String> {
     let map = file.with_added_extension("map");
     let source_map = match input::text_file(&map, COMPONENT_BYTES_MAX) {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -33,7 +38,8 @@ pub async fn component_of(config: &Config, file: &Path, source: Vec<u8>, form: F
     let file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let bundle = Bundle { file, source: source.into(), source_map };
     let PluginOptions { cache_dir, sandbox, .. } = crate::daemon::plugin_options(config, vec![]);
-    let options = SandboxOptions { slots: 1, pooling: Pooling::Off, memory_total_max: None, ..sandbox };
+    let options =
+        SandboxOptions { slots: 1, pooling: Pooling::Off, memory_total_max: None, ..sandbox };
     let component = match form {
         Form::Bytecode => {
             let (bytecode, _) = bundle.load(ENGINE.clone(), options, cache_dir.as_deref()).await?;
@@ -54,7 +60,11 @@ pub async fn component_of(config: &Config, file: &Path, source: Vec<u8>, form: F
 /// Takes the snapshot with Wizer. Wizer adds *accessor* functions to the engine, which return its
 /// memories and globals. The bundle is loaded into that engine, and Wizer builds the new component
 /// from the accessors' results.
-async fn snapshot(bundle: Bundle, options: SandboxOptions, cache_dir: Option<&Path>) -> Result<Vec<u8>, String> {
+async fn snapshot(
+    bundle: Bundle,
+    options: SandboxOptions,
+    cache_dir: Option<&Path>,
+) -> Result<Vec<u8>, String> {
     let failed = |error| format!("the snapshot failed, please report it: {}", error_chain(&error));
     let wizer = Wizer::new();
     let (context, instrumented) = wizer.instrument_component(&ENGINE.bytes).map_err(failed)?;

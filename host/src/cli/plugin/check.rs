@@ -34,7 +34,8 @@ struct Report {
     hosts: Vec<String>,
     private_networks: Vec<String>,
     tcp: Vec<String>,
-    /// The peers of `tcp` that a relay denies despite the grant: its database and its admin address.
+    /// The peers of `tcp` that a relay denies despite the grant: its database and its admin
+    /// address.
     tcp_denied: Vec<String>,
     brokers: Vec<String>,
     secrets: Vec<String>,
@@ -63,7 +64,8 @@ struct ScheduleReport {
 
 impl ScheduleReport {
     fn of(Schedule { name, topic, timetable, .. }: &Schedule) -> Self {
-        let ticks = successors(timetable.next_after(times::now_ms()), |tick| timetable.next_after(*tick));
+        let ticks =
+            successors(timetable.next_after(times::now_ms()), |tick| timetable.next_after(*tick));
         ScheduleReport {
             name: name.clone(),
             topic: topic.clone(),
@@ -88,16 +90,27 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
     let compile = if is_interpreted { super::Compile::Cached } else { super::Compile::Always };
     let extra_hosts = vec![];
     // Test cases send nothing, so a secret that this machine lacks gets a made-up value.
-    let plugin =
-        super::load_content(&config, file, &name, content, extra_hosts, super::AbsentSecrets::Replaced, compile)
-            .await?;
+    let plugin = super::load_content(
+        &config,
+        file,
+        &name,
+        content,
+        extra_hosts,
+        super::AbsentSecrets::Replaced,
+        compile,
+    )
+    .await?;
     let measured = plugin.measure().await.map_err(|why| super::load_error(file, &why))?;
     for (name, test_case) in &test_cases {
         let test_result = plugin.rehearse(test_case).await;
         test_result.map_err(|why| super::load_error(file, &format!("test case {name}: {why}")))?;
     }
     let manifest = &plugin.manifest;
-    manifest.schedules.iter().filter_map(|schedule| schedule.timetable.warning()).for_each(|text| output::note(&text));
+    manifest
+        .schedules
+        .iter()
+        .filter_map(|schedule| schedule.timetable.warning())
+        .for_each(|text| output::note(&text));
     let tcp: Vec<String> = manifest.grants.tcp.iter().map(ToString::to_string).collect();
     let report = Report {
         file: file.display().to_string(),
@@ -111,7 +124,12 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
         publish: manifest.publish.iter().map(ToString::to_string).collect(),
         schedules: manifest.schedules.iter().map(ScheduleReport::of).collect(),
         hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
-        private_networks: manifest.grants.private_networks.iter().map(ToString::to_string).collect(),
+        private_networks: manifest
+            .grants
+            .private_networks
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         tcp_denied: denied_peers(&tcp, super::relay_addresses(&config).await).await,
         tcp,
         brokers: manifest.grants.broker_destinations(),
@@ -131,10 +149,13 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
 }
 
 fn print(report: &Report, plugin: &OnePlugin) {
-    let or_nothing = |list: &[String]| if list.is_empty() { "nothing".to_owned() } else { list.join(" ") };
+    let or_nothing =
+        |list: &[String]| if list.is_empty() { "nothing".to_owned() } else { list.join(" ") };
     match &report.untrusted {
         None => output::line(format!("a relay would load {}", report.file)),
-        Some(why) => output::line(format!("a relay would load {} if it trusted it: {why}", report.file)),
+        Some(why) => {
+            output::line(format!("a relay would load {} if it trusted it: {why}", report.file))
+        }
     }
     output::line(format!("exports   {}", or_nothing(&report.exports)));
     output::line(format!("imports   {}", or_nothing(&report.imports)));
@@ -152,7 +173,11 @@ fn print(report: &Report, plugin: &OnePlugin) {
     for ScheduleReport { name, topic, next_runs, .. } in &report.schedules {
         output::line(format!("schedule  {name} publishes {topic} at {}, …", next_runs.join(", ")));
     }
-    let tcp = report.tcp.iter().filter(|peer| !report.tcp_denied.contains(peer)).map(|peer| format!("tcp://{peer}"));
+    let tcp = report
+        .tcp
+        .iter()
+        .filter(|peer| !report.tcp_denied.contains(peer))
+        .map(|peer| format!("tcp://{peer}"));
     let brokers = report.brokers.iter().map(|grant| format!("broker:{grant}"));
     let reaches: Vec<String> = report.hosts.iter().cloned().chain(tcp).chain(brokers).collect();
     output::line(format!("reaches   {}", or_nothing(&reaches)));
@@ -180,13 +205,22 @@ fn print(report: &Report, plugin: &OnePlugin) {
 /// Returns the peers (`host:port`) that resolve to one of the relay's own addresses.
 async fn denied_peers(peers: &[String], relay_addresses: Vec<SocketAddr>) -> Vec<String> {
     // This guard allows every network, so it denies nothing but the relay's addresses.
-    let private_networks = ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect();
-    let guard = AddressGuard { refused: relay_addresses, private_networks, ..AddressGuard::default() };
+    let private_networks =
+        ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect();
+    let guard =
+        AddressGuard { refused: relay_addresses, private_networks, ..AddressGuard::default() };
     let mut denied = Vec::new();
     // Only a peer with the same port as one of those addresses needs a DNS lookup.
     for peer in peers {
-        let has_same_port = guard.refused.iter().any(|address| peer.ends_with(&format!(":{}", address.port())));
-        if has_same_port && lookup_host(peer).await.into_iter().flatten().any(|address| guard.check(address).is_err()) {
+        let has_same_port =
+            guard.refused.iter().any(|address| peer.ends_with(&format!(":{}", address.port())));
+        if has_same_port
+            && lookup_host(peer)
+                .await
+                .into_iter()
+                .flatten()
+                .any(|address| guard.check(address).is_err())
+        {
             denied.push(peer.clone());
         }
     }

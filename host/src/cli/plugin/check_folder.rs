@@ -15,7 +15,8 @@ use crate::config::WrongSettings;
 
 pub async fn check(global: &Global, dir: &Path, json: bool) -> anyhow::Result<()> {
     let config = settings::load_for_checks(global)?;
-    let mut options = PluginOptions { dir: dir.into(), ..crate::daemon::plugin_options(&config, vec![]) };
+    let mut options =
+        PluginOptions { dir: dir.into(), ..crate::daemon::plugin_options(&config, vec![]) };
     options.sandbox.pooling = Pooling::Off;
     // Logging is turned off, because it would repeat each finding that is printed below.
     let checked = PluginHost::check(options).with_subscriber(NoSubscriber::default()).await;
@@ -37,6 +38,8 @@ fn describe(PluginInfo { name, file, topics, hosts, error, .. }: &PluginInfo) ->
     match error {
         Some(error) => format!("FAILED  {file}: {error}"),
         None if hosts.is_empty() => format!("ok      {name} handles {}", topics.join(" ")),
-        None => format!("ok      {name} handles {} and reaches {}", topics.join(" "), hosts.join(" ")),
+        None => {
+            format!("ok      {name} handles {} and reaches {}", topics.join(" "), hosts.join(" "))
+        }
     }
 }

@@ -28,7 +28,15 @@ pub async fn run(
     // Nothing is sent, so a secret that this machine lacks can get a made-up value.
     let load = |file, content| {
         let extra_hosts = vec![];
-        load_content(&config, file, &name, content, extra_hosts, AbsentSecrets::Replaced, Compile::Cached)
+        load_content(
+            &config,
+            file,
+            &name,
+            content,
+            extra_hosts,
+            AbsentSecrets::Replaced,
+            Compile::Cached,
+        )
     };
     let old = load(old, old_content).await?;
     let new = load(&args.file, new_content).await?;
@@ -44,7 +52,10 @@ pub async fn run(
     } else {
         print(&comparison);
     }
-    ensure!(!ids.is_empty(), "nothing could be compared: no message of the plugin {name:?} matches");
+    ensure!(
+        !ids.is_empty(),
+        "nothing could be compared: no message of the plugin {name:?} matches"
+    );
     ensure!(comparison.different == 0, "the versions differ");
     ensure!(comparison.same > 0, "nothing could be compared");
     Ok(())
@@ -54,7 +65,9 @@ fn print(Comparison { same, different, differences, not_compared }: &Comparison)
     for Group { difference, count, example } in differences {
         let heading = format!("`{}` differs in {count} of {}", difference.field, same + different);
         if difference.is_idempotency_key {
-            output::line(output::red(&format!("{heading}: with a new idempotency key, a retry may act twice")))
+            output::line(output::red(&format!(
+                "{heading}: with a new idempotency key, a retry may act twice"
+            )))
         } else {
             output::line(heading)
         }
@@ -67,5 +80,7 @@ fn print(Comparison { same, different, differences, not_compared }: &Comparison)
         output::line(output::yellow(&format!("{count} not compared: {}", one_line(why, 500))));
     }
     let skipped: usize = not_compared.values().sum();
-    output::line(format!("{same} same, {different} different, {skipped} not compared; nothing was sent"));
+    output::line(format!(
+        "{same} same, {different} different, {skipped} not compared; nothing was sent"
+    ));
 }

@@ -17,10 +17,12 @@ use crate::cli::{output, settings};
 /// Files are polled instead of watched. That also works on network shares and in containers, and
 /// doesn't lose track of a file that an editor replaces.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// After this many runs in a row during which files changed, the build is probably changing them itself.
+/// After this many runs in a row during which files changed, the build is probably changing them
+/// itself.
 const RERUNS_MAX: u32 = 3;
 
-/// Runs until it is interrupted. A failed build or test case is reported, and the next save tries again.
+/// Runs until it is interrupted. A failed build or test case is reported, and the next save tries
+/// again.
 pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
     std::fs::metadata(path).with_context(|| format!("cannot read {path:?}"))?;
     settings::load_for_command(global)?;
@@ -30,8 +32,13 @@ pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
     loop {
         let started = Instant::now();
         match build_and_test(global, path, script.as_deref()).await {
-            Ok(()) => output::line(output::green(&format!("passed in {:.1} s", started.elapsed().as_secs_f64()))),
-            Err(error) => format!("{error:#}").lines().for_each(|line| output::line(format!("FAILED  {line}"))),
+            Ok(()) => output::line(output::green(&format!(
+                "passed in {:.1} s",
+                started.elapsed().as_secs_f64()
+            ))),
+            Err(error) => format!("{error:#}")
+                .lines()
+                .for_each(|line| output::line(format!("FAILED  {line}"))),
         }
         // If a file changed during this run, run again without waiting for another change.
         let mut changed = watched.changed();
@@ -51,8 +58,8 @@ pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Waits until a file has changed, unless `changed` already names one, and returns it. An editor may
-/// save in several steps, so this also waits for a poll that finds no further change.
+/// Waits until a file has changed, unless `changed` already names one, and returns it. An editor
+/// may save in several steps, so this also waits for a poll that finds no further change.
 async fn wait_for_save(watched: &mut WatchedFiles, mut changed: Option<PathBuf>) -> PathBuf {
     loop {
         sleep(POLL_INTERVAL).await;
@@ -74,7 +81,13 @@ async fn build_and_test(global: &Global, path: &Path, script: Option<&Path>) -> 
     for file in &plugins {
         if read_test_cases(file).is_ok_and(|cases| cases.is_empty()) {
             // Loading still finds syntax errors and mistakes in the manifest.
-            super::load(&settings::load_for_command(global)?, file, vec![], AbsentSecrets::Replaced).await?;
+            super::load(
+                &settings::load_for_command(global)?,
+                file,
+                vec![],
+                AbsentSecrets::Replaced,
+            )
+            .await?;
         } else {
             has_test_cases = true;
         }

@@ -4,7 +4,9 @@
 //! Flags can simulate other responses instead, or send the requests for real (`--live`).
 
 use anyhow::bail;
-use outboxd_admin::operations::dry_run::{DryRun, ResponseSource, Tried, choose_by, summary, try_with_record};
+use outboxd_admin::operations::dry_run::{
+    DryRun, ResponseSource, Tried, choose_by, summary, try_with_record,
+};
 use outboxd_core::one_line;
 
 use super::AbsentSecrets;
@@ -25,7 +27,8 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     // If messages are named by ID, use the outbox that contains the first of them.
     let store = match args.ids.first() {
         Some(id) => {
-            let (its_outbox, _) = outbox::locate_message(&mut outbox::open_all(global).await?, id).await?;
+            let (its_outbox, _) =
+                outbox::locate_message(&mut outbox::open_all(global).await?, id).await?;
             its_outbox.handle.admin
         }
         None => outbox::connect(global).await?.admin,
@@ -41,20 +44,26 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     // Unless requests are really sent, a secret that has no value here gets a made-up one.
     let absent = if args.live { AbsentSecrets::Missing } else { AbsentSecrets::Replaced };
     let extra_hosts = vec![];
-    let plugin = super::load(&settings::load_for_command(global)?, &args.file, extra_hosts, absent).await?;
+    let plugin =
+        super::load(&settings::load_for_command(global)?, &args.file, extra_hosts, absent).await?;
     let mut ids = full_ids(&*store, &args.ids).await?;
     if ids.is_empty() {
         // Ask for one more than the limit, to find out whether more messages match.
         ids = choose_by(&*store, &plugin, filter, args.limit as usize + 1).await?;
         if ids.len() > args.limit as usize {
             ids.pop();
-            output::note(&format!("more messages match than the newest {}; --limit tries more", args.limit));
+            output::note(&format!(
+                "more messages match than the newest {}; --limit tries more",
+                args.limit
+            ));
         }
         // Oldest first, so that a real target gets the messages of a key in order.
         ids.reverse();
     }
     if ids.is_empty() {
-        bail!("no message matches; without filters the dead letters of the plugin's topics are tried");
+        bail!(
+            "no message matches; without filters the dead letters of the plugin's topics are tried"
+        );
     }
     let needs_confirmation = args.live && ids.len() > 1 && !args.yes;
     if needs_confirmation && !user::is_interactive() {
@@ -65,7 +74,9 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     }
     let mut runs = Vec::new();
     for id in ids {
-        if needs_confirmation && !user::ask_yes_no(&format!("Send message {id} to its real target?")) {
+        if needs_confirmation
+            && !user::ask_yes_no(&format!("Send message {id} to its real target?"))
+        {
             break;
         }
         let dry_run = try_with_record(&*store, &plugin, id, &mut response_source).await?;
@@ -75,7 +86,11 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
         runs.push(dry_run);
     }
     let results = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
-    let sent = if args.live { "the requests were real, and a redrive sends them again" } else { "nothing was sent" };
+    let sent = if args.live {
+        "the requests were real, and a redrive sends them again"
+    } else {
+        "nothing was sent"
+    };
     if args.json {
         output::json(&runs)?
     } else {
@@ -85,7 +100,11 @@ pub async fn run(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     if let Some(tried) = results.iter().find(|tried| tried.may_need_a_body) {
         responses::suggest_response_body(&*store, &tried.topic).await;
     }
-    if results.iter().all(Tried::is_delivered) { Ok(()) } else { bail!("not every message would be delivered") }
+    if results.iter().all(Tried::is_delivered) {
+        Ok(())
+    } else {
+        bail!("not every message would be delivered")
+    }
 }
 
 fn print_run(run: &DryRun) {

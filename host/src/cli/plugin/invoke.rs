@@ -8,7 +8,8 @@ use outboxd_admin::operations::attempts::AttemptRecord;
 use outboxd_base::exact_json::ExactJson;
 use outboxd_base::input;
 use outboxd_core::{
-    Attempt, Checkpoint, Claim, Draft, LeaseId, Message, MessageId, Order, Outcome, Payload, binary, one_line,
+    Attempt, Checkpoint, Claim, Draft, LeaseId, Message, MessageId, Order, Outcome, Payload,
+    binary, one_line,
 };
 use outboxd_plugin::{BrokerSend, Exchange, Invoked, Responses, Run};
 use serde_json::value::RawValue;
@@ -22,14 +23,18 @@ use crate::cli::output;
 use crate::cli::settings;
 use crate::config::WrongSettings;
 
-/// Delivers one message with a component. Its requests are really sent, and its log lines go to stderr.
+/// Delivers one message with a component. Its requests are really sent, and its log lines go to
+/// stderr.
 pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
     let config = settings::load_for_command(global)?;
     let payloads = payloads(&args, config.payload_max)?;
-    let plugin = super::load(&config, &args.file, args.allow.clone(), AbsentSecrets::Missing).await?;
+    let plugin =
+        super::load(&config, &args.file, args.allow.clone(), AbsentSecrets::Missing).await?;
     let stem = args.file.file_stem().unwrap_or_default().to_string_lossy();
-    let topic = args.topic.clone().unwrap_or_else(|| plugin.manifest.default_topic(&stem).to_owned());
-    let mut claims: Vec<Claim> = payloads.into_iter().map(|payload| claim(&args, topic.clone(), payload)).collect();
+    let topic =
+        args.topic.clone().unwrap_or_else(|| plugin.manifest.default_topic(&stem).to_owned());
+    let mut claims: Vec<Claim> =
+        payloads.into_iter().map(|payload| claim(&args, topic.clone(), payload)).collect();
     for claim in &mut claims {
         plugin
             .check_type(&mut claim.message)
@@ -37,20 +42,25 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
     }
     let count_max = plugin.manifest.batch.map_or(1, |batch| batch.count);
     if claims.len() > count_max {
-        let why = format!("{} payloads need a [batch] count of at least {0} in the manifest", claims.len());
+        let why = format!(
+            "{} payloads need a [batch] count of at least {0} in the manifest",
+            claims.len()
+        );
         return Err(WrongSettings::one(why));
     }
     let first_payload = claims[0].message.payload.as_bytes().to_vec();
     let outcomes_and_run = match claims.as_slice() {
         [claim] => {
             // `--saved` becomes the message's first checkpoint.
-            let checkpoint = args.saved.clone().and_then(|saved| Checkpoint::after(None, saved.into_bytes()));
+            let checkpoint =
+                args.saved.clone().and_then(|saved| Checkpoint::after(None, saved.into_bytes()));
             let run = plugin.run(claim, checkpoint, Responses::Live).await;
             run.map(|run| (vec![run.invoked.outcome.clone()], run))
         }
         _ => plugin.run_batch(claims).await,
     };
-    let (outcomes, Run { invoked, transcript, .. }) = outcomes_and_run.map_err(anyhow::Error::msg)?;
+    let (outcomes, Run { invoked, transcript, .. }) =
+        outcomes_and_run.map_err(anyhow::Error::msg)?;
     let record = AttemptRecord::of(transcript, Some(&first_payload), first_payload.len() as u64);
     if args.json {
         let takes_batches = plugin.manifest.batch.is_some();
@@ -67,7 +77,12 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
 }
 
 /// The output of `--json`. Its `outcome` is that of the first message that failed, if any did.
-fn result_json(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome], takes_batches: bool) -> ExactJson {
+fn result_json(
+    invoked: &Invoked,
+    record: &AttemptRecord,
+    outcomes: &[Outcome],
+    takes_batches: bool,
+) -> ExactJson {
     let first_failure = outcomes.iter().find(|outcome| **outcome != Outcome::Success);
     let (kind, error, after) = first_failure.unwrap_or(&Outcome::Success).parts();
     let mut result = json!({
@@ -99,11 +114,16 @@ fn outcome_json(outcome: &Outcome) -> Value {
 fn payloads(args: &InvokeArgs, bytes_max: u64) -> anyhow::Result<Vec<Vec<u8>>> {
     let files = args.payload_file.iter().map(|path| {
         let bytes = File::open(path).and_then(|file| input::file(file, bytes_max));
-        let read_error = |error| WrongSettings::one(format!("cannot read --payload-file {path:?}: {error}"));
+        let read_error =
+            |error| WrongSettings::one(format!("cannot read --payload-file {path:?}: {error}"));
         validate_payload(args, "--payload-file", bytes.map_err(read_error)?)
     });
     files
-        .chain(args.payload.iter().map(|text| validate_payload(args, "--payload", text.clone().into_bytes())))
+        .chain(
+            args.payload
+                .iter()
+                .map(|text| validate_payload(args, "--payload", text.clone().into_bytes())),
+        )
         .collect()
 }
 
@@ -114,7 +134,9 @@ fn validate_payload(args: &InvokeArgs, source: &str, bytes: Vec<u8>) -> anyhow::
     if args.content_type.is_none()
         && let Err(error) = serde_json::from_slice::<&RawValue>(&bytes)
     {
-        return Err(WrongSettings::one(format!("{source} is not JSON: {error}; for other data, pass --content-type")));
+        return Err(WrongSettings::one(format!(
+            "{source} is not JSON: {error}; for other data, pass --content-type"
+        )));
     }
     Ok(bytes)
 }
@@ -124,13 +146,16 @@ fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
         let (kind, error, after) = outcome.parts();
         let number = if outcomes.len() > 1 { format!("{number}: ") } else { String::new() };
         let error = error.map(|error| format!(": {}", one_line(error, 2000))).unwrap_or_default();
-        let after =
-            after.map(|after| format!(", retry after {}", humantime::format_duration(after))).unwrap_or_default();
+        let after = after
+            .map(|after| format!(", retry after {}", humantime::format_duration(after)))
+            .unwrap_or_default();
         output::line(format!("outcome   {number}{kind}{error}{after}"));
     }
     // The key and the ID are left out of the details, because the line of a send already has them.
     let print_details = |kind, index| {
-        for (name, value) in record.details_of(kind, index).iter().filter(|(name, _)| !matches!(*name, "key" | "id")) {
+        for (name, value) in
+            record.details_of(kind, index).iter().filter(|(name, _)| !matches!(*name, "key" | "id"))
+        {
             output::line(format!("{name:<9} {}", output::indented(value, 10)));
         }
     };
@@ -140,7 +165,9 @@ fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
         output::line(format!("request   {method} {url} -> {} in {ms} ms", one_line(answer, 200)));
         print_details("request", index);
     }
-    for (index, BrokerSend { broker, destination, key, id, answer, ms, .. }) in invoked.sends.iter().enumerate() {
+    for (index, BrokerSend { broker, destination, key, id, answer, ms, .. }) in
+        invoked.sends.iter().enumerate()
+    {
         let key = key.as_ref().map(|key| format!(", key {key:?}")).unwrap_or_default();
         let message = one_line(&format!("{broker} {destination}{key}, id {id}"), 800);
         output::line(format!("send      {message} -> {answer} in {ms} ms"));
@@ -151,13 +178,22 @@ fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
     }
     for draft @ Draft { topic, key, delay, .. } in &invoked.published {
         let payload = match draft.content_type() {
-            Some(content_type) => format!("{content_type}, b\"{}\"", draft.payload_bytes().escape_ascii()),
+            Some(content_type) => {
+                format!("{content_type}, b\"{}\"", draft.payload_bytes().escape_ascii())
+            }
             None => draft.payload.clone(),
         };
         let key = key.as_ref().map(|key| format!(", key {key:?}")).unwrap_or_default();
-        let delay =
-            if delay.is_zero() { String::new() } else { format!(", in {}", humantime::format_duration(*delay)) };
-        output::line(format!("publish   {}{key}{delay}: {}", one_line(topic, 255), one_line(&payload, 500)));
+        let delay = if delay.is_zero() {
+            String::new()
+        } else {
+            format!(", in {}", humantime::format_duration(*delay))
+        };
+        output::line(format!(
+            "publish   {}{key}{delay}: {}",
+            one_line(topic, 255),
+            one_line(&payload, 500)
+        ));
     }
     output::line(format!("cpu       {:.2} ms", invoked.cpu.as_secs_f64() * 1000.0));
     output::line(format!("memory    {:.1} MiB", invoked.memory_bytes as f64 / f64::from(1 << 20)));
@@ -169,9 +205,10 @@ fn follow_up_json(draft: &Draft) -> ExactJson {
         Some(content_type) => ExactJson::of(
             json!({ "payload_base64": binary::to_base64(&draft.payload_bytes()), "content_type": content_type }),
         ),
-        None => {
-            ExactJson::object([("payload", draft.payload.parse().unwrap_or_else(|_| ExactJson::of(&draft.payload)))])
-        }
+        None => ExactJson::object([(
+            "payload",
+            draft.payload.parse().unwrap_or_else(|_| ExactJson::of(&draft.payload)),
+        )]),
     };
     let fields = ExactJson::object([
         ("topic", ExactJson::of(&draft.topic)),
@@ -207,7 +244,11 @@ fn claim(args: &InvokeArgs, topic: String, payload: Vec<u8>) -> Claim {
 /// The message's headers, sorted by name.
 fn headers(args: &InvokeArgs) -> Vec<(String, String)> {
     let mut headers = args.headers.clone();
-    headers.extend(args.content_type.clone().map(|content_type| (binary::CONTENT_TYPE_HEADER.into(), content_type)));
+    headers.extend(
+        args.content_type
+            .clone()
+            .map(|content_type| (binary::CONTENT_TYPE_HEADER.into(), content_type)),
+    );
     headers.sort();
     headers
 }

@@ -14,13 +14,15 @@ use crate::config::{Overrides, Purpose};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn list(global: &Global, admin: Option<String>, json: bool) -> anyhow::Result<()> {
-    let config = settings::load(global, Overrides { admin, ..Overrides::default() }, Purpose::Outbox)?;
+    let config =
+        settings::load(global, Overrides { admin, ..Overrides::default() }, Purpose::Outbox)?;
     let Some(address) = config.admin else {
         return Err(WrongSettings::one(
             "the admin address is \"off\" in the settings; pass the address of a relay with --admin",
         ));
     };
-    let plugins = relay_api::get(address, "/api/plugins", config.token_for_reading(), TIMEOUT).await?;
+    let plugins =
+        relay_api::get(address, "/api/plugins", config.token_for_reading(), TIMEOUT).await?;
     if json {
         return output::json(&plugins);
     }
@@ -29,8 +31,10 @@ pub async fn list(global: &Global, admin: Option<String>, json: bool) -> anyhow:
         output::line("no plugins");
         return Ok(());
     }
-    let header =
-        ["name", "state", "topics", "reaches", "secrets", "limits", "digest", "loaded", "calls", "faults", "error"];
+    let header = [
+        "name", "state", "topics", "reaches", "secrets", "limits", "digest", "loaded", "calls",
+        "faults", "error",
+    ];
     output::line(output::table(&header, &rows));
     Ok(())
 }
@@ -38,7 +42,8 @@ pub async fn list(global: &Global, admin: Option<String>, json: bool) -> anyhow:
 /// Formats one element of the relay's `/api/plugins` as a table row.
 fn row(plugin: &Value) -> Vec<String> {
     let text = |field: &str| plugin[field].as_str().unwrap_or_default().to_owned();
-    let number = |field: &str| plugin[field].as_u64().map(|number| number.to_string()).unwrap_or_default();
+    let number =
+        |field: &str| plugin[field].as_u64().map(|number| number.to_string()).unwrap_or_default();
     let prefixed = |field: &str, prefix: &str| {
         let items = plugin[field].as_array().into_iter().flatten().filter_map(Value::as_str);
         items.map(|item| format!("{prefix}{item}")).collect::<Vec<_>>()
@@ -50,7 +55,8 @@ fn row(plugin: &Value) -> Vec<String> {
         prefixed("brokers", "broker:"),
     ];
     let secrets = [prefixed("secrets", ""), prefixed("credentials", "credential:")];
-    let loaded_at = plugin["loaded_at_ms"].as_u64().map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
+    let loaded_at =
+        plugin["loaded_at_ms"].as_u64().map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
     let error = match plugin["error"].as_str() {
         Some(error) => format!("rejected: {error}"),
         None => text("last_error"),
@@ -71,22 +77,34 @@ fn row(plugin: &Value) -> Vec<String> {
 }
 
 fn format_limits(limits: &Value) -> String {
-    match (limits["memory_bytes"].as_u64(), limits["cpu_ms"].as_u64(), limits["deadline_ms"].as_u64()) {
+    match (
+        limits["memory_bytes"].as_u64(),
+        limits["cpu_ms"].as_u64(),
+        limits["deadline_ms"].as_u64(),
+    ) {
         (Some(memory), Some(cpu), Some(deadline)) => {
-            let [cpu, deadline] = [cpu, deadline].map(|ms| humantime::format_duration(Duration::from_millis(ms)));
+            let [cpu, deadline] =
+                [cpu, deadline].map(|ms| humantime::format_duration(Duration::from_millis(ms)));
             format!("{} MiB, {cpu} of {deadline}", memory >> 20)
         }
         _ => String::new(),
     }
 }
 
-/// Formats the plugin's digest, with that of its canary, or of its previous version if it is parked.
+/// Formats the plugin's digest, with that of its canary, or of its previous version if it is
+/// parked.
 fn format_digests(plugin: &Value) -> String {
-    let short = |digest: &Value| digest.as_str().unwrap_or_default().chars().take(12).collect::<String>();
+    let short =
+        |digest: &Value| digest.as_str().unwrap_or_default().chars().take(12).collect::<String>();
     let digest = short(&plugin["digest"]);
     let canary = &plugin["canary"];
     if canary["digest"].is_string() {
-        format!("{digest}, canary {}: {} calls, {} faults", short(&canary["digest"]), canary["calls"], canary["faults"])
+        format!(
+            "{digest}, canary {}: {} calls, {} faults",
+            short(&canary["digest"]),
+            canary["calls"],
+            canary["faults"]
+        )
     } else if plugin["state"] == "parked" && plugin["previous"].is_string() {
         format!("{digest}, previous {}", short(&plugin["previous"]))
     } else {

@@ -34,7 +34,8 @@ use crate::config::{Config, OutboxConfig};
 use outboxd_core::DatabaseKind;
 use outboxd_egress::HostPattern;
 use outboxd_plugin::{
-    Content, ManifestRules, OnePlugin, PluginOptions, SandboxOptions, TestCase, read_one, read_test_cases,
+    Content, ManifestRules, OnePlugin, PluginOptions, SandboxOptions, TestCase, read_one,
+    read_test_cases,
 };
 use outboxd_store::{Notify, Store, StoreOptions};
 
@@ -45,7 +46,9 @@ pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<(
         PluginCommand::Sdk { lang } => sdk::sdk(lang),
         PluginCommand::Build(args) => build::build(global, args).await,
         PluginCommand::Dev { path } => dev::dev(global, &path).await,
-        PluginCommand::Check { file, json } if file.is_dir() => check_folder::check(global, &file, json).await,
+        PluginCommand::Check { file, json } if file.is_dir() => {
+            check_folder::check(global, &file, json).await
+        }
         PluginCommand::Check { file, json } => check::check(global, &file, json).await,
         PluginCommand::Test { path } => test::test(global, &path).await,
         PluginCommand::Invoke(args) => invoke::invoke(global, args).await,
@@ -54,8 +57,8 @@ pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<(
     }
 }
 
-/// Loads the component in `file` as a relay would: with the manifest beside it, within the limits of outboxd.toml. The
-/// component can also reach `allow`.
+/// Loads the component in `file` as a relay would: with the manifest beside it, within the limits
+/// of outboxd.toml. The component can also reach `allow`.
 async fn load(
     config: &Config,
     file: &Path,
@@ -102,11 +105,17 @@ async fn load_content(
 ) -> anyhow::Result<OnePlugin> {
     let manifest_file = file.with_extension("toml").display().to_string();
     let text = content.manifest.as_deref().unwrap_or_default();
-    let rules = ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
-    let mut manifest = rules.parse_with(&manifest_file, name, text, &config.secrets).map_err(WrongSettings)?;
-    manifest.warnings().iter().for_each(|warning| super::output::note(&format!("{manifest_file} {warning}")));
+    let rules =
+        ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
+    let mut manifest =
+        rules.parse_with(&manifest_file, name, text, &config.secrets).map_err(WrongSettings)?;
+    manifest
+        .warnings()
+        .iter()
+        .for_each(|warning| super::output::note(&format!("{manifest_file} {warning}")));
     manifest.grants.hosts.extend(allow);
-    let PluginOptions { cache_dir, sandbox, .. } = crate::daemon::plugin_options(config, relay_addresses(config).await);
+    let PluginOptions { cache_dir, sandbox, .. } =
+        crate::daemon::plugin_options(config, relay_addresses(config).await);
     let secrets = match absent {
         AbsentSecrets::Missing => sandbox.secrets.clone(),
         AbsentSecrets::Replaced => sandbox.secrets.with_stand_ins(manifest.grants.secrets.keys()),
@@ -116,10 +125,13 @@ async fn load_content(
         Compile::Cached => cache_dir.as_deref(),
         Compile::Always => None,
     };
-    OnePlugin::load(options, cache_dir, name, content, manifest).await.map_err(|why| load_error(file, &why))
+    OnePlugin::load(options, cache_dir, name, content, manifest)
+        .await
+        .map_err(|why| load_error(file, &why))
 }
 
-/// Returns the addresses that a relay with this configuration denies to plugins: its admin address and its database.
+/// Returns the addresses that a relay with this configuration denies to plugins: its admin address
+/// and its database.
 async fn relay_addresses(config: &Config) -> Vec<SocketAddr> {
     let mut addresses = Vec::from_iter(config.admin);
     let outboxes = if config.outboxes.is_empty() {
@@ -134,7 +146,8 @@ async fn relay_addresses(config: &Config) -> Vec<SocketAddr> {
         let outbox = OutboxConfig { table: "outbox".into(), ..outbox };
         if !matches!(DatabaseKind::of(&outbox.database), Ok(DatabaseKind::Sqlite))
             && let Ok(options) = crate::daemon::outbox_options(config, &outbox)
-            && let Ok(store) = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await
+            && let Ok(store) =
+                Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await
         {
             addresses.extend(store.addresses.iter());
         }
@@ -144,7 +157,8 @@ async fn relay_addresses(config: &Config) -> Vec<SocketAddr> {
 
 /// Reads the plugin's test cases from `NAME.tests/`, each with its name.
 fn test_cases(file: &Path) -> anyhow::Result<Vec<(String, TestCase)>> {
-    read_test_cases(file).map_err(|why| anyhow!("{}: {why}", file.with_extension("tests").display()))
+    read_test_cases(file)
+        .map_err(|why| anyhow!("{}: {why}", file.with_extension("tests").display()))
 }
 
 fn load_error(file: &Path, why: &str) -> anyhow::Error {

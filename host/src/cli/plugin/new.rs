@@ -34,7 +34,8 @@ pub fn new(name: &str, lang: Option<Lang>) -> anyhow::Result<()> {
 
 fn check_name(name: &str) -> anyhow::Result<()> {
     let has_valid_start = name.starts_with(|first: char| first.is_ascii_lowercase());
-    let has_valid_chars = name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
+    let has_valid_chars =
+        name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
     if !has_valid_start || !has_valid_chars || name.len() > 60 {
         let message = format!(
             "{name:?} cannot be the name of a plugin; use a lower-case letter, then lower-case letters, digits and \"-\", 60 at most"
@@ -47,8 +48,10 @@ fn check_name(name: &str) -> anyhow::Result<()> {
 /// Writes the project into a new folder. An existing folder is an error, and stays as it is.
 fn create_project(name: &str, lang: Lang) -> anyhow::Result<()> {
     let language = lang.to_possible_value().context("the language has no name")?;
-    let setup: String = templates::setup(lang).iter().map(|command| format!("{command}\n")).collect();
-    let test = templates::unit_tests(lang).map(|command| format!("{command}\n")).unwrap_or_default();
+    let setup: String =
+        templates::setup(lang).iter().map(|command| format!("{command}\n")).collect();
+    let test =
+        templates::unit_tests(lang).map(|command| format!("{command}\n")).unwrap_or_default();
     let fill_in = |text: &str| {
         text.replace("{{name}}", name)
             .replace("{{lang}}", language.get_name())
@@ -70,7 +73,10 @@ fn create_project(name: &str, lang: Lang) -> anyhow::Result<()> {
 
 /// Creates the folder with all its files. If two files have the same path, the later one is kept.
 /// After an error the folder is removed, so that the command can be repeated.
-fn create_folder(dir: &Path, files: impl IntoIterator<Item = (String, String)>) -> anyhow::Result<()> {
+fn create_folder(
+    dir: &Path,
+    files: impl IntoIterator<Item = (String, String)>,
+) -> anyhow::Result<()> {
     match std::fs::create_dir(dir) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
             bail!("{dir:?} already exists; choose another name, or remove it")
@@ -123,8 +129,11 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let dir = parent.path().join("orders");
 
-        create_folder(&dir, [("orders.toml".into(), "common".into()), ("orders.toml".into(), "python".into())])
-            .unwrap();
+        create_folder(
+            &dir,
+            [("orders.toml".into(), "common".into()), ("orders.toml".into(), "python".into())],
+        )
+        .unwrap();
 
         assert_eq!(std::fs::read_to_string(dir.join("orders.toml")).unwrap(), "python");
     }

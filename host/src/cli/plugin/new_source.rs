@@ -1,4 +1,5 @@
-//! `outboxd plugin new NAME.ts`: writes a plugin that is a single source file, with its manifest and test cases.
+//! `outboxd plugin new NAME.ts`: writes a plugin that is a single source file, with its manifest
+//! and test cases.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +20,8 @@ pub const EDITOR_FILES: [File; 2] = [
     ("tsconfig.json", include_str!("../../../../plugins/templates/source/tsconfig.json")),
 ];
 
-/// Writes the plugin `name` to `file`. No existing file is changed, and an error leaves none of the new ones behind.
+/// Writes the plugin `name` to `file`. No existing file is changed, and an error leaves none of the
+/// new ones behind.
 pub fn new(file: &Path, name: &str) -> anyhow::Result<()> {
     // Unlike `Path::exists`, this also counts a dangling link.
     let exists = |path: &Path| path.symlink_metadata().is_ok();
@@ -27,21 +29,26 @@ pub fn new(file: &Path, name: &str) -> anyhow::Result<()> {
     if let Some(existing) = sources_beside(file).chain(others).find(|path| exists(path)) {
         bail!("{existing:?} already exists; choose another name, or remove it");
     }
-    let from_template =
-        |(path, text): &File| (file.with_file_name(path.replace("{{name}}", name)), text.replace("{{name}}", name));
-    let mut files: BTreeMap<PathBuf, String> = COMMON.iter().chain(&EDITOR_FILES).map(from_template).collect();
+    let from_template = |(path, text): &File| {
+        (file.with_file_name(path.replace("{{name}}", name)), text.replace("{{name}}", name))
+    };
+    let mut files: BTreeMap<PathBuf, String> =
+        COMMON.iter().chain(&EDITOR_FILES).map(from_template).collect();
     // The folder may already have the editor files, from another plugin.
     files.retain(|path, _| !exists(path));
-    let is_typescript = file.extension().is_some_and(|extension| extension == "ts" || extension == "mts");
+    let is_typescript =
+        file.extension().is_some_and(|extension| extension == "ts" || extension == "mts");
     let handler = if is_typescript { TYPESCRIPT } else { JAVASCRIPT };
-    // The handler comes last, so that a running relay does not load it without its manifest and test cases.
-    let files: Vec<(PathBuf, String)> = files.into_iter().chain([(file.into(), handler.into())]).collect();
+    // The handler comes last, so that a running relay does not load it without its manifest and
+    // test cases.
+    let files: Vec<(PathBuf, String)> =
+        files.into_iter().chain([(file.into(), handler.into())]).collect();
 
     let tests = file.with_extension("tests");
     fs::create_dir_all(&tests).with_context(|| format!("cannot create {tests:?}"))?;
-    let written = files
-        .iter()
-        .try_for_each(|(path, text)| fs::write(path, text).with_context(|| format!("cannot write {path:?}")));
+    let written = files.iter().try_for_each(|(path, text)| {
+        fs::write(path, text).with_context(|| format!("cannot write {path:?}"))
+    });
     if written.is_err() {
         // Errors are ignored here, so that the user sees the one that caused the cleanup.
         files.iter().for_each(|(path, _)| drop(fs::remove_file(path)));
@@ -49,8 +56,12 @@ pub fn new(file: &Path, name: &str) -> anyhow::Result<()> {
     }
     written?;
     let file = file.display();
-    output::line(format!("created {file}, its manifest {name}.toml and test cases in {name}.tests/"));
-    output::line("A relay runs it as soon as these are in its plugin folder. To rerun the test cases on each save:");
+    output::line(format!(
+        "created {file}, its manifest {name}.toml and test cases in {name}.tests/"
+    ));
+    output::line(
+        "A relay runs it as soon as these are in its plugin folder. To rerun the test cases on each save:",
+    );
     output::line(format!("  outboxd plugin dev {file}"));
     Ok(())
 }

@@ -13,9 +13,11 @@ const FOLDER: &str = ".outboxd";
 
 pub fn sdk(lang: Lang) -> anyhow::Result<()> {
     let folder = Path::new(FOLDER);
-    let files: Vec<_> = templates::sdk(lang).into_iter().map(|(path, text)| (folder.join(path), text)).collect();
-    update(folder, &files)
-        .with_context(|| format!("cannot write {:?}", std::path::absolute(folder).unwrap_or_default()))
+    let files: Vec<_> =
+        templates::sdk(lang).into_iter().map(|(path, text)| (folder.join(path), text)).collect();
+    update(folder, &files).with_context(|| {
+        format!("cannot write {:?}", std::path::absolute(folder).unwrap_or_default())
+    })
 }
 
 /// Makes `files` the folder's only content. An unchanged file is not rewritten, so its modification
@@ -26,7 +28,9 @@ fn update(folder: &Path, files: &[(PathBuf, &str)]) -> io::Result<()> {
     }
     fs::create_dir_all(folder)?;
     remove_others(folder, files)?;
-    let mut changed = files.iter().filter(|(path, text)| !fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes()));
+    let mut changed = files
+        .iter()
+        .filter(|(path, text)| !fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes()));
     changed.try_for_each(|(path, text)| new::write(path, text))
 }
 
@@ -50,8 +54,13 @@ mod tests {
     #[test]
     fn an_upgrade_replaces_and_removes_files_and_leaves_the_others_untouched() {
         let folder = tempfile::tempdir().unwrap();
-        let [same, changed, removed] = ["same", "sdk/changed", "sdk/removed"].map(|name| folder.path().join(name));
-        update(folder.path(), &[(same.clone(), "1"), (changed.clone(), "1"), (removed.clone(), "1")]).unwrap();
+        let [same, changed, removed] =
+            ["same", "sdk/changed", "sdk/removed"].map(|name| folder.path().join(name));
+        update(
+            folder.path(),
+            &[(same.clone(), "1"), (changed.clone(), "1"), (removed.clone(), "1")],
+        )
+        .unwrap();
         fs::File::open(&same).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
 
         update(folder.path(), &[(same.clone(), "1"), (changed.clone(), "2")]).unwrap();

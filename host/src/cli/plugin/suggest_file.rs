@@ -28,12 +28,17 @@ pub fn check_is_path(global: &Global, command: &PluginCommand) -> anyhow::Result
     let plugins = settings::load_for_checks(global)?.plugins;
     // The last candidate is `NAME/NAME`, where a project's build puts its component.
     let candidates = [name.clone(), plugins.join(name), name.join(stem)];
-    let mut files =
-        candidates.iter().flat_map(|candidate| EXTENSIONS.map(|extension| candidate.with_extension(extension)));
+    let mut files = candidates
+        .iter()
+        .flat_map(|candidate| EXTENSIONS.map(|extension| candidate.with_extension(extension)));
     match files.find(|file| file.is_file()) {
-        Some(file) => {
-            bail!("pass the plugin's file instead of its name: outboxd plugin {subcommand} {}", file.display())
-        }
-        None => bail!("{name:?} is not a file; pass the path of a plugin, such as {:?}", plugins.join("NAME.ts")),
+        Some(file) => bail!(
+            "pass the plugin's file instead of its name: outboxd plugin {subcommand} {}",
+            file.display()
+        ),
+        None => bail!(
+            "{name:?} is not a file; pass the path of a plugin, such as {:?}",
+            plugins.join("NAME.ts")
+        ),
     }
 }

@@ -67,8 +67,7 @@ const RUST_SDK: &[File] = files!("plugins/sdk-rust":
     "sdk/src/retry_after.rs" = "src/retry_after.rs",
 );
 
-const NODE: &[File] =
-    files!("plugins/templates/js": ".gitignore" = "gitignore", "plugin.test.js", "tsconfig.json" = "project.json");
+const NODE: &[File] = files!("plugins/templates/js": ".gitignore" = "gitignore", "plugin.test.js", "tsconfig.json" = "project.json");
 const JS: &[File] = files!("plugins/templates/js": "package.json", "plugin.js");
 const TS: &[File] = files!("plugins/templates/ts": "package.json", "plugin.ts");
 
@@ -352,14 +351,21 @@ mod tests {
     #[test]
     fn every_file_of_the_templates_is_listed() {
         let root = outboxd_test_support::repository();
-        let listed: Vec<File> =
-            Lang::value_variants().iter().flat_map(|lang| [project(*lang), sdk(*lang)].concat()).collect();
-        let templates =
-            ["common", "rust", "js", "ts", "python", "go", "c"].map(|name| root.join("plugins/templates").join(name));
-        let folders = templates.into_iter().chain(["plugins/sdk-rust/src", "wit/v1"].map(|folder| root.join(folder)));
+        let listed: Vec<File> = Lang::value_variants()
+            .iter()
+            .flat_map(|lang| [project(*lang), sdk(*lang)].concat())
+            .collect();
+        let templates = ["common", "rust", "js", "ts", "python", "go", "c"]
+            .map(|name| root.join("plugins/templates").join(name));
+        let folders = templates
+            .into_iter()
+            .chain(["plugins/sdk-rust/src", "wit/v1"].map(|folder| root.join(folder)));
 
         // pyrightconfig.json is only for the repository's own type check.
-        for file in folders.flat_map(|folder| files_of(&folder)).filter(|file| !file.ends_with("pyrightconfig.json")) {
+        for file in folders
+            .flat_map(|folder| files_of(&folder))
+            .filter(|file| !file.ends_with("pyrightconfig.json"))
+        {
             let text = std::fs::read_to_string(&file).unwrap();
             assert!(listed.iter().any(|(_, listed)| *listed == text), "{file:?} is not listed");
         }
@@ -371,7 +377,11 @@ mod tests {
             let files: std::collections::BTreeMap<_, _> = project(*lang).into_iter().collect();
             let lines: usize = files.values().map(|text| text.lines().count()).sum();
 
-            assert!(files.len() <= 12 && lines <= 150, "{lang:?}: {} files, {lines} lines", files.len());
+            assert!(
+                files.len() <= 12 && lines <= 150,
+                "{lang:?}: {} files, {lines} lines",
+                files.len()
+            );
         }
     }
 }

@@ -18,7 +18,11 @@ pub async fn test(global: &Global, path: &Path) -> anyhow::Result<()> {
     for file in components(path)? {
         let test_cases = super::test_cases(&file)?;
         if test_cases.is_empty() {
-            output::line(format!("{}: no test cases in {:?}", file.display(), file.with_extension("tests")));
+            output::line(format!(
+                "{}: no test cases in {:?}",
+                file.display(),
+                file.with_extension("tests")
+            ));
             continue;
         }
         let extra_hosts = vec![];
@@ -27,12 +31,13 @@ pub async fn test(global: &Global, path: &Path) -> anyhow::Result<()> {
         let mut warned = BTreeSet::new();
         for (name, test_case) in test_cases {
             total += 1;
-            // The case also runs as a retry, which warns if an idempotency key changes. Each warning
-            // is printed once per plugin.
+            // The case also runs as a retry, which warns if an idempotency key changes. Each
+            // warning is printed once per plugin.
             match plugin.rehearse_with_retry(&test_case).await {
                 Ok(warning) => {
                     output::line(format!("ok      {name}"));
-                    if let Some(warning) = warning.filter(|warning| warned.insert(warning.clone())) {
+                    if let Some(warning) = warning.filter(|warning| warned.insert(warning.clone()))
+                    {
                         output::line(format!("WARNING {name}: {warning}"));
                     }
                 }
@@ -44,7 +49,9 @@ pub async fn test(global: &Global, path: &Path) -> anyhow::Result<()> {
         }
     }
     match (total, failed) {
-        (0, _) => bail!("found no test cases; put them into NAME.tests/*.json beside the plugin's file"),
+        (0, _) => {
+            bail!("found no test cases; put them into NAME.tests/*.json beside the plugin's file")
+        }
         (_, 0) => Ok(()),
         _ => bail!("{failed} of {total} test cases failed"),
     }
@@ -60,7 +67,9 @@ pub fn components(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     files.retain(|file| is_plugin(file));
     files.sort();
     if files.is_empty() {
-        bail!("{path:?} contains no .wasm file and no source file that exports \"handle\"; build the plugin first");
+        bail!(
+            "{path:?} contains no .wasm file and no source file that exports \"handle\"; build the plugin first"
+        );
     }
     Ok(files)
 }

@@ -10,7 +10,8 @@ use outboxd_base::input;
 use outboxd_plugin::COMPONENT_BYTES_MAX;
 
 /// The names that are never watched: dependencies, caches, and editors' temporary files.
-const IGNORED: [&str; 8] = [".*", "node_modules", "target", "venv", "__pycache__", "*~", "#*", "*___jb_*"];
+const IGNORED: [&str; 8] =
+    [".*", "node_modules", "target", "venv", "__pycache__", "*~", "#*", "*___jb_*"];
 /// The most files and folders that are watched, since each poll lists all of them.
 const ENTRIES_MAX: usize = 10_000;
 
@@ -27,7 +28,8 @@ pub struct WatchedFiles {
 
 #[derive(Clone, Copy)]
 struct FileState {
-    /// The inode, the size, and the change time in seconds and nanoseconds. The file is read again only if they differ.
+    /// The inode, the size, and the change time in seconds and nanoseconds. The file is read again
+    /// only if they differ.
     metadata: (u64, u64, i64, i64),
     /// A hash of the content, so that a build that rewrites a file unchanged doesn't start another
     /// build.
@@ -44,7 +46,8 @@ impl WatchedFiles {
             _ => (path, String::new()),
         };
         let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-        let mut watched = WatchedFiles { folder: folder.into(), prefix, has_build_script, seen: BTreeMap::new() };
+        let mut watched =
+            WatchedFiles { folder: folder.into(), prefix, has_build_script, seen: BTreeMap::new() };
         // Record the current state, for the next call to compare with.
         watched.changed();
         watched
@@ -52,11 +55,19 @@ impl WatchedFiles {
 
     /// Returns a file that was added, changed or removed since the last call.
     pub fn changed(&mut self) -> Option<PathBuf> {
-        let current: BTreeMap<PathBuf, FileState> =
-            self.files().into_iter().filter_map(|file| Some((file.clone(), self.read_state(&file)?))).collect();
-        let hash = |files: &BTreeMap<PathBuf, FileState>, file: &PathBuf| files.get(file).map(|seen| seen.hash);
-        let changed =
-            current.keys().chain(self.seen.keys()).find(|file| hash(&current, file) != hash(&self.seen, file)).cloned();
+        let current: BTreeMap<PathBuf, FileState> = self
+            .files()
+            .into_iter()
+            .filter_map(|file| Some((file.clone(), self.read_state(&file)?)))
+            .collect();
+        let hash = |files: &BTreeMap<PathBuf, FileState>, file: &PathBuf| {
+            files.get(file).map(|seen| seen.hash)
+        };
+        let changed = current
+            .keys()
+            .chain(self.seen.keys())
+            .find(|file| hash(&current, file) != hash(&self.seen, file))
+            .cloned();
         self.seen = current;
         changed
     }
@@ -68,7 +79,11 @@ impl WatchedFiles {
             return Some(*seen);
         }
         let mut hasher = DefaultHasher::new();
-        hasher.write(&File::open(file).and_then(|file| input::file(file, COMPONENT_BYTES_MAX)).unwrap_or_default());
+        hasher.write(
+            &File::open(file)
+                .and_then(|file| input::file(file, COMPONENT_BYTES_MAX))
+                .unwrap_or_default(),
+        );
         Some(FileState { metadata, hash: hasher.finish() })
     }
 
@@ -101,7 +116,8 @@ impl WatchedFiles {
             patterns.push("*.wasm".into());
             let gitignore = fs::read_to_string(self.folder.join(".gitignore")).unwrap_or_default();
             // Skip comments, and exceptions, which are not supported.
-            let lines = gitignore.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
+            let lines =
+                gitignore.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
             patterns.extend(lines.map(String::from));
         }
         patterns
@@ -123,7 +139,10 @@ fn ignores(pattern: &str, path: &str) -> bool {
 fn matches_glob(pattern: &str, text: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == text };
     let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let Some(mut unmatched) = text.strip_prefix(start).and_then(|text| text.strip_suffix(end)) else { return false };
+    let Some(mut unmatched) = text.strip_prefix(start).and_then(|text| text.strip_suffix(end))
+    else {
+        return false;
+    };
     // The parts between the stars must occur in order.
     for part in middle.split('*') {
         let Some((_, after)) = unmatched.split_once(part) else { return false };
@@ -153,8 +172,14 @@ mod tests {
         write(dir, "src/app.py", "one");
         let mut watched = WatchedFiles::new(dir, true);
 
-        for file in ["orders.wasm", "dist/a.js", "src/a.log", "node_modules/a/b.js", "src/.#app.py", "a.ts___jb_tmp___"]
-        {
+        for file in [
+            "orders.wasm",
+            "dist/a.js",
+            "src/a.log",
+            "node_modules/a/b.js",
+            "src/.#app.py",
+            "a.ts___jb_tmp___",
+        ] {
             write(dir, file, "new");
         }
         write(dir, "src/app.py", "one");

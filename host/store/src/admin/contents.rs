@@ -10,7 +10,9 @@ use outboxd_core::transcript::Transcript;
 use serde::Deserialize;
 use uuid::Uuid;
 
-use crate::{Changed, Finished, HistoryEntry, Listed, RecipientSearch, Scanned, Search, StoreError};
+use crate::{
+    Changed, Finished, HistoryEntry, Listed, RecipientSearch, Scanned, Search, StoreError,
+};
 
 /// The operations behind searches by payload field and by recipient, payload repairs, retention
 /// rules and erasure.
@@ -20,13 +22,17 @@ pub trait OutboxContents: Send + Sync {
     fn payload_bytes_max(&self) -> u64;
 
     /// Loads payloads as they are stored, except those that are too large to deliver.
-    async fn payloads(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<u8>>, StoreError>;
+    async fn payloads(&self, ids: &[MessageId])
+    -> Result<BTreeMap<MessageId, Vec<u8>>, StoreError>;
 
     /// Loads the dedup keys of those messages that have one, in no order.
     async fn dedup_keys(&self, ids: &[MessageId]) -> Result<Vec<String>, StoreError>;
 
     /// Loads histories, oldest attempt first.
-    async fn histories(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError>;
+    async fn histories(
+        &self,
+        ids: &[MessageId],
+    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError>;
 
     /// Examines the first `window` messages in the scope of `search`, and returns at most `limit`
     /// that also match `recipients`, the filter on plugins and endpoints. Call
@@ -73,7 +79,12 @@ pub trait OutboxContents: Send + Sync {
 
     /// Deletes the given messages if they are in `state`, finished more than `older_than` ago, and
     /// don't block their key. Returns how many it deleted.
-    async fn purge_ids(&self, ids: &[MessageId], state: Finished, older_than: Duration) -> Result<u64, StoreError>;
+    async fn purge_ids(
+        &self,
+        ids: &[MessageId],
+        state: Finished,
+        older_than: Duration,
+    ) -> Result<u64, StoreError>;
 
     /// Lists the causes of failures that occur in the rollups, which are the counts for the charts.
     async fn rollup_causes(&self) -> Result<Vec<String>, StoreError>;

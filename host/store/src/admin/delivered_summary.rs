@@ -13,7 +13,8 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Reads the result of `delivered_age_and_size.sql`, whose columns are null if there is no delivered message.
+    /// Reads the result of `delivered_age_and_size.sql`, whose columns are null if there is no
+    /// delivered message.
     pub(crate) fn from_rows(rows: Vec<(Option<i64>, Option<i64>)>) -> Option<Kept> {
         let (oldest_ms, bytes) = rows.into_iter().next()?;
         let oldest = Duration::from_millis(oldest_ms?.max(0).unsigned_abs());

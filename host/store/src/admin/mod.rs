@@ -5,7 +5,8 @@
 //!
 //! These items are released, so their names stay, although some use older words: to *stamp* an
 //! outbox is to mark it with its environment, *spaced* means rate-limited, *resting* means paused,
-//! and *told* means formatted for display. A method that was added later has a default for external stores.
+//! and *told* means formatted for display. A method that was added later has a default for external
+//! stores.
 
 pub(crate) mod contents;
 pub(crate) mod delivered_summary;
@@ -53,8 +54,9 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// The cost grows with the number of undelivered messages, not of delivered ones.
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError>;
 
-    /// Like [`OutboxAdmin::stats`], but its cost is bounded. See [`TopicStats::is_estimate`]. If the outbox has more than 100,000
-    /// dead or 200,000 undelivered messages, smaller counts may be estimates too.
+    /// Like [`OutboxAdmin::stats`], but its cost is bounded. See [`TopicStats::is_estimate`]. If
+    /// the outbox has more than 100,000 dead or 200,000 undelivered messages, smaller counts may be
+    /// estimates too.
     async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
         self.stats().await
     }
@@ -75,9 +77,12 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Ok(crate::KeyWait::default())
     }
 
-    /// Counts the enabled endpoints. One is newly failing if its failures started `within` this time. It reads all
-    /// endpoints, and needs schema 7.
-    async fn endpoint_counts(&self, _within: Duration) -> Result<crate::EndpointCounts, StoreError> {
+    /// Counts the enabled endpoints. One is newly failing if its failures started `within` this
+    /// time. It reads all endpoints, and needs schema 7.
+    async fn endpoint_counts(
+        &self,
+        _within: Duration,
+    ) -> Result<crate::EndpointCounts, StoreError> {
         Ok(crate::EndpointCounts::default())
     }
 
@@ -104,16 +109,21 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// `delivered` instead.
     async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError>;
 
-    /// Makes at most `limit` of the selected pending messages due now, and returns how many. An overdue message counts,
-    /// and keeps its place in the queue.
+    /// Makes at most `limit` of the selected pending messages due now, and returns how many. An
+    /// overdue message counts, and keeps its place in the queue.
     async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError>;
 
     /// Deletes at most `limit` messages of `state` that finished more than `older_than` ago, except
     /// those that block their key. Returns how many.
-    async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError>;
+    async fn purge(
+        &self,
+        state: Finished,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError>;
 
-    /// Deletes those of the messages that are delivered or dead, and returns how many. Discard a dead letter first, since it may
-    /// block its key.
+    /// Deletes those of the messages that are delivered or dead, and returns how many. Discard a
+    /// dead letter first, since it may block its key.
     async fn erase(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
         Err(StoreError::Broken("this store cannot erase messages".into()))
     }
@@ -153,7 +163,9 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
 
     #[doc(hidden)]
     fn contents(&self) -> Result<&dyn crate::OutboxContents, StoreError> {
-        Err(StoreError::Broken("this store cannot read or change the contents of its messages".into()))
+        Err(StoreError::Broken(
+            "this store cannot read or change the contents of its messages".into(),
+        ))
     }
 
     /// Returns the age and size of the delivered messages that are still stored, or `None` if there
@@ -169,7 +181,8 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// Resumes a paused topic. Returns whether that changed anything.
     async fn resume(&self, topic: &str) -> Result<Changed, StoreError>;
 
-    /// Lists the keys with messages in topics that are ordered or limited by key, longest wait first.
+    /// Lists the keys with messages in topics that are ordered or limited by key, longest wait
+    /// first.
     async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError>;
 
     /// Unblocks a key, so that its next message can start. The dead letter that blocked it stays
@@ -190,7 +203,8 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// left out.
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError>;
 
-    /// Lists the topics that are, or were, ordered or limited by key. Costs one index probe per topic.
+    /// Lists the topics that are, or were, ordered or limited by key. Costs one index probe per
+    /// topic.
     async fn ordered_topics(&self) -> Result<Vec<String>, StoreError>;
 
     /// Cleans up a topic that is no longer ordered or limited by key. It makes at most `limit` held
@@ -198,15 +212,20 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// changed, so 0 means that the cleanup is complete.
     async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
 
-    /// Completes at most `limit` cancellations that producers have recorded, and returns how many. It deletes cancelled
-    /// messages whose last attempt has ended, frees their keys, and cancels their copies for the next call to complete.
+    /// Completes at most `limit` cancellations that producers have recorded, and returns how many.
+    /// It deletes cancelled messages whose last attempt has ended, frees their keys, and cancels
+    /// their copies for the next call to complete.
     async fn complete_cancellations(&self, _limit: u32) -> Result<u64, StoreError> {
         Ok(0)
     }
 
-    /// Deletes at most `limit` replace keys whose messages are finished and were due more than `older_than` ago, and
-    /// returns how many. Needs schema 6.
-    async fn purge_replacements(&self, _older_than: Duration, _limit: u32) -> Result<u64, StoreError> {
+    /// Deletes at most `limit` replace keys whose messages are finished and were due more than
+    /// `older_than` ago, and returns how many. Needs schema 6.
+    async fn purge_replacements(
+        &self,
+        _older_than: Duration,
+        _limit: u32,
+    ) -> Result<u64, StoreError> {
         Ok(0)
     }
 
@@ -247,9 +266,16 @@ from_row! {
 impl SnapshotHolder {
     /// Describes the snapshot's age, its holder and the query on one line.
     pub fn told(&self) -> String {
-        let age = self.age_s.map_or("for an unknown time".into(), |age| format!("for {}", format_seconds(age)));
-        let query = self.query.as_deref().map(|query| query.split_whitespace().collect::<Vec<_>>().join(" "));
-        let query = query.map(|query| format!(": {}", query.chars().take(120).collect::<String>())).unwrap_or_default();
+        let age = self
+            .age_s
+            .map_or("for an unknown time".into(), |age| format!("for {}", format_seconds(age)));
+        let query = self
+            .query
+            .as_deref()
+            .map(|query| query.split_whitespace().collect::<Vec<_>>().join(" "));
+        let query = query
+            .map(|query| format!(": {}", query.chars().take(120).collect::<String>()))
+            .unwrap_or_default();
         format!("{age} by {}{query}", self.holder)
     }
 }
@@ -326,8 +352,13 @@ pub enum KeyState {
 }
 
 impl KeyState {
-    pub const ALL: [KeyState; 5] =
-        [KeyState::Ready, KeyState::Processing, KeyState::Waiting, KeyState::Paused, KeyState::Blocked];
+    pub const ALL: [KeyState; 5] = [
+        KeyState::Ready,
+        KeyState::Processing,
+        KeyState::Waiting,
+        KeyState::Paused,
+        KeyState::Blocked,
+    ];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -344,15 +375,17 @@ impl FromStr for KeyState {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        KeyState::ALL
-            .into_iter()
-            .find(|state| state.as_str() == text)
-            .ok_or_else(|| format!("state {text:?} is not one of {}", KeyState::ALL.map(KeyState::as_str).join(", ")))
+        KeyState::ALL.into_iter().find(|state| state.as_str() == text).ok_or_else(|| {
+            format!(
+                "state {text:?} is not one of {}",
+                KeyState::ALL.map(KeyState::as_str).join(", ")
+            )
+        })
     }
 }
 
-/// A key of a topic that is ordered or limited by key. Times are milliseconds since the epoch; waits are on the
-/// database's clock.
+/// A key of a topic that is ordered or limited by key. Times are milliseconds since the epoch;
+/// waits are on the database's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, utoipa::ToSchema)]
 pub struct KeySummary {
     pub topic: String,
@@ -361,8 +394,8 @@ pub struct KeySummary {
     pub state: String,
     /// The ID of the message at the head of the key's queue, which blocks the key if it is dead.
     pub head: Option<String>,
-    /// The death of the head, or its publishing if it is not dead; for a key without a head, the time since which it is
-    /// free.
+    /// The death of the head, or its publishing if it is not dead; for a key without a head, the
+    /// time since which it is free.
     pub since_ms: i64,
     /// Why the key is paused, or else the reason of the head's last failure.
     pub reason: Option<String>,
@@ -376,7 +409,8 @@ pub struct KeySummary {
 /// The most messages of one key that are counted.
 pub const KEY_DEPTH_MAX: u64 = 100_000;
 
-/// A message without its payload. Times are milliseconds since the epoch; ages and waits are on the database's clock.
+/// A message without its payload. Times are milliseconds since the epoch; ages and waits are on the
+/// database's clock.
 #[derive(Clone, Debug, Default, Serialize, utoipa::ToSchema)]
 pub struct MessageSummary {
     pub id: String,
@@ -403,7 +437,8 @@ pub struct MessageDetail {
     pub summary: MessageSummary,
     pub dedup_key: Option<String>,
     pub headers: serde_json::Value,
-    /// The payload as text, with invalid UTF-8 replaced. Null if it is binary or larger than 64 KiB.
+    /// The payload as text, with invalid UTF-8 replaced. Null if it is binary or larger than 64
+    /// KiB.
     pub payload: Option<String>,
     /// A binary payload, in base64. Null if the payload is JSON or larger than 64 KiB.
     pub payload_base64: Option<String>,
@@ -419,15 +454,18 @@ impl MessageDetail {
         binary::from_base64(self.payload_base64.as_ref()?).ok()
     }
 
-    /// Fills in the payload's fields from its stored form, which is `None` if it was not loaded. `payload_bytes` must be
-    /// the stored size. A payload of more than `bytes_max` is left out.
+    /// Fills in the payload's fields from its stored form, which is `None` if it was not loaded.
+    /// `payload_bytes` must be the stored size. A payload of more than `bytes_max` is left out.
     pub(crate) fn with_payload(mut self, stored: Option<Vec<u8>>, bytes_max: u64) -> MessageDetail {
         let header = self.headers.get(binary::CONTENT_TYPE_HEADER);
-        self.content_type = header.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        self.content_type =
+            header.map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
         let is_json = self.content_type.is_none();
         if is_json {
             self.payload = match stored {
-                Some(bytes) if self.payload_bytes <= bytes_max => Some(String::from_utf8_lossy(&bytes).into_owned()),
+                Some(bytes) if self.payload_bytes <= bytes_max => {
+                    Some(String::from_utf8_lossy(&bytes).into_owned())
+                }
                 _ => None,
             };
             return self;
@@ -484,9 +522,9 @@ pub struct SpacedTopic {
     pub wait: Duration,
 }
 
-// `OutboxAdmin::bounded_stats` first makes a quick count, which reads few rows. If that is not exact,
-// it makes a larger one, unless the outbox is huge. Beyond the rows that it reads, a count is an
-// estimate.
+// `OutboxAdmin::bounded_stats` first makes a quick count, which reads few rows. If that is not
+// exact, it makes a larger one, unless the outbox is huge. Beyond the rows that it reads, a count
+// is an estimate.
 
 /// The most messages of one topic and state that are counted exactly, unless the outbox is huge.
 const EXACT_COUNT_MAX: u64 = 100_000;
@@ -509,8 +547,8 @@ pub struct TopicStats {
     pub processing: u64,
     pub held: u64,
     pub delivered: u64,
-    /// The number is an estimate from a sample, since the table is large. A topic with few messages may be missing from
-    /// the sample.
+    /// The number is an estimate from a sample, since the table is large. A topic with few messages
+    /// may be missing from the sample.
     pub delivered_is_estimate: bool,
     pub dead: u64,
     /// The part of `dead` that was discarded. Only a redrive by ID or by that reason sends them.
@@ -519,12 +557,13 @@ pub struct TopicStats {
     pub oldest_due_ms: Option<u64>,
     /// Keys whose messages wait behind a dead letter.
     pub blocked_keys: u64,
-    /// Keys that are paused because their target or plugin asked for it, or their circuit breaker is open.
+    /// Keys that are paused because their target or plugin asked for it, or their circuit breaker
+    /// is open.
     pub resting_keys: u64,
     /// An operator has paused the topic.
     pub paused: bool,
-    /// The last error of the live or dead message that failed last. Among more than 1,000 undelivered messages, it is that of a
-    /// recent one.
+    /// The last error of the live or dead message that failed last. Among more than 1,000
+    /// undelivered messages, it is that of a recent one.
     pub last_error: Option<String>,
 }
 
@@ -534,13 +573,17 @@ impl TopicStats {
         self.pending + self.processing + self.held
     }
 
-    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the undelivered messages of this topic.
+    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the undelivered messages of this
+    /// topic.
     pub fn is_estimate(&self) -> bool {
         // Pending and processing messages are counted together, from one range of an index.
-        [self.pending + self.processing, self.held, self.dead].into_iter().any(|count| count > EXACT_COUNT_MAX)
+        [self.pending + self.processing, self.held, self.dead]
+            .into_iter()
+            .any(|count| count > EXACT_COUNT_MAX)
     }
 
-    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the counts of any topic, because of the outbox's size.
+    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the counts of any topic, because
+    /// of the outbox's size.
     #[doc(hidden)]
     pub fn are_estimated(all: &[TopicStats]) -> bool {
         TopicStats::are_too_many(all) || TopicStats::are_dead_estimated(all)
@@ -551,7 +594,8 @@ impl TopicStats {
         all.iter().map(|stats| stats.live() + stats.dead).sum::<u64>() >= QUICK_ESTIMATE_FROM
     }
 
-    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the dead messages of every topic, and missed those of a small one.
+    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the dead messages of every topic,
+    /// and missed those of a small one.
     #[doc(hidden)]
     pub fn are_dead_estimated(all: &[TopicStats]) -> bool {
         all.iter().map(|stats| stats.dead).sum::<u64>() >= COUNTED_ROWS_MAX.unsigned_abs()

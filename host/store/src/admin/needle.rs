@@ -11,7 +11,8 @@
 /// ASCII characters that common JSON encoders escape.
 const OFTEN_ESCAPED: &str = "\"/&<>'+=";
 
-/// The most replacements in one statement, since each nests one call deeper. Further characters match only as typed.
+/// The most replacements in one statement, since each nests one call deeper. Further characters
+/// match only as typed.
 const REPLACEMENTS_MAX: usize = 120;
 
 /// The text to search for.
@@ -56,7 +57,8 @@ impl Needle {
     fn ignore_json_spacing(&mut self) {
         // SQL has no repeated replace, so a run of spaces shrinks to one in steps: 8, 4, 2 and 2.
         let blanks = ["\n", "\r", "\t", "        ", "    ", "  ", "  "].map(|blank| [blank, " "]);
-        let punctuation = [" :", ": ", " ,", ", ", "{ ", " }", "[ ", " ]"].map(|spaced| [spaced, spaced.trim()]);
+        let punctuation =
+            [" :", ": ", " ,", ", ", "{ ", " }", "[ ", " ]"].map(|spaced| [spaced, spaced.trim()]);
         for [from, to] in blanks.into_iter().chain(punctuation) {
             // Whitespace is always normalized, and punctuation only if the search contains it.
             if to == " " || self.text.contains(to) {
@@ -83,7 +85,8 @@ fn fold(char: char) -> char {
     single_non_ascii(upper.to_lowercase()).unwrap_or(char)
 }
 
-/// The result of a case mapping, unless it is several characters (`ß` to `SS`) or ASCII (`ı` to `I`).
+/// The result of a case mapping, unless it is several characters (`ß` to `SS`) or ASCII (`ı` to
+/// `I`).
 fn single_non_ascii(mut mapped: impl Iterator<Item = char>) -> Option<char> {
     let first = mapped.next()?;
     let is_single = mapped.next().is_none();
@@ -104,7 +107,12 @@ fn spellings(char: char, with_escapes: bool) -> Vec<String> {
     for case in cases.into_iter().flatten() {
         spellings.push(case.to_string());
         if with_escapes {
-            spellings.push(case.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect());
+            spellings.push(
+                case.encode_utf16(&mut [0; 2])
+                    .iter()
+                    .map(|unit| format!("\\u{unit:04x}"))
+                    .collect(),
+            );
             if matches!(case, '"' | '/') {
                 spellings.push(format!("\\{case}"));
             }

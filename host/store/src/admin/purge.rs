@@ -27,7 +27,9 @@ impl Undeletable {
     fn get(&self, state: Finished, now: Instant) -> i64 {
         let entry = self.0.lock()[state as usize];
         match entry {
-            Some(Skipped { count, since }) if now.saturating_duration_since(since) < SKIP_FOR => count,
+            Some(Skipped { count, since }) if now.saturating_duration_since(since) < SKIP_FOR => {
+                count
+            }
             _ => 0,
         }
     }
@@ -44,8 +46,8 @@ impl Undeletable {
     }
 }
 
-/// Deletes up to `limit` rows with `delete(limit, offset)`. Rows that the database refuses to delete, for example
-/// because of a foreign key, are found by bisection and skipped.
+/// Deletes up to `limit` rows with `delete(limit, offset)`. Rows that the database refuses to
+/// delete, for example because of a foreign key, are found by bisection and skipped.
 pub(crate) async fn purge_in_batches<D, F>(
     state: Finished,
     limit: u32,
@@ -99,7 +101,8 @@ mod tests {
         let delete = |size: i64, skipped: i64| {
             *statements.borrow_mut() += 1;
             let mut table = table.borrow_mut();
-            let chosen: Vec<u32> = table.iter().skip(skipped as usize).take(size as usize).copied().collect();
+            let chosen: Vec<u32> =
+                table.iter().skip(skipped as usize).take(size as usize).copied().collect();
             if chosen.iter().any(|row| refused.contains(row)) {
                 return ready(Err(StoreError::Refused("it is referred to".into())));
             }
@@ -108,7 +111,8 @@ mod tests {
         };
         let undeletable = Undeletable::default();
         let refusals = RefusalLog::default();
-        let deleted = purge_in_batches(Finished::Dead, limit, &undeletable, &refusals, delete).await.unwrap();
+        let deleted =
+            purge_in_batches(Finished::Dead, limit, &undeletable, &refusals, delete).await.unwrap();
         (deleted, table.into_inner(), statements.into_inner())
     }
 

@@ -12,7 +12,11 @@ use crate::{Intervention, Listed, MessageStatus, Scanned, StoreError, Tallies, T
 /// to `limit` matches. Each row has an ID, its position among those messages, and whether it
 /// matches. Besides the matches, the statement returns the window's last row, and the next row if
 /// there is one, which shows that the search can continue.
-pub(crate) fn read_scan(rows: impl IntoIterator<Item = (Uuid, i64, bool)>, window: u32, limit: u32) -> Scanned {
+pub(crate) fn read_scan(
+    rows: impl IntoIterator<Item = (Uuid, i64, bool)>,
+    window: u32,
+    limit: u32,
+) -> Scanned {
     let mut ids = Vec::new();
     let mut last_examined = None;
     for (id, position, matches) in rows {
@@ -63,7 +67,8 @@ from_row! {
     }
 }
 
-/// Reads the rows of statuses.sql. No action applies to a row whose state is unknown, so it is left out.
+/// Reads the rows of statuses.sql. No action applies to a row whose state is unknown, so it is left
+/// out.
 pub(crate) fn statuses(rows: Vec<StatusRow>) -> Vec<MessageStatus> {
     let status = |row: StatusRow| {
         Some(MessageStatus {
@@ -85,7 +90,9 @@ pub(crate) type CheckpointRow = (Option<Vec<u8>>,);
 
 /// Reads the result of `show_checkpoint.sql`. An outbox that is still at version 4 of the schema
 /// lacks the column, and so has no checkpoint.
-pub(crate) fn checkpoint(result: Result<Vec<CheckpointRow>, StoreError>) -> Result<Option<Checkpoint>, StoreError> {
+pub(crate) fn checkpoint(
+    result: Result<Vec<CheckpointRow>, StoreError>,
+) -> Result<Option<Checkpoint>, StoreError> {
     match result {
         // The database's error names the missing column.
         Err(StoreError::Broken(reason)) if reason.contains("m.checkpoint") => Ok(None),
@@ -107,7 +114,8 @@ from_row! {
 
 impl From<AuditEntryRow> for Intervention {
     fn from(row: AuditEntryRow) -> Self {
-        let [id, who, via, action, what] = [row.id, row.who, row.via, row.action, row.what].map(String::from);
+        let [id, who, via, action, what] =
+            [row.id, row.who, row.via, row.action, row.what].map(String::from);
         Intervention { id, at_ms: row.at_ms, who, via, action, what, changed: row.changed }
     }
 }
@@ -121,7 +129,9 @@ pub(crate) fn rollups(rows: Vec<RollupRow>) -> Tallies {
     let mut rollups = Tallies::default();
     for (slot, topic, Text(cause), delivered, failed, waited_ms) in rows {
         match topic {
-            Some(Text(topic)) => rollups.rows.push((slot, Tally { topic, cause, delivered, failed, waited_ms })),
+            Some(Text(topic)) => {
+                rollups.rows.push((slot, Tally { topic, cause, delivered, failed, waited_ms }))
+            }
             None => rollups.slot_now = slot,
         }
     }

@@ -13,7 +13,9 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_core::{CAUSE_ERROR_CHARS, Checkpoint, Clues, ERROR_BYTES_MAX, MessageId, Reason, State};
+use outboxd_core::{
+    CAUSE_ERROR_CHARS, Checkpoint, Clues, ERROR_BYTES_MAX, MessageId, Reason, State,
+};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -32,7 +34,10 @@ pub struct AttemptLog {
 impl AttemptLog {
     /// Returns the lines of `entry`, if it has any.
     pub fn of<'a>(entry: &HistoryEntry, logs: &'a [AttemptLog]) -> Option<&'a str> {
-        logs.iter().find(|log| (log.at_ms, log.attempt) == (entry.at_ms, entry.attempt))?.log.as_deref()
+        logs.iter()
+            .find(|log| (log.at_ms, log.attempt) == (entry.at_ms, entry.attempt))?
+            .log
+            .as_deref()
     }
 }
 
@@ -42,7 +47,8 @@ impl AttemptLog {
 /// for a role without privileges on their tables.
 #[async_trait]
 pub trait OutboxRecords: Send + Sync {
-    /// Examines the first `window` messages in the scope of `search`, and returns at most `limit` that match.
+    /// Examines the first `window` messages in the scope of `search`, and returns at most `limit`
+    /// that match.
     async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError>;
 
     /// Like [`OutboxRecords::scan`], but also loads the matches, in order to group them by cause.
@@ -87,8 +93,8 @@ pub trait OutboxRecords: Send + Sync {
     /// Reads a message's checkpoint without a lease. Schema 4 has none.
     async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError>;
 
-    /// Reads what the handlers of a message's failed attempts have logged. It is not part of [`HistoryEntry`], which is
-    /// released and cannot grow.
+    /// Reads what the handlers of a message's failed attempts have logged. It is not part of
+    /// [`HistoryEntry`], which is released and cannot grow.
     async fn attempt_logs(&self, _id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
         Ok(Vec::new())
     }
@@ -131,8 +137,8 @@ pub struct Search {
     pub reasons: Vec<Reason>,
     /// A message must have all of these headers.
     pub headers: BTreeMap<String, String>,
-    /// A part of the key, dedup key, headers, payload or last error, ignoring case and JSON escapes. A text of 8 characters
-    /// or more also matches the end of the ID.
+    /// A part of the key, dedup key, headers, payload or last error, ignoring case and JSON
+    /// escapes. A text of 8 characters or more also matches the end of the ID.
     pub text: Option<String>,
     /// The end of the ID, in lower case.
     pub id_end: Option<String>,
@@ -198,11 +204,17 @@ impl Search {
     /// Fills the slots of `scan.sql` for PostgreSQL or SQLite. Returns the SQL, and the strings of
     /// the [`Needle`]'s replacements, which the caller binds as one array. `element` returns the
     /// SQL expression for an element of that array.
-    pub(crate) fn statement(&self, scan: &Statement, element: fn(usize) -> String) -> (Arc<str>, Vec<String>) {
+    pub(crate) fn statement(
+        &self,
+        scan: &Statement,
+        element: fn(usize) -> String,
+    ) -> (Arc<str>, Vec<String>) {
         let pairs = self.needle().unwrap_or_default().replacements;
         // The two slots surround the searched text, which gives nested calls such as
-        // `replace(replace(TEXT, from, to), from, to)`. In the array, each `from` precedes its `to`.
-        let arguments = (0..pairs.len()).map(|pair| format!(", {}, {})", element(2 * pair), element(2 * pair + 1)));
+        // `replace(replace(TEXT, from, to), from, to)`. In the array, each `from` precedes its
+        // `to`.
+        let arguments = (0..pairs.len())
+            .map(|pair| format!(", {}, {})", element(2 * pair), element(2 * pair + 1)));
         let sql = scan.with([
             ("direction", self.direction().into()),
             ("replace_calls", "replace(".repeat(pairs.len())),
@@ -226,7 +238,8 @@ pub struct Scanned {
     pub stopped_at: Option<MessageId>,
 }
 
-/// The facts that decide whether an action applies to a message. Times are compared on the database's clock.
+/// The facts that decide whether an action applies to a message. Times are compared on the
+/// database's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageStatus {
     pub id: MessageId,
@@ -292,7 +305,8 @@ impl Listed {
     pub fn is_redriven(&self) -> bool {
         // A redrive keeps the reason and the history, and restarts the attempts at 0.
         let was_discarded = self.summary.reason.as_deref() == Some(Reason::Discarded.as_str());
-        let was_dead = was_discarded || self.last.as_ref().is_some_and(|last| last.result == "dead");
+        let was_dead =
+            was_discarded || self.last.as_ref().is_some_and(|last| last.result == "dead");
         was_dead && self.summary.state == "pending" && self.summary.attempts == 0
     }
 }
@@ -311,6 +325,7 @@ pub struct Intervention {
     pub action: String,
     /// The messages, the topic or the key.
     pub what: String,
-    /// The number of things that were changed. Null while the change runs, or if its process was killed.
+    /// The number of things that were changed. Null while the change runs, or if its process was
+    /// killed.
     pub changed: Option<i64>,
 }

@@ -1,5 +1,5 @@
-//! The operations behind a replay: making finished messages pending again, and copying a delivered message for a
-//! subscriber or an endpoint that never got it.
+//! The operations behind a replay: making finished messages pending again, and copying a delivered
+//! message for a subscriber or an endpoint that never got it.
 
 use std::time::Duration;
 
@@ -12,20 +12,24 @@ use crate::from_row::from_row;
 use crate::row::{milliseconds, parse_headers};
 use crate::text::Text;
 
-/// Replays messages. A purge may run at the same time: each row is either replayed or deleted, never both.
+/// Replays messages. A purge may run at the same time: each row is either replayed or deleted,
+/// never both.
 #[async_trait]
 pub trait OutboxReplay: Send + Sync {
     /// Reads what a replay needs beyond a listing, for those of the messages that exist.
     async fn replay_facts(&self, ids: &[MessageId]) -> Result<Vec<ReplayFacts>, StoreError>;
 
-    /// Returns when the oldest message that is still kept was delivered. Milliseconds since the epoch.
+    /// Returns when the oldest message that is still kept was delivered. Milliseconds since the
+    /// epoch.
     async fn oldest_delivery(&self) -> Result<Option<i64>, StoreError>;
 
-    /// Makes the messages pending again that are still in the expected state, and returns how many. Attempts restart at 0,
-    /// and an expiry that has passed is removed. A delivered message loses its checkpoint, so its handler starts over.
+    /// Makes the messages pending again that are still in the expected state, and returns how many.
+    /// Attempts restart at 0, and an expiry that has passed is removed. A delivered message loses
+    /// its checkpoint, so its handler starts over.
     async fn requeue(&self, messages: &[Requeue]) -> Result<u64, StoreError>;
 
-    /// Inserts copies in the given order, and returns how many. It skips a copy whose ID exists or whose original is gone.
+    /// Inserts copies in the given order, and returns how many. It skips a copy whose ID exists or
+    /// whose original is gone.
     async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError>;
 }
 
@@ -54,7 +58,8 @@ pub struct Requeue {
     pub after: Duration,
 }
 
-/// A copy of a message. It gets the original's payload, headers and age, and its expiry unless that has passed.
+/// A copy of a message. It gets the original's payload, headers and age, and its expiry unless that
+/// has passed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewCopy {
     pub id: MessageId,
@@ -104,7 +109,9 @@ pub(crate) fn copies_json(copies: &[NewCopy]) -> String {
 
 /// Ignores the error of `clear_delivered_checkpoints.sql` on schema 4, whose table has no
 /// `checkpoint` column.
-pub(crate) fn ignore_missing_checkpoint_column(result: Result<u64, StoreError>) -> Result<(), StoreError> {
+pub(crate) fn ignore_missing_checkpoint_column(
+    result: Result<u64, StoreError>,
+) -> Result<(), StoreError> {
     match result {
         Err(StoreError::Broken(reason)) if reason.contains("checkpoint") => Ok(()),
         result => result.map(drop),
@@ -123,7 +130,12 @@ from_row! {
 pub(crate) fn facts(rows: Vec<FactsRow>) -> Vec<ReplayFacts> {
     let decode = |row: FactsRow| {
         let id = MessageId(row.id.0.parse().ok()?);
-        Some(ReplayFacts { id, seq: row.seq, headers: parse_headers(&row.headers.0), is_expired: row.is_expired })
+        Some(ReplayFacts {
+            id,
+            seq: row.seq,
+            headers: parse_headers(&row.headers.0),
+            is_expired: row.is_expired,
+        })
     };
     rows.into_iter().filter_map(decode).collect()
 }

@@ -98,7 +98,8 @@ impl TallySheet {
         self.0.retain(|(period, slot, ..), _| *slot > now_ms / period.slot_ms() - period.slots());
         for period in Period::ALL {
             for tally in tallies {
-                let key = (period, now_ms / period.slot_ms(), tally.topic.clone(), tally.cause.clone());
+                let key =
+                    (period, now_ms / period.slot_ms(), tally.topic.clone(), tally.cause.clone());
                 self.0.entry(key).and_modify(|sum| sum.add(tally)).or_insert_with(|| tally.clone());
             }
         }
@@ -110,16 +111,22 @@ impl TallySheet {
     pub fn rename_causes(&mut self, rename: impl Fn(&str) -> Option<String>) {
         for ((period, slot, topic, cause), mut tally) in std::mem::take(&mut self.0) {
             tally.cause = rename(&cause).unwrap_or(cause);
-            self.0.entry((period, slot, topic, tally.cause.clone())).and_modify(|sum| sum.add(&tally)).or_insert(tally);
+            self.0
+                .entry((period, slot, topic, tally.cause.clone()))
+                .and_modify(|sum| sum.add(&tally))
+                .or_insert(tally);
         }
     }
 
     pub fn read(&self, now_ms: i64, period: Period) -> Tallies {
         let slot_now = now_ms / period.slot_ms();
         let newest_first = self.0.iter().rev();
-        let in_period = newest_first
-            .filter(|((row_period, slot, ..), _)| *row_period == period && *slot > slot_now - period.slots());
-        let rows = in_period.take(ROLLUPS_MAX as usize).map(|((_, slot, ..), tally)| (*slot, tally.clone()));
+        let in_period = newest_first.filter(|((row_period, slot, ..), _)| {
+            *row_period == period && *slot > slot_now - period.slots()
+        });
+        let rows = in_period
+            .take(ROLLUPS_MAX as usize)
+            .map(|((_, slot, ..), tally)| (*slot, tally.clone()));
         Tallies { slot_now, rows: rows.collect() }
     }
 }

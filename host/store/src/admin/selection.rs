@@ -13,7 +13,8 @@ use crate::StoreError;
 pub enum Selection {
     /// Messages that the operator named, in any state.
     Ids(Vec<MessageId>),
-    /// The result of a search for `states`. A discard skips messages that have left those states since.
+    /// The result of a search for `states`. A discard skips messages that have left those states
+    /// since.
     InStates { ids: Vec<MessageId>, states: Vec<State> },
     /// Short for `InStates` with pending and held.
     Found(Vec<MessageId>),
@@ -46,7 +47,11 @@ impl Selection {
             Selection::Found(ids) => (ids.clone(), waiting()),
             Selection::Matching { topic, reason } => {
                 let search = Search {
-                    states: if operation == Operation::Redrive { vec![State::Dead] } else { waiting() },
+                    states: if operation == Operation::Redrive {
+                        vec![State::Dead]
+                    } else {
+                        waiting()
+                    },
                     topics: Vec::from_iter(topic.clone()),
                     reasons: Vec::from_iter(*reason),
                     // `failed` leaves out discarded messages.

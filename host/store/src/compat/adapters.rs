@@ -40,8 +40,14 @@ impl<S: DeliveryStore + 'static> OutboxStore for S {
         self.can_wake().then_some(self)
     }
 
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        let (claimed, _pasts) = self.claim_with(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?;
+    async fn claim(
+        &self,
+        lanes: &[Lane],
+        lease: Duration,
+        lapses_max: u32,
+    ) -> Result<Claimed, StoreError> {
+        let (claimed, _pasts) =
+            self.claim_with(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?;
         Ok(claimed)
     }
 
@@ -92,18 +98,33 @@ impl<S: DeliveryStore + 'static> OutboxStore for S {
 
 #[async_trait]
 impl<S: DeliveryStore> OutboxRetries for S {
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+    async fn claim_with(
+        &self,
+        lanes: &[Lane],
+        terms: ClaimTerms,
+    ) -> Result<(Claimed, Vec<Past>), StoreError> {
         let delivery::Claimed { claims, more } = DeliveryStore::claim(self, lanes, terms).await?;
-        let (claims, pasts) = claims.into_iter().map(|(claim, previous)| (claim, previous.past)).unzip();
+        let (claims, pasts) =
+            claims.into_iter().map(|(claim, previous)| (claim, previous.past)).unzip();
         Ok((Claimed { claims, more }, pasts))
     }
 
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn settle_with(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         let successors = None;
-        Ok(DeliveryStore::settle(self, settlements, &from_compat_notes(notes), successors).await?.statuses)
+        Ok(DeliveryStore::settle(self, settlements, &from_compat_notes(notes), successors)
+            .await?
+            .statuses)
     }
 
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release_with(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         DeliveryStore::release(self, released, &from_compat_notes(notes)).await
     }
 
@@ -132,7 +153,12 @@ impl<S: DeliveryStore> OutboxRetries for S {
 }
 
 fn from_compat_notes(notes: &Notes) -> delivery::Notes {
-    let convert = |Note { wait, events, log }| delivery::Note { wait, events, log, ..delivery::Note::default() };
+    let convert = |Note { wait, events, log }| delivery::Note {
+        wait,
+        events,
+        log,
+        ..delivery::Note::default()
+    };
     notes.iter().map(|(id, note)| (*id, convert(note.clone()))).collect()
 }
 
@@ -147,13 +173,18 @@ struct ExternalStore(Arc<dyn OutboxStore>);
 
 #[async_trait]
 impl DeliveryStore for ExternalStore {
-    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<delivery::Claimed, StoreError> {
+    async fn claim(
+        &self,
+        lanes: &[Lane],
+        terms: ClaimTerms,
+    ) -> Result<delivery::Claimed, StoreError> {
         let (Claimed { claims, more }, pasts) = match self.0.retries() {
             Some(store) => store.claim_with(lanes, terms).await?,
             None => {
                 let claimed = self.0.claim(lanes, terms.lease, terms.lapses_max).await?;
                 // Of a message's earlier attempts, only their number is known.
-                let past = |claim: &Claim| Past { is_retry: claim.attempt.0 > 1, ..Past::default() };
+                let past =
+                    |claim: &Claim| Past { is_retry: claim.attempt.0 > 1, ..Past::default() };
                 let pasts = claimed.claims.iter().map(past).collect();
                 (claimed, pasts)
             }
@@ -162,7 +193,10 @@ impl DeliveryStore for ExternalStore {
         // store cannot count those repeats, so report them as used up.
         let carryover = Carryover { throttled: u8::MAX, ..Carryover::default() };
         let previous = |past| Previous { past, carryover, ..Previous::default() };
-        Ok(delivery::Claimed { claims: claims.into_iter().zip(pasts.into_iter().map(previous)).collect(), more })
+        Ok(delivery::Claimed {
+            claims: claims.into_iter().zip(pasts.into_iter().map(previous)).collect(),
+            more,
+        })
     }
 
     async fn settle(
@@ -183,7 +217,11 @@ impl DeliveryStore for ExternalStore {
         Ok(0)
     }
 
-    async fn release(&self, released: &[Settlement], notes: &delivery::Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &delivery::Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         match self.0.retries() {
             Some(store) => store.release_with(released, &to_compat_notes(notes)).await,
             None => self.0.release(released).await,
@@ -195,10 +233,18 @@ impl DeliveryStore for ExternalStore {
             return store.live_topics().await;
         }
         let due = self.0.due_topics().await?;
-        Ok(due.topics.into_iter().map(|due| (crate::row::milliseconds(due.oldest_due), due.topic)).collect())
+        Ok(due
+            .topics
+            .into_iter()
+            .map(|due| (crate::row::milliseconds(due.oldest_due), due.topic))
+            .collect())
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         // The released trait can list only failed messages.
         let (Some(store), Waiting::Failed) = (self.0.retries(), kind) else {
             return Ok(WaitingPage::default());

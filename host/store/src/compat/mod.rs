@@ -29,8 +29,8 @@ pub struct Claimed {
 /// [`OutboxStore::wait_for_work`] is safe to cancel.
 #[async_trait]
 pub trait OutboxStore: Send + Sync {
-    /// Finds the topics that are due and not paused, and the time until the next one is. Costs one index probe per
-    /// topic, not per row.
+    /// Finds the topics that are due and not paused, and the time until the next one is. Costs one
+    /// index probe per topic, not per row.
     async fn due_topics(&self) -> Result<Due, StoreError>;
 
     /// Leases due messages, oldest due first. Each [`Lane`] names a topic and the most messages to
@@ -38,37 +38,47 @@ pub trait OutboxStore: Send + Sync {
     /// lease expiries. In topics that are ordered or limited by key, a message must have one of its
     /// key's slots.
     ///
-    /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The lease lasts for
-    /// `lease` on the database's clock.
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError>;
+    /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The
+    /// lease lasts for `lease` on the database's clock.
+    async fn claim(
+        &self,
+        lanes: &[Lane],
+        lease: Duration,
+        lapses_max: u32,
+    ) -> Result<Claimed, StoreError>;
 
-    /// Extends leases to `lease` from now. Returns the statuses in the order of `held`, which must not repeat a
-    /// message. `Lost` means that another relay may hold the message, so stop the call and don't settle.
+    /// Extends leases to `lease` from now. Returns the statuses in the order of `held`, which must
+    /// not repeat a message. `Lost` means that another relay may hold the message, so stop the call
+    /// and don't settle.
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError>;
 
-    /// Writes the transitions whose lease is still held, and reports the others as `Lost`. Returns the statuses in the
-    /// order of `settlements`, which must not repeat a message or contain `Released`. In an ordered topic, a freed slot
-    /// passes to the key's next message immediately, unless the key is paused.
+    /// Writes the transitions whose lease is still held, and reports the others as `Lost`. Returns
+    /// the statuses in the order of `settlements`, which must not repeat a message or contain
+    /// `Released`. In an ordered topic, a freed slot passes to the key's next message immediately,
+    /// unless the key is paused.
     ///
-    /// The same transaction publishes the follow-ups of delivered messages in order, and deletes their checkpoints. A
-    /// permanent error of the follow-ups is `Refused`.
+    /// The same transaction publishes the follow-ups of delivered messages in order, and deletes
+    /// their checkpoints. A permanent error of the follow-ups is `Refused`.
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError>;
 
-    /// Makes messages due again after their delay, without counting the attempt or resetting lease expiries. Returns
-    /// the statuses in the order of `released`, which must not repeat a message and may only contain `Released`.
+    /// Makes messages due again after their delay, without counting the attempt or resetting lease
+    /// expiries. Returns the statuses in the order of `released`, which must not repeat a message
+    /// and may only contain `Released`.
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError>;
 
     /// Writes a message's checkpoint if its lease is still held, as durably as a settle.
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError>;
 
-    /// Reads a message's checkpoint, and whether its lease is still held. There is no checkpoint if the lease is lost.
+    /// Reads a message's checkpoint, and whether its lease is still held. There is no checkpoint if
+    /// the lease is lost.
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError>;
 
-    /// Returns the `grant` statement that this role needs to publish follow-ups, or `None` if it has the privilege.
+    /// Returns the `grant` statement that this role needs to publish follow-ups, or `None` if it
+    /// has the privilege.
     async fn missing_insert(&self) -> Result<Option<String>, StoreError>;
 
-    /// Returns those of the messages that a producer has cancelled or replaced since they were claimed. A wrapper must
-    /// forward this.
+    /// Returns those of the messages that a producer has cancelled or replaced since they were
+    /// claimed. A wrapper must forward this.
     async fn cancelled(&self, _ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
         Ok(Vec::new())
     }
@@ -88,8 +98,8 @@ pub trait OutboxStore: Send + Sync {
     /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. Producers
     /// notify a relay only if it has announced that it waits, which it doesn't for under 25 ms.
     ///
-    /// This is safe to cancel, because it waits for the listener task and not for the database. A signal that arrives
-    /// between waits is kept for the next one.
+    /// This is safe to cancel, because it waits for the listener task and not for the database. A
+    /// signal that arrives between waits is kept for the next one.
     async fn wait_for_work(&self, at_most: Duration) -> Wake;
 
     /// Returns whether the store polls in the background, so that an idle relay doesn't have to. If
@@ -126,19 +136,33 @@ pub type Notes = BTreeMap<MessageId, Note>;
 pub trait OutboxRetries: Send + Sync {
     /// Claims messages. It also returns what is known about the earlier attempts of each, in the
     /// same order.
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError>;
+    async fn claim_with(
+        &self,
+        lanes: &[Lane],
+        terms: ClaimTerms,
+    ) -> Result<(Claimed, Vec<Past>), StoreError>;
 
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
+    async fn settle_with(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError>;
 
-    /// Releases messages. In a topic that is limited by key, one that failed and has a [`Wait`] frees its slot.
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
+    /// Releases messages. In a topic that is limited by key, one that failed and has a [`Wait`]
+    /// frees its slot.
+    async fn release_with(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError>;
 
     /// Lists the topics that are not paused and have a pending or processing message. Each comes
     /// with the milliseconds for which it has been due. A negative number is the time until it will
     /// be due.
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError>;
 
-    /// Reads a page of a topic's pending messages that have failed before and are not due yet, soonest first.
+    /// Reads a page of a topic's pending messages that have failed before and are not due yet,
+    /// soonest first.
     async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<DelayedMessage>, StoreError>;
 
     /// Makes delayed messages of a topic due now, and returns how many. It skips a message that is

@@ -16,9 +16,10 @@ use crate::admin::{COUNTED_ROWS_MAX, QUICK_ROWS_MAX};
 use crate::row::{DetailRow, RateLimitedRow};
 use crate::text::Text;
 use crate::{
-    Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, Kept, KeyFilter, KeyState, KeySummary, KeyWait, Listening,
-    MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, OutboxDeploys as _, OutboxReplay, Schema,
-    Selection, SnapshotHolder, SpacedTopic, StoreError, TopicStats, TopicWaits,
+    Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, Kept, KeyFilter, KeyState, KeySummary,
+    KeyWait, Listening, MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin,
+    OutboxDeploys as _, OutboxReplay, Schema, Selection, SnapshotHolder, SpacedTopic, StoreError,
+    TopicStats, TopicWaits,
 };
 
 /// The outbox's environment is stored as a *marker*: a row of the control table without a topic.
@@ -48,12 +49,14 @@ impl<D: Database> OutboxAdmin for D {
     async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
         // Start with a cheap count. Count again with the larger limit only if the first count was
         // cut short and the outbox is not huge.
-        let quick: Vec<TopicStats> = self.stats_rows(Some(QUICK_ROWS_MAX)).await.map(convert_rows)?;
+        let quick: Vec<TopicStats> =
+            self.stats_rows(Some(QUICK_ROWS_MAX)).await.map(convert_rows)?;
         let reaches_limit = |count: u64| count >= QUICK_ROWS_MAX.unsigned_abs();
         // The limit applies to all dead letters together, and to each topic's other messages.
         let dead_are_cut_short = reaches_limit(quick.iter().map(|stats| stats.dead).sum());
-        let is_cut_short =
-            |stats: &TopicStats| reaches_limit(stats.pending + stats.processing) || reaches_limit(stats.held);
+        let is_cut_short = |stats: &TopicStats| {
+            reaches_limit(stats.pending + stats.processing) || reaches_limit(stats.held)
+        };
         let is_exact = !dead_are_cut_short && !quick.iter().any(is_cut_short);
         if is_exact || TopicStats::are_too_many(&quick) {
             return with_plugin_pauses(self, quick).await;
@@ -63,7 +66,11 @@ impl<D: Database> OutboxAdmin for D {
 
     /// Whether the optional index that finds delivered messages by key exists.
     async fn finds_keys(&self) -> Result<bool, StoreError> {
-        Ok(self.rows(query!(self.sql().has_key_index)).await?.iter().any(|(count,): &(i64,)| *count > 0))
+        Ok(self
+            .rows(query!(self.sql().has_key_index))
+            .await?
+            .iter()
+            .any(|(count,): &(i64,)| *count > 0))
     }
 
     async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
@@ -88,7 +95,8 @@ impl<D: Database> OutboxAdmin for D {
         let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
         let ids = self.first_eligible(ids, Operation::Redrive, limit).await?;
         self.wake_relay_after(
-            self.change_messages(query!(self.sql().redrive, &ids[..], limit, spacing, first_after)).await,
+            self.change_messages(query!(self.sql().redrive, &ids[..], limit, spacing, first_after))
+                .await,
         )
     }
 
@@ -103,10 +111,17 @@ impl<D: Database> OutboxAdmin for D {
     async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
         let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
         let ids = self.first_eligible(ids, Operation::RetryNow, limit).await?;
-        self.wake_relay_after(self.change_messages(query!(self.sql().retry_now, &ids[..], limit)).await)
+        self.wake_relay_after(
+            self.change_messages(query!(self.sql().retry_now, &ids[..], limit)).await,
+        )
     }
 
-    async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+    async fn purge(
+        &self,
+        state: Finished,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         // These skip and log the rows that the database refuses to delete.
         let (undeletable, refusals) = self.undeletable();
         let purge = |limit, skip| self.purge_batch(state, older_than, limit, skip);
@@ -120,9 +135,12 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn environments(&self) -> Result<Vec<String>, StoreError> {
-        let keys: Vec<(Text,)> =
-            self.rows_for(Reader::Claim, query!(self.sql().list_markers, ENVIRONMENT_MARKER)).await?;
-        let names = keys.iter().filter_map(|(key,)| key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"'));
+        let keys: Vec<(Text,)> = self
+            .rows_for(Reader::Claim, query!(self.sql().list_markers, ENVIRONMENT_MARKER))
+            .await?;
+        let names = keys
+            .iter()
+            .filter_map(|(key,)| key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"'));
         Ok(names.map(str::to_owned).collect())
     }
 
@@ -133,7 +151,9 @@ impl<D: Database> OutboxAdmin for D {
             self.execute(query!(self.sql().add_marker, key)).await?;
         }
         let key_to_keep = key.unwrap_or_default();
-        self.execute(query!(self.sql().delete_markers, ENVIRONMENT_MARKER, key_to_keep)).await.map(drop)
+        self.execute(query!(self.sql().delete_markers, ENVIRONMENT_MARKER, key_to_keep))
+            .await
+            .map(drop)
     }
 
     // The next five methods return optional parts of the store, and every database has them all.
@@ -168,17 +188,21 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
-        self.wake_relay_after(self.execute(query!(self.sql().resume_topic, topic)).await).map(Changed::from_rows)
+        self.wake_relay_after(self.execute(query!(self.sql().resume_topic, topic)).await)
+            .map(Changed::from_rows)
     }
 
     async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
         let topic = filter.topic.as_deref();
         let state = filter.state.map(KeyState::as_str);
-        self.key_rows(query!(self.sql().list_keys, topic, state, limit, KEY_DEPTH_MAX as i64)).await.map(convert_rows)
+        self.key_rows(query!(self.sql().list_keys, topic, state, limit, KEY_DEPTH_MAX as i64))
+            .await
+            .map(convert_rows)
     }
 
     async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.wake_relay_after(self.execute(query!(self.sql().skip_key, topic, key)).await).map(Changed::from_rows)
+        self.wake_relay_after(self.execute(query!(self.sql().skip_key, topic, key)).await)
+            .map(Changed::from_rows)
     }
 
     async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), StoreError> {
@@ -186,7 +210,8 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.wake_relay_after(self.execute(query!(self.sql().resume_key, topic, key)).await).map(Changed::from_rows)
+        self.wake_relay_after(self.execute(query!(self.sql().resume_key, topic, key)).await)
+            .map(Changed::from_rows)
     }
 
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
@@ -196,7 +221,8 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
-        let topics: Vec<(Text,)> = self.rows_for(Reader::Maintenance, query!(self.sql().topics_with_keys)).await?;
+        let topics: Vec<(Text,)> =
+            self.rows_for(Reader::Maintenance, query!(self.sql().topics_with_keys)).await?;
         Ok(topics.into_iter().map(|(topic,)| topic.0).collect())
     }
 
@@ -209,12 +235,18 @@ impl<D: Database> OutboxAdmin for D {
         crate::cancellations::complete(self, limit).await
     }
 
-    async fn purge_replacements(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+    async fn purge_replacements(
+        &self,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         self.purge_replace_keys(older_than, limit).await
     }
 
     async fn schema(&self) -> Result<Schema, StoreError> {
-        Ok(Schema::of(self.rows_for(Reader::Maintenance, query!(self.sql().schema_version)).await?.pop()))
+        Ok(Schema::of(
+            self.rows_for(Reader::Maintenance, query!(self.sql().schema_version)).await?.pop(),
+        ))
     }
 
     async fn ping(&self) -> Result<(), StoreError> {
@@ -252,7 +284,8 @@ pub(super) async fn detail(
     id: MessageId,
     bytes_max: i64,
 ) -> Result<Option<MessageDetail>, StoreError> {
-    let mut rows: Vec<DetailRow> = database.rows(query!(database.sql().show_message, id, bytes_max)).await?;
+    let mut rows: Vec<DetailRow> =
+        database.rows(query!(database.sql().show_message, id, bytes_max)).await?;
     Ok(rows.pop().map(|row| row.detail(bytes_max.unsigned_abs())))
 }
 

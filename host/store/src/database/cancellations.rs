@@ -12,7 +12,9 @@ use serde_json::json;
 
 use super::{Database, Reader, query};
 use crate::StoreError;
-use crate::cancellations::{Cancellation, CancellationOperations, Descendant, Fate, Kind, PastMaxWait, Step};
+use crate::cancellations::{
+    Cancellation, CancellationOperations, Descendant, Fate, Kind, PastMaxWait, Step,
+};
 use crate::row::parse_headers;
 use crate::text::Text;
 
@@ -23,16 +25,19 @@ type CancellationRow = (Text, Text, bool, Option<i64>, bool);
 #[async_trait]
 impl<D: Database> CancellationOperations for D {
     async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError> {
-        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().list_cancellations, limit)).await?;
-        let parse = |(topic, key, is_undelivered, delivered_at_ms, is_by_plugin): CancellationRow| {
-            let fate = match delivered_at_ms {
-                _ if is_undelivered => Fate::Undelivered,
-                Some(_) if is_by_plugin => Fate::DeliveredByPlugin,
-                Some(at_ms) => Fate::FannedOut { at_ms },
-                None => Fate::Gone,
+        let rows = self
+            .rows_for(Reader::Maintenance, query!(self.sql().list_cancellations, limit))
+            .await?;
+        let parse =
+            |(topic, key, is_undelivered, delivered_at_ms, is_by_plugin): CancellationRow| {
+                let fate = match delivered_at_ms {
+                    _ if is_undelivered => Fate::Undelivered,
+                    Some(_) if is_by_plugin => Fate::DeliveredByPlugin,
+                    Some(at_ms) => Fate::FannedOut { at_ms },
+                    None => Fate::Gone,
+                };
+                Some((Cancellation::parse(topic.0, &key.0)?, fate))
             };
-            Some((Cancellation::parse(topic.0, &key.0)?, fate))
-        };
         Ok(rows.into_iter().filter_map(parse).collect())
     }
 
@@ -45,32 +50,62 @@ impl<D: Database> CancellationOperations for D {
         dead_since_ms: Option<i64>,
     ) -> Result<Vec<Descendant>, StoreError> {
         let ids = Vec::from_iter(parents.iter().map(|record| record.id.to_string()));
-        let series_key =
-            |record: &Cancellation| if let Kind::Series { key } = &record.kind { Some(key.clone()) } else { None };
-        let series_keys = Vec::from_iter(BTreeSet::from_iter(parents.iter().filter_map(series_key)));
+        let series_key = |record: &Cancellation| {
+            if let Kind::Series { key } = &record.kind { Some(key.clone()) } else { None }
+        };
+        let series_keys =
+            Vec::from_iter(BTreeSet::from_iter(parents.iter().filter_map(series_key)));
         let dead_since_ms = dead_since_ms.map(|ms| ms.max(0));
-        let search = query!(self.sql().cancelled_descendants, topics(parents), ids, series_keys, dead_since_ms);
+        let search = query!(
+            self.sql().cancelled_descendants,
+            topics(parents),
+            ids,
+            series_keys,
+            dead_since_ms
+        );
         let parse = |(topic, id, is_dead, stored_headers): (Text, Text, bool, Text)| {
             let stored_headers = parse_headers(&stored_headers.0);
             let ancestors = Ancestors::decode(&topic.0, None, |name| header(&stored_headers, name));
-            Some(Descendant { id: MessageId(id.0.parse().ok()?), is_dead, ancestors, topic: topic.0 })
+            Some(Descendant {
+                id: MessageId(id.0.parse().ok()?),
+                is_dead,
+                ancestors,
+                topic: topic.0,
+            })
         };
-        Ok(self.rows_for(Reader::Maintenance, search).await?.into_iter().filter_map(parse).collect())
+        Ok(self
+            .rows_for(Reader::Maintenance, search)
+            .await?
+            .into_iter()
+            .filter_map(parse)
+            .collect())
     }
 
     /// Lists the waiting copies that were replaced only after they had reached their maximum wait.
     /// They still get one attempt.
-    async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError> {
+    async fn replaced_past_max_wait(
+        &self,
+        cancellations: &[Cancellation],
+    ) -> Result<Vec<PastMaxWait>, StoreError> {
         let parse = |(topic, id, key, stored_headers): (Text, Text, Option<Text>, Text)| {
             let key = key.map(|key| key.0);
             let stored_headers = parse_headers(&stored_headers.0);
             let original =
-                Lineage::decode(&topic.0, key.as_deref(), |name| header(&stored_headers, name)).original()?;
+                Lineage::decode(&topic.0, key.as_deref(), |name| header(&stored_headers, name))
+                    .original()?;
             let original_key = original.key.map(str::to_owned);
-            Some(PastMaxWait { id: MessageId(id.0.parse().ok()?), topic: topic.0, key, original_key })
+            Some(PastMaxWait {
+                id: MessageId(id.0.parse().ok()?),
+                topic: topic.0,
+                key,
+                original_key,
+            })
         };
         let rows = self
-            .rows_for(Reader::Maintenance, query!(self.sql().replaced_past_max_wait, topics(cancellations)))
+            .rows_for(
+                Reader::Maintenance,
+                query!(self.sql().replaced_past_max_wait, topics(cancellations)),
+            )
             .await?;
         Ok(rows.into_iter().filter_map(parse).collect())
     }
@@ -81,7 +116,9 @@ impl<D: Database> CancellationOperations for D {
         match step {
             Step::DeleteMessages => self.delete_cancelled(&ids).await,
             Step::FreeKeys => {
-                let freed = self.execute(query!(sql.free_cancelled_keys, topics(cancellations), &ids[..])).await?;
+                let freed = self
+                    .execute(query!(sql.free_cancelled_keys, topics(cancellations), &ids[..]))
+                    .await?;
                 if freed > 0 {
                     self.wake_relay();
                 }
@@ -92,7 +129,9 @@ impl<D: Database> CancellationOperations for D {
             Step::WriteRecords => {
                 let mut written = 0;
                 for (topic, keys) in record_keys_by_topic(cancellations) {
-                    written += self.execute(query!(sql.record_cancellations, topic, json!(keys).to_string())).await?;
+                    written += self
+                        .execute(query!(sql.record_cancellations, topic, json!(keys).to_string()))
+                        .await?;
                 }
                 Ok(written)
             }
@@ -102,7 +141,8 @@ impl<D: Database> CancellationOperations for D {
                     // Unlike `execute`, `change_messages` adds the deleted rows to the count that
                     // leads to a vacuum. Most records stand for a message that a producer has
                     // deleted, which would otherwise not be counted.
-                    deleted += self.change_messages(query!(sql.delete_cancellations, topic, keys)).await?;
+                    deleted +=
+                        self.change_messages(query!(sql.delete_cancellations, topic, keys)).await?;
                 }
                 Ok(deleted)
             }
@@ -111,8 +151,12 @@ impl<D: Database> CancellationOperations for D {
 }
 
 /// Returns the cancelled messages among `ids`, for [`crate::delivery::DeliveryStore::cancelled`].
-pub(crate) async fn cancelled(database: &impl Database, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
-    let rows: Vec<(Text,)> = database.rows_for(Reader::Attempt, query!(database.sql().cancelled_ids, ids)).await?;
+pub(crate) async fn cancelled(
+    database: &impl Database,
+    ids: &[MessageId],
+) -> Result<Vec<MessageId>, StoreError> {
+    let rows: Vec<(Text,)> =
+        database.rows_for(Reader::Attempt, query!(database.sql().cancelled_ids, ids)).await?;
     Ok(rows.into_iter().filter_map(|(id,)| id.0.parse().ok().map(MessageId)).collect())
 }
 

@@ -18,8 +18,8 @@ use crate::row::{RowId, parse_headers};
 use crate::statement::Statement;
 use crate::text::Text;
 use crate::{
-    Changed, EntryDetails, Extent, Finished, FinishedMessage, Listed, OutboxContents, OutboxRecords as _,
-    RecipientSearch, Remnant, Scanned, Search, StoreError,
+    Changed, EntryDetails, Extent, Finished, FinishedMessage, Listed, OutboxContents,
+    OutboxRecords as _, RecipientSearch, Remnant, Scanned, Search, StoreError,
 };
 
 #[async_trait]
@@ -28,8 +28,12 @@ impl<D: Database> OutboxContents for D {
         self.payload_max().unsigned_abs()
     }
 
-    async fn payloads(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<u8>>, StoreError> {
-        let rows: Vec<(Text, Vec<u8>)> = self.rows(query!(self.sql().payloads, ids, self.payload_max())).await?;
+    async fn payloads(
+        &self,
+        ids: &[MessageId],
+    ) -> Result<BTreeMap<MessageId, Vec<u8>>, StoreError> {
+        let rows: Vec<(Text, Vec<u8>)> =
+            self.rows(query!(self.sql().payloads, ids, self.payload_max())).await?;
         rows.into_iter().map(|(id, payload)| Ok((message_id(id)?, payload))).collect()
     }
 
@@ -38,7 +42,10 @@ impl<D: Database> OutboxContents for D {
         Ok(rows.into_iter().map(|(key,)| key.0).collect())
     }
 
-    async fn histories(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError> {
+    async fn histories(
+        &self,
+        ids: &[MessageId],
+    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError> {
         let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().histories, ids)).await?;
         rows.into_iter().map(|(id, history)| Ok((message_id(id)?, entries(&history.0)))).collect()
     }
@@ -79,8 +86,13 @@ impl<D: Database> OutboxContents for D {
         window: u32,
     ) -> Result<Vec<MessageId>, StoreError> {
         let originals = Vec::from_iter(originals.iter().map(MessageId::to_string));
-        let copies =
-            query!(self.sql().find_copies, originals, MessageId(*among.start()), MessageId(*among.end()), window);
+        let copies = query!(
+            self.sql().find_copies,
+            originals,
+            MessageId(*among.start()),
+            MessageId(*among.end()),
+            window
+        );
         self.rows(copies).await?.into_iter().map(|(id,)| message_id(id)).collect()
     }
 
@@ -92,7 +104,8 @@ impl<D: Database> OutboxContents for D {
         let first_delay = Duration::ZERO;
         let redrive = query!(self.sql().redrive, &[id][..], limit, spacing, first_delay);
         // The redrive runs only if setting the payload has found the dead letter.
-        let was_dead = self.wake_relay_after(self.execute_if(query!(set_payload, id, payload), redrive).await)?;
+        let was_dead = self
+            .wake_relay_after(self.execute_if(query!(set_payload, id, payload), redrive).await)?;
         Ok(Changed::from_rows(was_dead.into()))
     }
 
@@ -107,18 +120,32 @@ impl<D: Database> OutboxContents for D {
         // Pages are sorted by `position`, the time at which a message finished, and then by ID.
         let position = after.map_or(0, |last| last.position);
         let id = after.map_or(MessageId(Uuid::nil()), |last| last.id);
-        let page = query!(for_state(&self.sql().finished_page, state), *ages.start(), *ages.end(), position, id, limit);
+        let page = query!(
+            for_state(&self.sql().finished_page, state),
+            *ages.start(),
+            *ages.end(),
+            position,
+            id,
+            limit
+        );
         self.rows(page).await?.into_iter().map(finished_message).collect()
     }
 
-    async fn purge_ids(&self, ids: &[MessageId], state: Finished, older_than: Duration) -> Result<u64, StoreError> {
+    async fn purge_ids(
+        &self,
+        ids: &[MessageId],
+        state: Finished,
+        older_than: Duration,
+    ) -> Result<u64, StoreError> {
         let purge = for_state(&self.sql().purge_ids, state);
         // If the database refuses a batch, halve it until the undeletable message is alone.
         let mut batches = vec![ids];
         let mut deleted = 0;
         while let Some(batch) = batches.pop() {
             match self.change_messages(query!(purge, batch, older_than)).await {
-                Err(StoreError::Refused(_)) if batch.len() > 1 => batches.extend(batch.chunks(batch.len().div_ceil(2))),
+                Err(StoreError::Refused(_)) if batch.len() > 1 => {
+                    batches.extend(batch.chunks(batch.len().div_ceil(2)))
+                }
                 Err(StoreError::Refused(error)) => {
                     let (_, refusal_log) = self.undeletable();
                     refusal_log.log("a finished message cannot be purged and is skipped", &error);
@@ -139,8 +166,12 @@ impl<D: Database> OutboxContents for D {
     async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), StoreError> {
         let sql = self.sql();
         let erase = match remnant {
-            Remnant::Cause { name, replacement } => query!(sql.erase_rollup_cause, name, replacement),
-            Remnant::AuditEntry { id, replacement } => query!(sql.erase_audit_description, id, replacement),
+            Remnant::Cause { name, replacement } => {
+                query!(sql.erase_rollup_cause, name, replacement)
+            }
+            Remnant::AuditEntry { id, replacement } => {
+                query!(sql.erase_audit_description, id, replacement)
+            }
             Remnant::EndpointErrors(ids) => query!(sql.erase_endpoint_errors, ids.to_vec()),
             Remnant::Keys(keys) => query!(sql.erase_keys, keys.to_vec()),
             Remnant::ReplaceKeys(ids) => query!(sql.erase_replace_keys, ids),
@@ -167,11 +198,23 @@ fn entries(history: &str) -> Vec<EntryDetails> {
     entries.into_iter().filter_map(|entry| serde_json::from_value(entry).ok()).collect()
 }
 
-fn finished_message(row: (Text, i64, i64, Text, Option<Text>)) -> Result<FinishedMessage, StoreError> {
+fn finished_message(
+    row: (Text, i64, i64, Text, Option<Text>),
+) -> Result<FinishedMessage, StoreError> {
     let (id, position, age_ms, Text(topic), stored_headers) = row;
     let headers = stored_headers.map(|text| parse_headers(&text.0)).unwrap_or_default();
-    let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+    let header = |name: &str| {
+        headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    };
     // A copy is reported under the topic of its original.
-    let topic = Lineage::decode(&topic, None, header).original().map_or(&*topic, |original| original.topic).into();
-    Ok(FinishedMessage { id: message_id(id)?, topic, age: Duration::from_millis(age_ms.max(0) as u64), position })
+    let topic = Lineage::decode(&topic, None, header)
+        .original()
+        .map_or(&*topic, |original| original.topic)
+        .into();
+    Ok(FinishedMessage {
+        id: message_id(id)?,
+        topic,
+        age: Duration::from_millis(age_ms.max(0) as u64),
+        position,
+    })
 }

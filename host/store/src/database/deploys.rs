@@ -56,7 +56,10 @@ struct Proof {
 
 impl Proof {
     fn key(&self) -> String {
-        format!("{PROOF}{}", serde_json::to_string(self).expect("strings and numbers are valid JSON"))
+        format!(
+            "{PROOF}{}",
+            serde_json::to_string(self).expect("strings and numbers are valid JSON")
+        )
     }
 }
 
@@ -73,7 +76,10 @@ pub(super) async fn read_markers<T: DeserializeOwned>(
     prefix: &str,
 ) -> Result<Vec<T>, StoreError> {
     let keys: Vec<(Text,)> = database.rows(query!(database.sql().list_markers, prefix)).await?;
-    Ok(keys.iter().filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(prefix)?).ok()).collect())
+    Ok(keys
+        .iter()
+        .filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(prefix)?).ok())
+        .collect())
 }
 
 fn encode_pause(PluginPause { plugin, paused }: &PluginPause) -> String {
@@ -112,7 +118,8 @@ impl<D: Database> OutboxDeploys for D {
     }
 
     async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError> {
-        self.wake_relay_after(self.execute(delete_marker(self, encode_pause(pause))).await).map(drop)
+        self.wake_relay_after(self.execute(delete_marker(self, encode_pause(pause))).await)
+            .map(drop)
     }
 
     async fn proofs(&self) -> Result<Vec<String>, StoreError> {
@@ -127,8 +134,11 @@ impl<D: Database> OutboxDeploys for D {
         }
         earlier.sort();
         let number = earlier.last().map_or(1, |last| last.number.saturating_add(1));
-        self.execute(query!(self.sql().add_marker, Proof { plugin: plugin.into(), number, id: id.into() }.key()))
-            .await?;
+        self.execute(query!(
+            self.sql().add_marker,
+            Proof { plugin: plugin.into(), number, id: id.into() }.key()
+        ))
+        .await?;
         // Keep the newest proofs, of which the one just added is the first.
         for old in earlier.iter().rev().skip(PROOFS_MAX - 1) {
             self.execute(delete_marker(self, old.key())).await?;
@@ -145,15 +155,22 @@ impl<D: Database> OutboxDeploys for D {
         Ok(Some(of_environment.filter_map(|(_, plugin)| plugin.clone()).collect()))
     }
 
-    async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError> {
+    async fn add_loaded_plugin(
+        &self,
+        environment: &str,
+        plugin: Option<&str>,
+    ) -> Result<(), StoreError> {
         let key = format!("{LOADED}{}", serde_json::json!([environment, plugin]));
         self.execute(query!(self.sql().add_marker, key)).await.map(drop)
     }
 
     async fn sightings(&self) -> Result<(i64, Vec<String>), StoreError> {
-        let rows: Vec<(i64, Option<Text>)> =
-            self.rows_for(Reader::Attempt, query!(self.sql().list_markers_with_time, SIGHTING)).await?;
-        let records = rows.iter().filter_map(|(_, key)| Some(key.as_ref()?.0.strip_prefix(SIGHTING)?.to_owned()));
+        let rows: Vec<(i64, Option<Text>)> = self
+            .rows_for(Reader::Attempt, query!(self.sql().list_markers_with_time, SIGHTING))
+            .await?;
+        let records = rows
+            .iter()
+            .filter_map(|(_, key)| Some(key.as_ref()?.0.strip_prefix(SIGHTING)?.to_owned()));
         // Every row has the database's time. If there is no marker, one row has only that.
         let (now_ms, _) = rows.first().ok_or(sqlx::Error::RowNotFound)?;
         Ok((*now_ms, records.collect()))
@@ -163,23 +180,31 @@ impl<D: Database> OutboxDeploys for D {
         let (add, too_long): (Vec<_>, Vec<_>) =
             add.iter().partition(|record| SIGHTING.len() + record.len() <= KEY_BYTES_MAX);
         for record in add {
-            self.execute_for_attempt(query!(self.sql().add_marker, format!("{SIGHTING}{record}"))).await?;
+            self.execute_for_attempt(query!(self.sql().add_marker, format!("{SIGHTING}{record}")))
+                .await?;
         }
         for record in remove {
             self.execute_for_attempt(delete_marker(self, format!("{SIGHTING}{record}"))).await?;
         }
         match too_long.first() {
-            Some(record) => Err(StoreError::Refused(format!("this subscription is too long: {record}"))),
+            Some(record) => {
+                Err(StoreError::Refused(format!("this subscription is too long: {record}")))
+            }
             None => Ok(()),
         }
     }
 
     /// Checks whether `key` has unfinished messages with an ID below `before`. After a subscriber
     /// is renamed, its new copies have to wait for those in its former topic.
-    async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError> {
+    async fn key_backlog(
+        &self,
+        topic: &str,
+        key: &str,
+        before: MessageId,
+    ) -> Result<KeyBacklog, StoreError> {
         let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX, before);
-        // The row has the size of a sample of the topic's unfinished messages, and how many of those
-        // have the key. A sample that has reached its limit may have missed the key.
+        // The row has the size of a sample of the topic's unfinished messages, and how many of
+        // those have the key. A sample that has reached its limit may have missed the key.
         Ok(match self.rows_for::<(i64, i64)>(Reader::Attempt, counts).await?[..] {
             [(0, _)] => KeyBacklog::Empty,
             [(sampled, 0)] if sampled < PENDING_READ_MAX => KeyBacklog::OtherKeys,
@@ -193,7 +218,8 @@ impl<D: Database> OutboxDeploys for D {
         within: Duration,
         limit: u32,
     ) -> Result<Vec<MessageId>, StoreError> {
-        let ids: Vec<(Text,)> = self.rows(query!(self.sql().unattempted_messages, topic, within, limit)).await?;
+        let ids: Vec<(Text,)> =
+            self.rows(query!(self.sql().unattempted_messages, topic, within, limit)).await?;
         ids.into_iter().map(|(id,)| Ok(MessageId(id.0.uuid()?))).collect()
     }
 }

@@ -13,15 +13,17 @@ use super::{Database, Query, Reader, query};
 use crate::endpoints::rows::{CopyRow, EndpointRow, RevisionRow};
 use crate::endpoints::stored_text;
 use crate::{
-    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget, NewEndpoint, OutboxAdmin,
-    OutboxEndpoints, StoreError,
+    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget, NewEndpoint,
+    OutboxAdmin, OutboxEndpoints, StoreError,
 };
 
 #[async_trait]
 impl<D: Database> OutboxEndpoints for D {
     async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
-        let mut endpoints: Vec<Endpoint> =
-            convert_rows(read_for_attempt(self, query!(self.sql().endpoints_of_tenants, without_nul(tenants))).await?);
+        let mut endpoints: Vec<Endpoint> = convert_rows(
+            read_for_attempt(self, query!(self.sql().endpoints_of_tenants, without_nul(tenants)))
+                .await?,
+        );
         // Sort here. With an `order by`, a cached plan that was made while the table was empty
         // could scan the whole primary key.
         endpoints.sort_by(|a, b| a.id.cmp(&b.id));
@@ -29,15 +31,22 @@ impl<D: Database> OutboxEndpoints for D {
     }
 
     async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
-        let mut targets: Vec<EndpointTarget> =
-            convert_rows(read_for_attempt(self, query!(self.sql().endpoints_with_secrets, without_nul(ids))).await?);
+        let mut targets: Vec<EndpointTarget> = convert_rows(
+            read_for_attempt(self, query!(self.sql().endpoints_with_secrets, without_nul(ids)))
+                .await?,
+        );
         // MySQL ignores trailing spaces when it compares IDs.
         targets.retain(|target| ids.contains(&target.endpoint.id));
         targets.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
         Ok(targets)
     }
 
-    async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError> {
+    async fn record_endpoint_failure(
+        &self,
+        id: &str,
+        revision: i64,
+        error: &str,
+    ) -> Result<(), StoreError> {
         self.execute(query!(
             self.sql().record_endpoint_health,
             replace_nul(id),
@@ -50,7 +59,9 @@ impl<D: Database> OutboxEndpoints for D {
 
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
         let no_error = None::<&str>;
-        self.execute(query!(self.sql().record_endpoint_health, replace_nul(id), revision, no_error)).await.map(drop)
+        self.execute(query!(self.sql().record_endpoint_health, replace_nul(id), revision, no_error))
+            .await
+            .map(drop)
     }
 
     async fn disable_failing_endpoint(
@@ -60,14 +71,22 @@ impl<D: Database> OutboxEndpoints for D {
         reason: &str,
         notification: &Draft,
     ) -> Result<bool, StoreError> {
-        let disable = query!(self.sql().disable_endpoint, replace_nul(id), revision, replace_nul(&stored_text(reason)));
+        let disable = query!(
+            self.sql().disable_endpoint,
+            replace_nul(id),
+            revision,
+            replace_nul(&stored_text(reason))
+        );
         // The notification is published in the same transaction, and only if `disable` matched.
-        self.wake_relay_after(self.execute_if(disable, publish_query(self, Uuid::now_v7(), notification)).await)
+        self.wake_relay_after(
+            self.execute_if(disable, publish_query(self, Uuid::now_v7(), notification)).await,
+        )
     }
 
     async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, StoreError> {
-        let rows: Vec<RevisionRow> =
-            self.rows_for(Reader::Maintenance, query!(self.sql().endpoints_to_resume, topic)).await?;
+        let rows: Vec<RevisionRow> = self
+            .rows_for(Reader::Maintenance, query!(self.sql().endpoints_to_resume, topic))
+            .await?;
         Ok(rows.into_iter().map(|row| (row.id.0, row.revision)).collect())
     }
 
@@ -83,8 +102,12 @@ impl<D: Database> OutboxEndpoints for D {
     ) -> Result<Vec<Endpoint>, StoreError> {
         let after = after.unwrap_or_default();
         let Some(tenant) = &filter.tenant else {
-            let page =
-                query!(self.sql().list_endpoints, filter.state.map(|state| state.as_str()), replace_nul(after), limit);
+            let page = query!(
+                self.sql().list_endpoints,
+                filter.state.map(|state| state.as_str()),
+                replace_nul(after),
+                limit
+            );
             return self.rows::<EndpointRow>(page).await.map(convert_rows);
         };
         // A tenant has few endpoints, so read them all and make the page here.
@@ -97,7 +120,8 @@ impl<D: Database> OutboxEndpoints for D {
     }
 
     async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
-        let rows: Vec<EndpointRow> = self.rows(query!(self.sql().show_endpoint, replace_nul(id))).await?;
+        let rows: Vec<EndpointRow> =
+            self.rows(query!(self.sql().show_endpoint, replace_nul(id))).await?;
         // Compare again, since MySQL ignores trailing spaces.
         Ok(rows.into_iter().map(Endpoint::from).find(|endpoint| endpoint.id == id))
     }
@@ -118,7 +142,16 @@ impl<D: Database> OutboxEndpoints for D {
             if taken.iter().any(|row| row.slot == slot) {
                 continue;
             }
-            let add = query!(self.sql().add_endpoint, &id, &new.tenant, slot, &new.url, &topics, &headers, &new.secret);
+            let add = query!(
+                self.sql().add_endpoint,
+                &id,
+                &new.tenant,
+                slot,
+                &new.url,
+                &topics,
+                &headers,
+                &new.secret
+            );
             if self.execute(add).await? > 0 {
                 return Ok(id);
             }
@@ -133,27 +166,41 @@ impl<D: Database> OutboxEndpoints for D {
             EndpointChange::Update { url, topics, headers } => {
                 let topics = topics.as_ref().map(|topics| json!(topics).to_string());
                 let headers = headers.as_ref().map(|headers| json!(headers).to_string());
-                query!(sql.update_endpoint, replace_nul(id), url.as_deref(), topics.as_deref(), headers.as_deref())
+                query!(
+                    sql.update_endpoint,
+                    replace_nul(id),
+                    url.as_deref(),
+                    topics.as_deref(),
+                    headers.as_deref()
+                )
             }
             EndpointChange::Rotate { secret, grace } => {
                 query!(sql.rotate_endpoint_secret, replace_nul(id), secret, *grace)
             }
             EndpointChange::Disable { reason } => {
                 let any_revision = None::<i64>;
-                query!(sql.disable_endpoint, replace_nul(id), any_revision, replace_nul(&stored_text(reason)))
+                query!(
+                    sql.disable_endpoint,
+                    replace_nul(id),
+                    any_revision,
+                    replace_nul(&stored_text(reason))
+                )
             }
             EndpointChange::Enable => query!(sql.enable_endpoint, replace_nul(id)),
             EndpointChange::Delete => query!(sql.delete_endpoint, replace_nul(id)),
         };
         let has_changed = self.execute(write).await? > 0;
-        // The result is whether the endpoint existed, and a repeated change may have matched no row.
+        // The result is whether the endpoint existed, and a repeated change may have matched no
+        // row.
         Ok(has_changed || self.endpoint(id).await?.is_some())
     }
 
     async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError> {
         let Some(endpoint) = self.endpoint(id).await? else { return Ok(None) };
         let message_id = Uuid::now_v7();
-        self.wake_relay_after(self.execute(publish_query(self, message_id, &endpoint.test_event()?)).await)?;
+        self.wake_relay_after(
+            self.execute(publish_query(self, message_id, &endpoint.test_event()?)).await,
+        )?;
         Ok(Some(MessageId(message_id)))
     }
 
@@ -165,12 +212,22 @@ impl<D: Database> OutboxEndpoints for D {
         limit: u32,
     ) -> Result<Vec<EndpointDelivery>, StoreError> {
         let before = before.map_or(Uuid::max(), |id| id.0).to_string();
-        let page = query!(self.sql().endpoint_deliveries, replace_nul(id), before, limit, replace_nul(tenant));
+        let page = query!(
+            self.sql().endpoint_deliveries,
+            replace_nul(id),
+            before,
+            limit,
+            replace_nul(tenant)
+        );
         self.rows::<CopyRow>(page).await.map(convert_rows)
     }
 }
 
-fn publish_query(database: &impl Database, id: Uuid, Draft { topic, key, payload, headers, .. }: &Draft) -> Query {
+fn publish_query(
+    database: &impl Database,
+    id: Uuid,
+    Draft { topic, key, payload, headers, .. }: &Draft,
+) -> Query {
     query!(
         database.sql().publish_endpoint_message,
         id.to_string(),
@@ -194,7 +251,10 @@ fn without_nul(texts: &[String]) -> Vec<String> {
 
 /// Reads endpoints for an attempt. A message whose endpoint doesn't exist is dropped, so an empty
 /// result is an error if endpoints may be hidden, for example by row level security.
-async fn read_for_attempt(database: &impl Database, query: Query) -> Result<Vec<EndpointRow>, StoreError> {
+async fn read_for_attempt(
+    database: &impl Database,
+    query: Query,
+) -> Result<Vec<EndpointRow>, StoreError> {
     let rows = database.rows_for(Reader::Attempt, query).await?;
     if rows.is_empty() {
         database.confirm_no_endpoints().await?;

@@ -33,8 +33,8 @@ use crate::refusals::RefusalLog;
 use crate::row::{KeySummaryRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
 use crate::{
-    Finished, Listed, Listening, MessageFilter, NewCopy, Operation, RecipientSearch, Requeue, Scanned, Search,
-    SnapshotHolder, StoreError, Tally,
+    Finished, Listed, Listening, MessageFilter, NewCopy, Operation, RecipientSearch, Requeue,
+    Scanned, Search, SnapshotHolder, StoreError, Tally,
 };
 
 /// A statement with the values of its parameters.
@@ -89,12 +89,20 @@ parameters! {
 
 /// A type that the rows of every database can be read as.
 pub(crate) trait AnyRow:
-    for<'r> FromRow<'r, PgRow> + for<'r> FromRow<'r, MySqlRow> + for<'r> FromRow<'r, SqliteRow> + Send + 'static
+    for<'r> FromRow<'r, PgRow>
+    + for<'r> FromRow<'r, MySqlRow>
+    + for<'r> FromRow<'r, SqliteRow>
+    + Send
+    + 'static
 {
 }
 
 impl<T> AnyRow for T where
-    T: for<'r> FromRow<'r, PgRow> + for<'r> FromRow<'r, MySqlRow> + for<'r> FromRow<'r, SqliteRow> + Send + 'static
+    T: for<'r> FromRow<'r, PgRow>
+        + for<'r> FromRow<'r, MySqlRow>
+        + for<'r> FromRow<'r, SqliteRow>
+        + Send
+        + 'static
 {
 }
 
@@ -126,7 +134,8 @@ pub(crate) trait Database: Send + Sync {
     fn undeletable(&self) -> (&Undeletable, &RefusalLog);
 
     /// Runs a query on the connections of `reader`, and returns its rows.
-    async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError>;
+    async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query)
+    -> Result<Vec<T>, StoreError>;
 
     /// Runs a statement on the operators' connections, and returns how many rows it changed.
     async fn execute(&self, query: Query) -> Result<u64, StoreError>;
@@ -134,7 +143,8 @@ pub(crate) trait Database: Send + Sync {
     /// Like [`Database::execute`], on the connections of [`Reader::Attempt`].
     async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError>;
 
-    /// Runs `first`, and `then` in the same transaction if `first` matched a row. Returns whether it did.
+    /// Runs `first`, and `then` in the same transaction if `first` matched a row. Returns whether
+    /// it did.
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError>;
 
     /// Wakes this process's relay.
@@ -202,7 +212,12 @@ pub(crate) trait Database: Send + Sync {
     }
 
     /// Discards at most `limit` of these messages, if they are in one of `states`.
-    async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError>;
+    async fn discard_ids(
+        &self,
+        ids: &[MessageId],
+        states: &[State],
+        limit: u32,
+    ) -> Result<u64, StoreError>;
 
     /// Deletes at most `limit` finished messages, after the `skip` oldest.
     async fn purge_batch(
@@ -213,7 +228,11 @@ pub(crate) trait Database: Send + Sync {
         skip: i64,
     ) -> Result<u64, StoreError>;
 
-    async fn purge_replace_keys(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+    async fn purge_replace_keys(
+        &self,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         self.execute(query!(self.sql().purge_replace_keys, older_than, limit)).await
     }
 
@@ -283,7 +302,8 @@ pub(crate) trait Database: Send + Sync {
         None
     }
 
-    /// Returns this connection's role if it lacks a privilege. An object that doesn't exist needs none.
+    /// Returns this connection's role if it lacks a privilege. An object that doesn't exist needs
+    /// none.
     async fn role_that_lacks(&self, _need: &Need) -> Result<Option<String>, StoreError> {
         Ok(None)
     }

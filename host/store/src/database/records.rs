@@ -1,8 +1,8 @@
 //! Implements [`OutboxRecords`] for all databases: searches for messages, the audit log, and the
 //! rollups behind the charts.
 //!
-//! The trait keeps its released names. An *intervention* is an entry of the audit log, and a *tally*
-//! is a rollup.
+//! The trait keeps its released names. An *intervention* is an entry of the audit log, and a
+//! *tally* is a rollup.
 
 use async_trait::async_trait;
 use outboxd_core::{Checkpoint, MessageId};
@@ -13,8 +13,8 @@ use crate::admin::record_rows::{self, AuditEntryRow, ListedRow};
 use crate::admin::rollups::ROLLUPS_MAX;
 use crate::text::Text;
 use crate::{
-    AttemptLog, Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxContents as _, OutboxRecords, Period,
-    RecipientSearch, Scanned, Search, StoreError, Tallies, Tally,
+    AttemptLog, Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxContents as _,
+    OutboxRecords, Period, RecipientSearch, Scanned, Search, StoreError, Tallies, Tally,
 };
 
 #[async_trait]
@@ -36,7 +36,12 @@ impl<D: Database> OutboxRecords for D {
 
     /// Loads messages for a list. `extent` says how much of each error and payload to load.
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
-        let listed = query!(self.sql().messages_with_last_attempt, ids, extent.error_chars, extent.payload_chars);
+        let listed = query!(
+            self.sql().messages_with_last_attempt,
+            ids,
+            extent.error_chars,
+            extent.payload_chars
+        );
         self.rows::<ListedRow>(listed).await.map(convert_rows)
     }
 
@@ -57,7 +62,10 @@ impl<D: Database> OutboxRecords for D {
     async fn attempt_logs(&self, id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
         let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().histories, &[id][..])).await?;
         // An application may have written anything into the column.
-        Ok(rows.first().and_then(|(_, history)| serde_json::from_str(&history.0).ok()).unwrap_or_default())
+        Ok(rows
+            .first()
+            .and_then(|(_, history)| serde_json::from_str(&history.0).ok())
+            .unwrap_or_default())
     }
 
     /// Undoes the redrive of these messages.
@@ -70,11 +78,15 @@ impl<D: Database> OutboxRecords for D {
         &self,
         Intervention { id, who, via, action, what, changed, .. }: &Intervention,
     ) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().write_audit_entry, id, who, via, action, what, *changed)).await.map(drop)
+        self.execute(query!(self.sql().write_audit_entry, id, who, via, action, what, *changed))
+            .await
+            .map(drop)
     }
 
     async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
-        self.rows::<AuditEntryRow>(query!(self.sql().list_audit_entries, limit)).await.map(convert_rows)
+        self.rows::<AuditEntryRow>(query!(self.sql().list_audit_entries, limit))
+            .await
+            .map(convert_rows)
     }
 
     async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {

@@ -19,7 +19,8 @@ impl<D: Database> OutboxReplay for D {
     }
 
     async fn requeue(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
-        self.wake_relay_after(self.requeue_messages(messages).await).inspect(|count| self.count_dead_rows(*count))
+        self.wake_relay_after(self.requeue_messages(messages).await)
+            .inspect(|count| self.count_dead_rows(*count))
     }
 
     async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {

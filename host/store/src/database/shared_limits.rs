@@ -12,12 +12,22 @@ impl<D: Database> OutboxLimits for D {
     async fn read_limit(&self, name: &str) -> Result<StoredLimit, StoreError> {
         let rows = self.rows_for(Reader::Attempt, query!(self.sql().read_limit, name)).await;
         let mut rows: Vec<(i64, Option<i64>, Option<Text>)> = with_advice(self, rows).await?;
-        let (now_us, revision, state) =
-            rows.pop().ok_or_else(|| StoreError::Unavailable("it did not return its time".into()))?;
-        Ok(StoredLimit { revision: revision.unwrap_or(0), state: state.map(Into::into).unwrap_or_default(), now_us })
+        let (now_us, revision, state) = rows
+            .pop()
+            .ok_or_else(|| StoreError::Unavailable("it did not return its time".into()))?;
+        Ok(StoredLimit {
+            revision: revision.unwrap_or(0),
+            state: state.map(Into::into).unwrap_or_default(),
+            now_us,
+        })
     }
 
-    async fn write_limit(&self, name: &str, revision: i64, state: &str) -> Result<bool, StoreError> {
+    async fn write_limit(
+        &self,
+        name: &str,
+        revision: i64,
+        state: &str,
+    ) -> Result<bool, StoreError> {
         // `read_limit` returns revision 0 for a limit that has no row yet.
         let write = match revision {
             0 => query!(self.sql().add_limit, name, state),
@@ -29,13 +39,17 @@ impl<D: Database> OutboxLimits for D {
 
 /// Adds the missing `grant` to a privilege error. MySQL also reports a missing table as a missing
 /// privilege, so the advice mentions the migration too.
-async fn with_advice<T>(database: &impl Database, result: Result<T, StoreError>) -> Result<T, StoreError> {
+async fn with_advice<T>(
+    database: &impl Database,
+    result: Result<T, StoreError>,
+) -> Result<T, StoreError> {
     match result {
         Err(error) if error.is_missing_privilege() => {
             Err(match privileges::missing(database, Feature::SharedLimits).await {
-                Ok(Some(grant)) => {
-                    StoreError::Broken(format!("{}; after \"outboxd migrate\", run: {grant};", error.reason()))
-                }
+                Ok(Some(grant)) => StoreError::Broken(format!(
+                    "{}; after \"outboxd migrate\", run: {grant};",
+                    error.reason()
+                )),
                 _ => error,
             })
         }

@@ -28,7 +28,10 @@ const TICK_SEED: &str = "the IDs of ticks are derived from: ";
 #[async_trait]
 impl<D: Database> OutboxStableIds for D {
     async fn copies_have_stable_ids(&self) -> Result<bool, StoreError> {
-        Ok(!self.rows::<(Text,)>(query!(self.sql().list_markers, STABLE_IDS_MARKER)).await?.is_empty())
+        Ok(!self
+            .rows::<(Text,)>(query!(self.sql().list_markers, STABLE_IDS_MARKER))
+            .await?
+            .is_empty())
     }
 
     async fn give_copies_stable_ids(&self) -> Result<(), StoreError> {
@@ -41,19 +44,40 @@ impl<D: Database> OutboxStableIds for D {
         // seed, so the outbox's name, table and environment are hashed too.
         let quoted_table = self.sql().publish_tick.name("{table}");
         let table = quoted_table.replace(['"', '`'], "");
-        let environment = OutboxAdmin::environments(self).await?.into_iter().min().unwrap_or_default();
+        let environment =
+            OutboxAdmin::environments(self).await?.into_iter().min().unwrap_or_default();
         let id = id_of_tick(&[&seed, outbox, &table, &environment], &tick.schedule, tick.at_ms);
         publish_tick_as(self, id, tick).await
     }
 }
 
-/// Publishes a tick under `id`, unless it or a later one is already recorded. Returns whether it did.
-pub(super) async fn publish_tick_as(database: &impl Database, id: MessageId, tick: &Tick) -> Result<bool, StoreError> {
-    let Tick { schedule, at_ms, message: Draft { topic, key, payload, headers, .. }, expires_at_ms } = tick;
+/// Publishes a tick under `id`, unless it or a later one is already recorded. Returns whether it
+/// did.
+pub(super) async fn publish_tick_as(
+    database: &impl Database,
+    id: MessageId,
+    tick: &Tick,
+) -> Result<bool, StoreError> {
+    let Tick {
+        schedule,
+        at_ms,
+        message: Draft { topic, key, payload, headers, .. },
+        expires_at_ms,
+    } = tick;
     let headers = json!(headers).to_string();
-    let publish = query!(database.sql().publish_tick, topic, key.as_deref(), payload, headers, *expires_at_ms, id);
+    let publish = query!(
+        database.sql().publish_tick,
+        topic,
+        key.as_deref(),
+        payload,
+        headers,
+        *expires_at_ms,
+        id
+    );
     // `execute_if` runs `publish` only if `record_tick` has matched a row.
-    database.wake_relay_after(database.execute_if(query!(database.sql().record_tick, schedule, *at_ms), publish).await)
+    database.wake_relay_after(
+        database.execute_if(query!(database.sql().record_tick, schedule, *at_ms), publish).await,
+    )
 }
 
 /// Returns the outbox's seed, and stores one if there is none.
@@ -65,14 +89,18 @@ pub(super) async fn tick_seed(database: &impl Database) -> Result<String, StoreE
         return Ok(seed);
     }
     let seed = Uuid::now_v7().to_string();
-    match database.execute(query!(database.sql().add_marker, format!("{TICK_SEED}{}", json!(seed)))).await {
+    match database
+        .execute(query!(database.sql().add_marker, format!("{TICK_SEED}{}", json!(seed))))
+        .await
+    {
         // A role that may not write the control table still publishes ticks, with random IDs.
         Err(error) if !error.is_missing_privilege() => Err(error),
         _ => Ok(seed),
     }
 }
 
-/// The messages that subscribers' copies are made from, by their rows' IDs. Empty unless stable IDs are enabled.
+/// The messages that subscribers' copies are made from, by their rows' IDs. Empty unless stable IDs
+/// are enabled.
 pub(super) struct CopySources(HashMap<MessageId, CopySource>);
 
 impl CopySources {
@@ -83,16 +111,27 @@ impl CopySources {
         reader: Reader,
         copies: Vec<(MessageId, &str)>,
     ) -> Result<Self, StoreError> {
-        let for_subscribers = copies.into_iter().filter(|(_, topic)| !CopyTopic::is_for_endpoints(topic));
+        let for_subscribers =
+            copies.into_iter().filter(|(_, topic)| !CopyTopic::is_for_endpoints(topic));
         let ids = Vec::from_iter(BTreeSet::from_iter(for_subscribers.map(|(id, _)| id)));
         if ids.is_empty() {
             return Ok(CopySources(HashMap::new()));
         }
-        let rows = database.rows_for(reader, query!(database.sql().stable_id_sources, &ids[..])).await?;
-        let source = |(id, created_at_ms, topic, stored_headers): (Text, Option<i64>, Text, Text)| {
-            let id = MessageId(id.0.parse().ok()?);
-            Some((id, CopySource::new(id, created_at_ms.unwrap_or(0), &topic.0, &parse_headers(&stored_headers.0))))
-        };
+        let rows =
+            database.rows_for(reader, query!(database.sql().stable_id_sources, &ids[..])).await?;
+        let source =
+            |(id, created_at_ms, topic, stored_headers): (Text, Option<i64>, Text, Text)| {
+                let id = MessageId(id.0.parse().ok()?);
+                Some((
+                    id,
+                    CopySource::new(
+                        id,
+                        created_at_ms.unwrap_or(0),
+                        &topic.0,
+                        &parse_headers(&stored_headers.0),
+                    ),
+                ))
+            };
         Ok(CopySources(rows.into_iter().filter_map(source).collect()))
     }
 
@@ -108,8 +147,12 @@ impl CopySources {
 
 impl Effects {
     /// Adds the header with its stable ID to each copy that gets one.
-    pub(crate) async fn with_stable_ids(mut self, database: &impl Database) -> Result<Effects, StoreError> {
-        let copies = self.copies.iter().map(|(original, copy)| (original.id, copy.topic.as_str())).collect();
+    pub(crate) async fn with_stable_ids(
+        mut self,
+        database: &impl Database,
+    ) -> Result<Effects, StoreError> {
+        let copies =
+            self.copies.iter().map(|(original, copy)| (original.id, copy.topic.as_str())).collect();
         let sources = CopySources::read(database, Reader::Settle, copies).await?;
         for (original, copy) in &mut self.copies {
             copy.headers.extend(sources.header(original.id, &copy.topic));

@@ -24,27 +24,35 @@ use uuid::Uuid;
 
 use crate::StoreError;
 
-/// The operations on endpoints. They need schema 7. Times are milliseconds since the epoch on the database's clock, and
-/// invalid input is [`StoreError::Refused`].
+/// The operations on endpoints. They need schema 7. Times are milliseconds since the epoch on the
+/// database's clock, and invalid input is [`StoreError::Refused`].
 ///
-/// The relay's writes change nothing unless the endpoint is enabled and still has `revision`, so the late result of an
-/// attempt at an earlier URL, such as a 410 response that would disable it, has no effect.
+/// The relay's writes change nothing unless the endpoint is enabled and still has `revision`, so
+/// the late result of an attempt at an earlier URL, such as a 410 response that would disable it,
+/// has no effect.
 #[async_trait]
 pub trait OutboxEndpoints: Send + Sync {
-    /// Reads the enabled and disabled endpoints of these tenants, sorted by ID. Costs one index probe per tenant.
+    /// Reads the enabled and disabled endpoints of these tenants, sorted by ID. Costs one index
+    /// probe per tenant.
     async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError>;
 
     /// Reads endpoints with their secrets, sorted by ID. Those that don't exist are left out.
     async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError>;
 
-    /// Records the error, and the time unless the endpoint was failing already. It may skip a locked row.
-    async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError>;
+    /// Records the error, and the time unless the endpoint was failing already. It may skip a
+    /// locked row.
+    async fn record_endpoint_failure(
+        &self,
+        id: &str,
+        revision: i64,
+        error: &str,
+    ) -> Result<(), StoreError>;
 
     /// Clears the endpoint's failures. It may skip a locked row.
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError>;
 
-    /// Disables the endpoint and publishes `notification` in one transaction, ignoring its delay. Returns true to only one
-    /// of the relays that try. It is safe to retry.
+    /// Disables the endpoint and publishes `notification` in one transaction, ignoring its delay.
+    /// Returns true to only one of the relays that try. It is safe to retry.
     async fn disable_failing_endpoint(
         &self,
         id: &str,
@@ -59,7 +67,8 @@ pub trait OutboxEndpoints: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Returns the `grant` statement that this role needs to use endpoints, or `None` if it has the privileges.
+    /// Returns the `grant` statement that this role needs to use endpoints, or `None` if it has the
+    /// privileges.
     async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError>;
 
     /// Lists endpoints by ID, which is the order of their creation. To get the next page, pass the
@@ -79,7 +88,8 @@ pub trait OutboxEndpoints: Send + Sync {
     /// Returns whether the endpoint existed. Repeating a change has no further effect.
     async fn change_endpoint(&self, id: &str, change: &EndpointChange) -> Result<bool, StoreError>;
 
-    /// Publishes a test event for this endpoint alone. Returns `None` if the endpoint does not exist.
+    /// Publishes a test event for this endpoint alone. Returns `None` if the endpoint does not
+    /// exist.
     async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError>;
 
     /// Lists an endpoint's copies by ID, newest first. To get the next page, pass the last ID as
@@ -115,12 +125,17 @@ impl FromStr for EndpointState {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let found = [EndpointState::Enabled, EndpointState::Disabled].into_iter().find(|state| state.as_str() == text);
-        found.ok_or_else(|| format!("unknown endpoint state {:?}; use enabled or disabled", one_line(text, 40)))
+        let found = [EndpointState::Enabled, EndpointState::Disabled]
+            .into_iter()
+            .find(|state| state.as_str() == text);
+        found.ok_or_else(|| {
+            format!("unknown endpoint state {:?}; use enabled or disabled", one_line(text, 40))
+        })
     }
 }
 
-/// A customer's webhook endpoint, without its secrets and header values. Times are milliseconds since the epoch.
+/// A customer's webhook endpoint, without its secrets and header values. Times are milliseconds
+/// since the epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, utoipa::ToSchema)]
 pub struct Endpoint {
     pub id: String,
@@ -244,8 +259,12 @@ impl EndpointChange {
                 let headers_check = headers.as_ref().map_or(Ok(()), rules::check_headers);
                 url_check.and(topics_check).and(headers_check)
             }
-            EndpointChange::Rotate { secret, grace } => rules::check_secret(secret).and(rules::check_grace(*grace)),
-            EndpointChange::Disable { .. } | EndpointChange::Enable | EndpointChange::Delete => Ok(()),
+            EndpointChange::Rotate { secret, grace } => {
+                rules::check_secret(secret).and(rules::check_grace(*grace))
+            }
+            EndpointChange::Disable { .. } | EndpointChange::Enable | EndpointChange::Delete => {
+                Ok(())
+            }
         };
         checked.map_err(StoreError::Refused)
     }
@@ -260,8 +279,15 @@ impl Endpoint {
         let headers = [(rules::TENANT_HEADER, &self.tenant), (rules::ENDPOINT_HEADER, &self.id)];
         Ok(Draft {
             topic: rules::TEST_TOPIC.into(),
-            payload: format!(r#"{{"type":"{}","data":{{"endpoint_id":{}}}}}"#, rules::TEST_TOPIC, json!(self.id)),
-            headers: headers.into_iter().map(|(name, value)| (name.to_owned(), value.clone())).collect(),
+            payload: format!(
+                r#"{{"type":"{}","data":{{"endpoint_id":{}}}}}"#,
+                rules::TEST_TOPIC,
+                json!(self.id)
+            ),
+            headers: headers
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value.clone()))
+                .collect(),
             ..Draft::default()
         })
     }

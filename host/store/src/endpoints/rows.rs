@@ -39,11 +39,15 @@ from_row! {
 impl From<EndpointRow> for EndpointTarget {
     fn from(row: EndpointRow) -> Self {
         let topics: Vec<Value> = serde_json::from_str(&row.topics.0).unwrap_or_default();
-        let headers: BTreeMap<String, Value> = serde_json::from_str(&row.headers.0).unwrap_or_default();
-        let headers: BTreeMap<String, String> =
-            headers.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect();
+        let headers: BTreeMap<String, Value> =
+            serde_json::from_str(&row.headers.0).unwrap_or_default();
+        let headers: BTreeMap<String, String> = headers
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())))
+            .collect();
         // After a secret is rotated, the previous one stays valid for a grace period.
-        let grace_ends_at_ms = row.previous_secret_expires_at_ms.filter(|at_ms| *at_ms > row.now_ms);
+        let grace_ends_at_ms =
+            row.previous_secret_expires_at_ms.filter(|at_ms| *at_ms > row.now_ms);
         let is_in_grace_period = grace_ends_at_ms.is_some();
         let previous_secret = if is_in_grace_period { row.previous_secret } else { None };
         let endpoint = Endpoint {
@@ -100,10 +104,12 @@ from_row! {
 /// The result matches what the SQL view `<table>_endpoint_deliveries` shows.
 impl From<CopyRow> for EndpointDelivery {
     fn from(row: CopyRow) -> Self {
-        let last: Option<HistoryEntry> = row.last_entry.and_then(|entry| serde_json::from_str(&entry.0).ok());
+        let last: Option<HistoryEntry> =
+            row.last_entry.and_then(|entry| serde_json::from_str(&entry.0).ok());
         // If the last request got no response, an older relay stored the response to an earlier
         // request instead. Ignore that one.
-        let has_stale_response = last.as_ref().is_some_and(|entry| entry.unanswered && entry.http_status.is_some());
+        let has_stale_response =
+            last.as_ref().is_some_and(|entry| entry.unanswered && entry.http_status.is_some());
         let responded = if has_stale_response { None } else { last.as_ref() };
         let is_waiting = matches!(row.state.0.as_str(), "pending" | "held");
         EndpointDelivery {

@@ -16,9 +16,9 @@ use crate::key_updates::KeyUpdate;
 use crate::row::milliseconds;
 use crate::text::Text;
 use crate::{
-    Changed, EndpointCounts, EndpointFilter, EndpointState, Finished, KeyFilter, KeyState, KeySummary, KeyWait,
-    MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, OutboxEndpoints as _, Selection, SpacedTopic,
-    StoreError, TopicStats, TopicWaits,
+    Changed, EndpointCounts, EndpointFilter, EndpointState, Finished, KeyFilter, KeyState,
+    KeySummary, KeyWait, MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin,
+    OutboxEndpoints as _, Selection, SpacedTopic, StoreError, TopicStats, TopicWaits,
 };
 
 #[async_trait]
@@ -36,8 +36,13 @@ impl OutboxAdmin for MemoryStore {
                 && (filter.reason.is_none() || row.reason == filter.reason)
         };
         // The list is newest first, so the messages that follow `after` have smaller IDs.
-        let following = table.rows.iter().rev().filter(|(id, _)| after.is_none_or(|after| **id < after));
-        Ok(following.filter(|(_, row)| matches(row)).take(limit as usize).map(|(id, row)| summary(*id, row)).collect())
+        let following =
+            table.rows.iter().rev().filter(|(id, _)| after.is_none_or(|after| **id < after));
+        Ok(following
+            .filter(|(_, row)| matches(row))
+            .take(limit as usize)
+            .map(|(id, row)| summary(*id, row))
+            .collect())
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
@@ -88,12 +93,14 @@ impl OutboxAdmin for MemoryStore {
         Ok(named.collect())
     }
 
-    /// Finds the longest time for which a message of each topic has been failing, and has been held.
+    /// Finds the longest time for which a message of each topic has been failing, and has been
+    /// held.
     async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
         let table = self.table();
         let now = table.now();
         let mut topics: BTreeMap<&str, (Option<i64>, Option<i64>)> = BTreeMap::new();
-        for row in table.rows.values().filter(|row| is_live(row.state) || row.state == State::Held) {
+        for row in table.rows.values().filter(|row| is_live(row.state) || row.state == State::Held)
+        {
             let (failed_ms, held_ms) = topics.entry(&row.topic).or_default();
             if let Some(last) = row.history.last()
                 && matches!(&*last.result, "retry" | "released")
@@ -108,7 +115,10 @@ impl OutboxAdmin for MemoryStore {
             }
         }
         Ok(TopicWaits::from_rows(
-            topics.into_iter().map(|(topic, (failed, held))| (Text(topic.into()), failed, held)).collect(),
+            topics
+                .into_iter()
+                .map(|(topic, (failed, held))| (Text(topic.into()), failed, held))
+                .collect(),
         ))
     }
 
@@ -132,9 +142,15 @@ impl OutboxAdmin for MemoryStore {
         let no_limit = u32::MAX;
         let enabled = self.list_endpoints(&filter, after, no_limit).await?;
         let recent_from_ms = self.table().now() - milliseconds(within);
-        let failing_since = Vec::from_iter(enabled.iter().filter_map(|endpoint| endpoint.failing_since_ms));
-        let newly_failing = failing_since.iter().filter(|since_ms| **since_ms > recent_from_ms).count();
-        Ok(EndpointCounts::from_rows(vec![(enabled.len() as i64, failing_since.len() as i64, newly_failing as i64)]))
+        let failing_since =
+            Vec::from_iter(enabled.iter().filter_map(|endpoint| endpoint.failing_since_ms));
+        let newly_failing =
+            failing_since.iter().filter(|since_ms| **since_ms > recent_from_ms).count();
+        Ok(EndpointCounts::from_rows(vec![(
+            enabled.len() as i64,
+            failing_since.len() as i64,
+            newly_failing as i64,
+        )]))
     }
 
     /// Makes dead letters pending, in the order in which they died. The first is due after
@@ -165,7 +181,9 @@ impl OutboxAdmin for MemoryStore {
             row.dead_at = None;
             // An expiry that has passed is removed, or the message would die again at once.
             row.expires_at = row.expires_at.filter(|expires_at| *expires_at > now);
-            let due = now + milliseconds(first_after) + milliseconds(spacing.saturating_mul(index as u32));
+            let due = now
+                + milliseconds(first_after)
+                + milliseconds(spacing.saturating_mul(index as u32));
             // A message that was never tried keeps the delay that its producer gave it.
             row.available_at = if was_never_tried { due.max(row.available_at) } else { due };
         }
@@ -213,14 +231,20 @@ impl OutboxAdmin for MemoryStore {
         let mut table = self.table();
         let now = table.now();
         let is_eligible = |row: &Row| row.state == State::Pending;
-        let changed =
-            change_rows(&mut table.rows, &ids, limit, is_eligible, |row| row.available_at = row.available_at.min(now));
+        let changed = change_rows(&mut table.rows, &ids, limit, is_eligible, |row| {
+            row.available_at = row.available_at.min(now)
+        });
         drop(table);
         self.signal.raise();
         Ok(changed.len() as u64)
     }
 
-    async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+    async fn purge(
+        &self,
+        state: Finished,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         let mut table = self.table();
         let before = table.now() - milliseconds(older_than);
         let finished_at = |row: &Row| match state {
@@ -287,7 +311,8 @@ impl OutboxAdmin for MemoryStore {
     }
 
     async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
-        let topics: BTreeSet<String> = self.table().keys.keys().map(|(topic, _)| topic.clone()).collect();
+        let topics: BTreeSet<String> =
+            self.table().keys.keys().map(|(topic, _)| topic.clone()).collect();
         Ok(topics.into_iter().collect())
     }
 
@@ -302,7 +327,11 @@ impl OutboxAdmin for MemoryStore {
         crate::cancellations::complete(self, limit).await
     }
 
-    async fn purge_replacements(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+    async fn purge_replacements(
+        &self,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         Ok(self.table().purge_replacements(older_than, limit))
     }
 

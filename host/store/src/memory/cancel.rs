@@ -24,7 +24,9 @@ use outboxd_core::{Ancestors, Lineage, MessageId, State};
 
 use super::{MemoryMessage, MemoryStore, Row, Table};
 use crate::StoreError;
-use crate::cancellations::{Cancellation, CancellationOperations, Descendant, Fate, Kind, PastMaxWait, Step};
+use crate::cancellations::{
+    Cancellation, CancellationOperations, Descendant, Fate, Kind, PastMaxWait, Step,
+};
 use crate::row::milliseconds;
 
 /// The messages that a cancel found.
@@ -74,8 +76,10 @@ impl MemoryStore {
         let mut records = Vec::new();
         for (id, row) in table.unfinished() {
             let matches_itself = row.topic == topic && row.key.as_deref() == Some(key);
-            let matching_original =
-                row.lineage().original().filter(|original| original.topic == topic && original.key == Some(key));
+            let matching_original = row
+                .lineage()
+                .original()
+                .filter(|original| original.topic == topic && original.key == Some(key));
             if !matches_itself && matching_original.is_none() {
                 continue;
             }
@@ -104,7 +108,8 @@ impl MemoryStore {
             let Ancestors { original, via, .. } = row.ancestors();
             *row_id == id || original == Some(id) || via == Some(id)
         };
-        let found: Vec<MessageId> = table.unfinished().filter(is_message_or_copy).map(|(id, _)| id).collect();
+        let found: Vec<MessageId> =
+            table.unfinished().filter(is_message_or_copy).map(|(id, _)| id).collect();
         // If the message itself is delivered, everything that was found is a copy of it.
         if !found.is_empty()
             && let Some(original) = table.rows.get(&id)
@@ -123,7 +128,12 @@ impl MemoryStore {
     /// before any relay could claim it. While it waits for that attempt, no further message gets
     /// this exception. After the attempt, the relays delete it, or pass its record on to its
     /// copies.
-    pub fn replace(&self, replace_key: &str, message: MemoryMessage, max_wait: Option<Duration>) -> MessageId {
+    pub fn replace(
+        &self,
+        replace_key: &str,
+        message: MemoryMessage,
+        max_wait: Option<Duration>,
+    ) -> MessageId {
         let mut table = self.table();
         let now = table.now();
         let name = (message.topic.clone(), replace_key.to_owned());
@@ -138,7 +148,9 @@ impl MemoryStore {
         let past_max_wait_id = match past_max_wait_progress {
             // The earlier message is still waiting for its attempt, so no other gets one.
             Progress::New => old.past_max_wait_id,
-            _ if previous_reached_max_wait && previous_progress != Progress::Failed => old.message_id,
+            _ if previous_reached_max_wait && previous_progress != Progress::Failed => {
+                old.message_id
+            }
             // The earlier message's attempt has started. Remember it until that is seen to fail.
             Progress::Started => old.past_max_wait_id,
             Progress::Failed => None,
@@ -164,7 +176,8 @@ impl MemoryStore {
         table.rows.entry(id).and_modify(|row| row.available_at = due_at);
 
         // Cancel the previous message, and an earlier one whose one attempt has failed.
-        let failed_id = if past_max_wait_progress == Progress::Failed { old.past_max_wait_id } else { None };
+        let failed_id =
+            if past_max_wait_progress == Progress::Failed { old.past_max_wait_id } else { None };
         for superseded in [old.message_id, failed_id].into_iter().flatten() {
             if Some(superseded) != past_max_wait_id {
                 table.cancel_message(topic.clone(), superseded);
@@ -173,7 +186,13 @@ impl MemoryStore {
         if keeps_previous && let Some(previous_id) = old.message_id {
             table.cancellations.insert((previous_id, Kind::PastMaxWait), topic.clone());
         }
-        let new = Replacement { message_id: Some(id), past_max_wait_id, wait_started_at, due_at, is_due_by_max_wait };
+        let new = Replacement {
+            message_id: Some(id),
+            past_max_wait_id,
+            wait_started_at,
+            due_at,
+            is_due_by_max_wait,
+        };
         table.replacements.insert(name, new);
         self.signal.raise();
         id
@@ -182,11 +201,15 @@ impl MemoryStore {
 
 impl Row {
     pub(super) fn lineage(&self) -> Lineage<'_> {
-        Lineage::decode(&self.topic, self.key.as_deref(), |name| self.headers.get(name).map(String::as_str))
+        Lineage::decode(&self.topic, self.key.as_deref(), |name| {
+            self.headers.get(name).map(String::as_str)
+        })
     }
 
     fn ancestors(&self) -> Ancestors {
-        Ancestors::decode(&self.topic, self.key.as_deref(), |name| self.headers.get(name).map(String::as_str))
+        Ancestors::decode(&self.topic, self.key.as_deref(), |name| {
+            self.headers.get(name).map(String::as_str)
+        })
     }
 }
 
@@ -201,8 +224,10 @@ impl Table {
         let is_recorded = |record| self.cancellations.contains_key(&record);
         // The attempt of a message in flight is already counted, but is not an earlier one.
         let had_earlier_attempt = row.attempts > u32::from(row.state == State::Processing);
-        let has_cancellation =
-            |id| is_recorded((id, Kind::Started)) || (had_earlier_attempt && is_recorded((id, Kind::PastMaxWait)));
+        let has_cancellation = |id| {
+            is_recorded((id, Kind::Started))
+                || (had_earlier_attempt && is_recorded((id, Kind::PastMaxWait)))
+        };
         if [Some(id), original, via].into_iter().flatten().any(has_cancellation) {
             return true;
         }
@@ -222,12 +247,18 @@ impl Table {
     /// Forgets old replace keys whose messages are all delivered or gone.
     pub(super) fn purge_replacements(&mut self, older_than: Duration, limit: u32) -> u64 {
         let before = self.now() - milliseconds(older_than);
-        let is_undelivered = |id: &MessageId| self.rows.get(id).is_some_and(|row| row.state != State::Delivered);
+        let is_undelivered =
+            |id: &MessageId| self.rows.get(id).is_some_and(|row| row.state != State::Delivered);
         let is_old = |replacement: &Replacement| {
-            let mut message_ids = replacement.message_id.iter().chain(&replacement.past_max_wait_id);
+            let mut message_ids =
+                replacement.message_id.iter().chain(&replacement.past_max_wait_id);
             replacement.due_at < before && !message_ids.any(is_undelivered)
         };
-        let old = self.replacements.iter().filter(|(_, replacement)| is_old(replacement)).map(|(name, _)| name.clone());
+        let old = self
+            .replacements
+            .iter()
+            .filter(|(_, replacement)| is_old(replacement))
+            .map(|(name, _)| name.clone());
         let old: Vec<_> = old.take(limit as usize).collect();
         for name in &old {
             self.replacements.remove(name);
@@ -237,7 +268,9 @@ impl Table {
 
     fn progress(&self, id: Option<MessageId>) -> Progress {
         match id.and_then(|id| self.rows.get(&id)) {
-            None | Some(Row { state: State::Processing | State::Delivered, .. }) => Progress::Started,
+            None | Some(Row { state: State::Processing | State::Delivered, .. }) => {
+                Progress::Started
+            }
             Some(row) if row.attempts > 0 || row.state == State::Dead => Progress::Failed,
             Some(_) => Progress::New,
         }
@@ -298,29 +331,46 @@ impl CancellationOperations for MemoryStore {
     async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError> {
         let table = self.table();
         let ready = table.cancellations.iter().filter_map(|((id, kind), topic)| {
-            Some((Cancellation { id: *id, kind: kind.clone(), topic: topic.clone() }, table.fate(*id, kind)?))
+            Some((
+                Cancellation { id: *id, kind: kind.clone(), topic: topic.clone() },
+                table.fate(*id, kind)?,
+            ))
         });
         Ok(ready.take(limit as usize).collect())
     }
 
     /// Returns the copies and follow-ups that the cancellations may affect. This store returns
     /// every undelivered message, since the caller checks their ancestors anyway.
-    async fn descendants(&self, _: &[Cancellation], _: Option<i64>) -> Result<Vec<Descendant>, StoreError> {
+    async fn descendants(
+        &self,
+        _: &[Cancellation],
+        _: Option<i64>,
+    ) -> Result<Vec<Descendant>, StoreError> {
         let descendant = |(id, row): (&MessageId, &Row)| Descendant {
             topic: row.topic.clone(),
             id: *id,
             is_dead: row.state == State::Dead,
             ancestors: row.ancestors(),
         };
-        Ok(self.table().rows.iter().filter(|(_, row)| row.state != State::Delivered).map(descendant).collect())
+        Ok(self
+            .table()
+            .rows
+            .iter()
+            .filter(|(_, row)| row.state != State::Delivered)
+            .map(descendant)
+            .collect())
     }
 
     /// Returns the copies in these records' topics that are past their maximum wait, and are still
     /// waiting for their one attempt.
-    async fn replaced_past_max_wait(&self, cancellations: &[Cancellation]) -> Result<Vec<PastMaxWait>, StoreError> {
+    async fn replaced_past_max_wait(
+        &self,
+        cancellations: &[Cancellation],
+    ) -> Result<Vec<PastMaxWait>, StoreError> {
         let table = self.table();
         let awaits_its_attempt = |id| {
-            table.cancellations.contains_key(&(id, Kind::PastMaxWait)) && table.progress(Some(id)) == Progress::New
+            table.cancellations.contains_key(&(id, Kind::PastMaxWait))
+                && table.progress(Some(id)) == Progress::New
         };
         let waiting = table.unfinished().filter(|(id, row)| {
             awaits_its_attempt(*id) && cancellations.iter().any(|record| record.topic == row.topic)
@@ -346,10 +396,14 @@ impl CancellationOperations for MemoryStore {
                 Step::FreeKeys => {
                     // Free the keys whose head is the cancelled message. A producer may have reused
                     // its ID for a new message, and that message's own key keeps its head.
-                    let new_message = table.rows.get(&id).filter(|row| row.state != State::Delivered);
-                    let key_to_keep = new_message.and_then(|row| Some((row.topic.clone(), row.key.clone()?)));
+                    let new_message =
+                        table.rows.get(&id).filter(|row| row.state != State::Delivered);
+                    let key_to_keep =
+                        new_message.and_then(|row| Some((row.topic.clone(), row.key.clone()?)));
                     let headed_keys = table.keys.iter_mut().filter(|(_, key)| key.head == Some(id));
-                    for (_, key) in headed_keys.filter(|(name, _)| Some(*name) != key_to_keep.as_ref()) {
+                    for (_, key) in
+                        headed_keys.filter(|(name, _)| Some(*name) != key_to_keep.as_ref())
+                    {
                         key.head = None;
                         key.free_at = key.free_at.max(now);
                         changed += 1;
@@ -358,13 +412,19 @@ impl CancellationOperations for MemoryStore {
                 }
                 // A replay skips a delivered message that has expired.
                 Step::Expire => {
-                    if let Some(row) = table.rows.get_mut(&id).filter(|row| row.state == State::Delivered) {
+                    if let Some(row) =
+                        table.rows.get_mut(&id).filter(|row| row.state == State::Delivered)
+                    {
                         row.expires_at = Some(row.expires_at.map_or(now, |at| at.min(now)));
                         changed += 1;
                     }
                 }
-                Step::WriteRecords => changed += u64::from(table.cancellations.insert((id, kind), topic).is_none()),
-                Step::DeleteRecords => changed += u64::from(table.cancellations.remove(&(id, kind)).is_some()),
+                Step::WriteRecords => {
+                    changed += u64::from(table.cancellations.insert((id, kind), topic).is_none())
+                }
+                Step::DeleteRecords => {
+                    changed += u64::from(table.cancellations.remove(&(id, kind)).is_some())
+                }
             }
         }
         Ok(changed)

@@ -10,10 +10,14 @@ impl Table {
     /// use it. Returns false if a waiting copy still has it.
     fn free_dedup_key(&mut self, topic: &str, dedup_key: &str) -> bool {
         let now = self.now();
-        let earlier =
-            self.rows.values_mut().find(|row| row.topic == topic && row.dedup_key.as_deref() == Some(dedup_key));
+        let earlier = self
+            .rows
+            .values_mut()
+            .find(|row| row.topic == topic && row.dedup_key.as_deref() == Some(dedup_key));
         let Some(earlier) = earlier else { return true };
-        if matches!(earlier.state, State::Delivered | State::Dead) || earlier.expires_at.is_some_and(|at| at <= now) {
+        if matches!(earlier.state, State::Delivered | State::Dead)
+            || earlier.expires_at.is_some_and(|at| at <= now)
+        {
             earlier.dedup_key = None;
         }
         earlier.dedup_key.is_none()
@@ -36,7 +40,14 @@ impl Table {
             let payload = original.payload;
             let mut headers = original.headers;
             headers.extend(copy.headers);
-            let id = self.insert(MemoryMessage { topic, key, payload, headers, dedup_key, ..MemoryMessage::default() });
+            let id = self.insert(MemoryMessage {
+                topic,
+                key,
+                payload,
+                headers,
+                dedup_key,
+                ..MemoryMessage::default()
+            });
             self.rows.entry(id).and_modify(|copy| {
                 copy.created_at = original.created_at;
                 copy.expires_at = original.expires_at;
@@ -45,7 +56,14 @@ impl Table {
         for (held, Draft { topic, key, payload, headers, delay }) in effects.drafts {
             if self.leased_row(held.id, held.lease_id).is_some() {
                 let payload = payload.into_bytes();
-                self.insert(MemoryMessage { topic, key, payload, headers, delay, ..MemoryMessage::default() });
+                self.insert(MemoryMessage {
+                    topic,
+                    key,
+                    payload,
+                    headers,
+                    delay,
+                    ..MemoryMessage::default()
+                });
             }
         }
         for held in effects.checkpoints {

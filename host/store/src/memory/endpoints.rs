@@ -15,8 +15,8 @@ use crate::endpoints::stored_text;
 use crate::row::milliseconds;
 use crate::text::Text;
 use crate::{
-    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget, NewEndpoint,
-    OutboxEndpoints, StoreError,
+    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget,
+    NewEndpoint, OutboxEndpoints, StoreError,
 };
 
 pub(super) struct StoredEndpoint {
@@ -87,7 +87,10 @@ impl StoredEndpoint {
 
 impl Table {
     /// Returns the wanted endpoints with their headers and secrets, sorted by ID.
-    fn targets(&self, is_wanted: impl Fn(&Endpoint) -> bool) -> impl Iterator<Item = EndpointTarget> {
+    fn targets(
+        &self,
+        is_wanted: impl Fn(&Endpoint) -> bool,
+    ) -> impl Iterator<Item = EndpointTarget> {
         let now_ms = self.now();
         self.endpoints
             .values()
@@ -98,21 +101,31 @@ impl Table {
     /// The endpoint, if it is enabled and has this revision.
     fn unchanged_endpoint(&mut self, id: &str, revision: i64) -> Option<&mut StoredEndpoint> {
         let stored = self.endpoints.get_mut(id)?;
-        (stored.endpoint.state == EndpointState::Enabled && stored.endpoint.revision == revision).then_some(stored)
+        (stored.endpoint.state == EndpointState::Enabled && stored.endpoint.revision == revision)
+            .then_some(stored)
     }
 }
 
 #[async_trait]
 impl OutboxEndpoints for MemoryStore {
     async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
-        Ok(self.table().targets(|endpoint| tenants.contains(&endpoint.tenant)).map(|target| target.endpoint).collect())
+        Ok(self
+            .table()
+            .targets(|endpoint| tenants.contains(&endpoint.tenant))
+            .map(|target| target.endpoint)
+            .collect())
     }
 
     async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
         Ok(self.table().targets(|endpoint| ids.contains(&endpoint.id)).collect())
     }
 
-    async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError> {
+    async fn record_endpoint_failure(
+        &self,
+        id: &str,
+        revision: i64,
+        error: &str,
+    ) -> Result<(), StoreError> {
         let mut table = self.table();
         let now_ms = table.now();
         if let Some(StoredEndpoint { endpoint, .. }) = table.unchanged_endpoint(id, revision) {
@@ -123,7 +136,8 @@ impl OutboxEndpoints for MemoryStore {
     }
 
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
-        if let Some(StoredEndpoint { endpoint, .. }) = self.table().unchanged_endpoint(id, revision) {
+        if let Some(StoredEndpoint { endpoint, .. }) = self.table().unchanged_endpoint(id, revision)
+        {
             endpoint.failing_since_ms = None;
             endpoint.last_error = None;
         }
@@ -162,7 +176,12 @@ impl OutboxEndpoints for MemoryStore {
                 && filter.tenant.as_ref().is_none_or(|tenant| *tenant == endpoint.tenant)
                 && filter.state.is_none_or(|state| state == endpoint.state)
         };
-        Ok(self.table().targets(is_wanted).take(limit as usize).map(|target| target.endpoint).collect())
+        Ok(self
+            .table()
+            .targets(is_wanted)
+            .take(limit as usize)
+            .map(|target| target.endpoint)
+            .collect())
     }
 
     async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
@@ -173,7 +192,9 @@ impl OutboxEndpoints for MemoryStore {
     async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, StoreError> {
         new.check()?;
         let mut table = self.table();
-        if table.targets(|endpoint| endpoint.tenant == new.tenant).count() >= rules::ENDPOINTS_PER_TENANT_MAX {
+        if table.targets(|endpoint| endpoint.tenant == new.tenant).count()
+            >= rules::ENDPOINTS_PER_TENANT_MAX
+        {
             return Err(StoreError::Refused(rules::TOO_MANY.into()));
         }
         table.id_counter += 1;
@@ -197,7 +218,9 @@ impl OutboxEndpoints for MemoryStore {
             created_at_ms: now_ms,
             updated_at_ms: now_ms,
         };
-        table.endpoints.insert(id.clone(), StoredEndpoint { endpoint, headers, secrets: vec![secret] });
+        table
+            .endpoints
+            .insert(id.clone(), StoredEndpoint { endpoint, headers, secrets: vec![secret] });
         Ok(id)
     }
 

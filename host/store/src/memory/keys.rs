@@ -57,7 +57,9 @@ impl Table {
     /// Passes the freed slots of these keys to their next messages. Other keys wait for a claim.
     pub(super) fn pass_on_freed_slots(&mut self, lanes: &[Lane], keys: &[KeyName]) {
         for lane in lanes {
-            self.arrange_topic(lane, ArrangeMode::SlotsFreed, Pick::OLDEST, |name| keys.contains(name));
+            self.arrange_topic(lane, ArrangeMode::SlotsFreed, Pick::OLDEST, |name| {
+                keys.contains(name)
+            });
         }
     }
 
@@ -79,8 +81,12 @@ impl Table {
             }
             messages_by_key.entry(name).or_default().push(*id);
         }
-        let chosen: Vec<KeyName> =
-            self.keys.keys().filter(|name| *name.0 == *lane.topic && is_chosen(name)).cloned().collect();
+        let chosen: Vec<KeyName> = self
+            .keys
+            .keys()
+            .filter(|name| *name.0 == *lane.topic && is_chosen(name))
+            .cloned()
+            .collect();
         let mut changed = 0;
         for name in chosen {
             let mut ids = messages_by_key.remove(&name).unwrap_or_default();
@@ -117,7 +123,8 @@ impl Table {
             return false;
         }
 
-        let retries: Vec<MessageId> = ids.iter().copied().filter(|id| !self.rows[id].is_first_attempt()).collect();
+        let retries: Vec<MessageId> =
+            ids.iter().copied().filter(|id| !self.rows[id].is_first_attempt()).collect();
         let mut messages = Vec::new();
         for id in ids {
             let row = &self.rows[id];
@@ -129,7 +136,10 @@ impl Table {
             }
             messages.push(KeyMessage { id: *id, state: row.state, is_due: row.is_due(now) });
         }
-        let Some(arranged) = mode.arrange(&stored.to_key(order, now, messages), &retries, pick) else { return false };
+        let Some(arranged) = mode.arrange(&stored.to_key(order, now, messages), &retries, pick)
+        else {
+            return false;
+        };
 
         for id in &arranged.given {
             if let Some(row) = self.rows.get_mut(id).filter(|row| row.state == State::Held) {
@@ -149,9 +159,13 @@ impl Table {
         true
     }
 
-    /// Returns the keys with a free slot, each with the time when the slot became free or the pause ends.
+    /// Returns the keys with a free slot, each with the time when the slot became free or the pause
+    /// ends.
     pub(super) fn free_keys(&self) -> impl Iterator<Item = (i64, &KeyName)> {
-        self.keys.iter().filter(|(_, key)| key.head.is_none()).map(|(name, key)| (key.free_at, name))
+        self.keys
+            .iter()
+            .filter(|(_, key)| key.head.is_none())
+            .map(|(name, key)| (key.free_at, name))
     }
 
     /// Returns whether a claim may take the message, because it needs no slot or has one.
@@ -163,7 +177,8 @@ impl Table {
         self.keys.get(&name).is_some_and(|key| match order {
             Order::Limited { .. } => {
                 // While the circuit breaker is open, only the head may start, as a probe.
-                let passes_circuit_breaker = key.failures < KEY_FAILURES_MAX || key.head == Some(id);
+                let passes_circuit_breaker =
+                    key.failures < KEY_FAILURES_MAX || key.head == Some(id);
                 key.free_at <= now && passes_circuit_breaker && key.turns.contains(&id)
             }
             // Entries in `turns` date from before the topic was ordered, and must finish first.
@@ -171,8 +186,12 @@ impl Table {
         })
     }
 
-    /// Applies results to their keys and returns those keys. Results of messages without a slot are ignored.
-    pub(super) fn update_keys(&mut self, updates: impl IntoIterator<Item = KeyUpdate<MessageId>>) -> Vec<KeyName> {
+    /// Applies results to their keys and returns those keys. Results of messages without a slot are
+    /// ignored.
+    pub(super) fn update_keys(
+        &mut self,
+        updates: impl IntoIterator<Item = KeyUpdate<MessageId>>,
+    ) -> Vec<KeyName> {
         let now = self.now();
         let mut by_key: BTreeMap<KeyName, Vec<KeyUpdate<MessageId>>> = BTreeMap::new();
         for update in updates {
@@ -182,7 +201,9 @@ impl Table {
             }
         }
         for (name, updates) in &by_key {
-            self.keys.entry(name.clone()).and_modify(|key| key.apply(&updates.iter().collect::<Vec<_>>(), now));
+            self.keys
+                .entry(name.clone())
+                .and_modify(|key| key.apply(&updates.iter().collect::<Vec<_>>(), now));
         }
         by_key.into_keys().collect()
     }
@@ -195,48 +216,63 @@ impl Table {
 
     /// Whether a message is dead and blocks its key.
     pub(super) fn blocks_its_key(&self, id: MessageId) -> bool {
-        let Some(row) = self.rows.get(&id).filter(|row| row.state == State::Dead) else { return false };
+        let Some(row) = self.rows.get(&id).filter(|row| row.state == State::Dead) else {
+            return false;
+        };
         row.key_name().and_then(|name| self.keys.get(&name)).is_some_and(|key| key.head == Some(id))
     }
 
-    /// Frees the slot of a blocked key, so that its next message can start. Returns whether it was blocked.
+    /// Frees the slot of a blocked key, so that its next message can start. Returns whether it was
+    /// blocked.
     pub(super) fn skip_key(&mut self, topic: &str, key: &str) -> bool {
         let now = self.now();
         let name = (topic.to_owned(), key.to_owned());
         let blocked = self.keys.get(&name).is_some_and(|key| self.is_blocked(key));
         if blocked {
-            self.keys.entry(name).and_modify(|key| (key.head, key.free_at) = (None, key.free_at.max(now)));
+            self.keys
+                .entry(name)
+                .and_modify(|key| (key.head, key.free_at) = (None, key.free_at.max(now)));
         }
         blocked
     }
 
     /// Whether the message at the key's head is dead or deleted.
     fn is_blocked(&self, key: &StoredKey<MessageId>) -> bool {
-        let is_unfinished =
-            |id| self.rows.get(id).is_some_and(|row| row.is_waiting() || row.state == State::Processing);
+        let is_unfinished = |id| {
+            self.rows.get(id).is_some_and(|row| row.is_waiting() || row.state == State::Processing)
+        };
         key.head.as_ref().is_some_and(|id| !is_unfinished(id))
     }
 
     pub(super) fn pause_key(&mut self, topic: &str, key: &str, time: Duration) {
         let now = self.now();
-        let key = self.keys.entry((topic.to_owned(), key.to_owned())).or_insert_with(|| StoredKey::new(now));
+        let key = self
+            .keys
+            .entry((topic.to_owned(), key.to_owned()))
+            .or_insert_with(|| StoredKey::new(now));
         key.free_at = key.free_at.max(now + crate::row::milliseconds(time));
         key.cause = None;
         // A head that is due but not claimed loses its slot, or it would start despite the pause.
         key.head.take_if(|head| {
-            self.rows.get(head).is_some_and(|row| row.state == State::Pending && row.available_at <= now)
+            self.rows
+                .get(head)
+                .is_some_and(|row| row.state == State::Pending && row.available_at <= now)
         });
     }
 
     /// Ends the key's pause and the delay of its head. Returns whether there was either.
     pub(super) fn resume_key(&mut self, topic: &str, key: &str) -> bool {
         let now = self.now();
-        let Some(key) = self.keys.get_mut(&(topic.to_owned(), key.to_owned())) else { return false };
+        let Some(key) = self.keys.get_mut(&(topic.to_owned(), key.to_owned())) else {
+            return false;
+        };
         let was_paused = key.free_at > now;
         key.free_at = key.free_at.min(now);
         let head = key.head;
         let is_delayed = |row: &&mut Row| row.state == State::Pending && row.available_at > now;
-        let Some(row) = head.and_then(|head| self.rows.get_mut(&head)).filter(is_delayed) else { return was_paused };
+        let Some(row) = head.and_then(|head| self.rows.get_mut(&head)).filter(is_delayed) else {
+            return was_paused;
+        };
         row.available_at = now;
         true
     }
@@ -246,8 +282,12 @@ impl Table {
             filter.topic.as_ref().is_none_or(|topic| key.topic == *topic)
                 && filter.state.is_none_or(|state| key.state == state.as_str())
         };
-        let mut keys: Vec<KeySummary> =
-            self.keys.iter().map(|(name, key)| self.key_summary(name, key)).filter(wanted).collect();
+        let mut keys: Vec<KeySummary> = self
+            .keys
+            .iter()
+            .map(|(name, key)| self.key_summary(name, key))
+            .filter(wanted)
+            .collect();
         keys.sort_by(|a, b| (a.since_ms, &a.topic, &a.key).cmp(&(b.since_ms, &b.topic, &b.key)));
         keys.truncate(limit as usize);
         keys
@@ -273,10 +313,9 @@ impl Table {
                 Some(State::Delivered | State::Dead) | None => KeyState::Blocked,
             }
         };
-        let behind = self
-            .rows
-            .iter()
-            .filter(|(id, row)| row.is_waiting() && row.key_name().as_ref() == Some(name) && key.head != Some(**id));
+        let behind = self.rows.iter().filter(|(id, row)| {
+            row.is_waiting() && row.key_name().as_ref() == Some(name) && key.head != Some(**id)
+        });
         KeySummary {
             topic: name.0.clone(),
             key: name.1.clone(),
@@ -286,7 +325,11 @@ impl Table {
                 Some(row) => row.dead_at.unwrap_or(row.created_at),
                 None => key.free_at.min(now),
             },
-            reason: if is_paused { key.cause.clone() } else { head_row.and_then(|row| row.reason.clone()) },
+            reason: if is_paused {
+                key.cause.clone()
+            } else {
+                head_row.and_then(|row| row.reason.clone())
+            },
             error: head_row.and_then(|row| row.last_error.clone()),
             due_in_ms: if is_paused {
                 Some((key.free_at - now) as u64)
@@ -297,10 +340,11 @@ impl Table {
         }
     }
 
-    /// Makes at most `limit` held messages pending. Once there are none, it deletes the topic's keys.
-    /// Returns how many messages or keys it changed.
+    /// Makes at most `limit` held messages pending. Once there are none, it deletes the topic's
+    /// keys. Returns how many messages or keys it changed.
     pub(super) fn unhold_topic(&mut self, topic: &str, limit: u32) -> u64 {
-        let held = self.rows.values_mut().filter(|row| row.topic == topic && row.state == State::Held);
+        let held =
+            self.rows.values_mut().filter(|row| row.topic == topic && row.state == State::Held);
         let mut changed = 0;
         for row in held.take(limit as usize) {
             row.state = State::Pending;
@@ -319,15 +363,19 @@ impl Table {
     pub(super) fn rate_limited_topics(&self) -> Vec<SpacedTopic> {
         let now = self.now();
         let is_rate_limited = |key: &StoredKey<MessageId>| {
-            key.head.is_none() && key.free_at > now && key.cause.as_deref() == Some(KeyPauseCause::Rate.as_str())
+            key.head.is_none()
+                && key.free_at > now
+                && key.cause.as_deref() == Some(KeyPauseCause::Rate.as_str())
         };
         let has_due = |name: &KeyName| {
-            self.rows
-                .values()
-                .any(|row| row.is_waiting() && row.available_at <= now && row.key_name().as_ref() == Some(name))
+            self.rows.values().any(|row| {
+                row.is_waiting() && row.available_at <= now && row.key_name().as_ref() == Some(name)
+            })
         };
         let mut earliest_free_at: BTreeMap<&str, i64> = BTreeMap::new();
-        for (name, key) in self.keys.iter().filter(|(name, key)| is_rate_limited(key) && has_due(name)) {
+        for (name, key) in
+            self.keys.iter().filter(|(name, key)| is_rate_limited(key) && has_due(name))
+        {
             if !self.paused.contains(&name.0) {
                 let until = earliest_free_at.entry(&name.0).or_insert(key.free_at);
                 *until = key.free_at.min(*until);
@@ -345,11 +393,14 @@ impl Table {
         let has_other_cause = |key: &StoredKey<MessageId>| {
             key.cause.as_deref().is_some_and(|cause| cause != KeyPauseCause::Rate.as_str())
         };
-        let is_paused = |key: &StoredKey<MessageId>| key.free_at > now && has_other_cause(key) && !self.is_blocked(key);
+        let is_paused = |key: &StoredKey<MessageId>| {
+            key.free_at > now && has_other_cause(key) && !self.is_blocked(key)
+        };
         self.keys.iter().filter(|(name, key)| name.0 == topic && is_paused(key)).count() as u64
     }
 
     pub(super) fn blocked_keys(&self, topic: &str) -> u64 {
-        self.keys.iter().filter(|(name, key)| name.0 == topic && self.is_blocked(key)).count() as u64
+        self.keys.iter().filter(|(name, key)| name.0 == topic && self.is_blocked(key)).count()
+            as u64
     }
 }

@@ -12,15 +12,17 @@ use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{
-    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseId, LeaseStatus, Message,
-    MessageId, Order, Payload, Reason, Settlement, State,
+    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseId,
+    LeaseStatus, Message, MessageId, Order, Payload, Reason, Settlement, State,
 };
 
 use super::keys::KeyName;
 use super::{MemoryStore, Row, Table, is_live};
 use crate::change::Change;
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
 use crate::effects::Effects;
 use crate::key_slots::{ArrangeMode, lanes_with_freed_slots};
 use crate::key_updates::KeyUpdate;
@@ -100,17 +102,25 @@ impl DeliveryStore for MemoryStore {
     async fn live_topics(&self, _: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         let table = self.table();
         let now = table.now();
-        let messages = table.rows.values().filter(|row| is_live(row.state)).map(|row| (&row.topic, row.available_at));
+        let messages = table
+            .rows
+            .values()
+            .filter(|row| is_live(row.state))
+            .map(|row| (&row.topic, row.available_at));
         // A key with a free slot also makes its topic due, since a claim can give that slot away.
         let keys = table.free_keys().map(|(free_at, name)| (&name.0, free_at));
         let mut oldest: BTreeMap<&str, i64> = BTreeMap::new();
-        for (topic, due_at) in messages.chain(keys).filter(|(topic, _)| !table.paused.contains(*topic)) {
+        for (topic, due_at) in
+            messages.chain(keys).filter(|(topic, _)| !table.paused.contains(*topic))
+        {
             let due = oldest.entry(topic).or_insert(due_at);
             *due = due_at.min(*due);
         }
-        let mut topics: Vec<_> = oldest.into_iter().map(|(topic, due_at)| (now - due_at, topic.to_owned())).collect();
+        let mut topics: Vec<_> =
+            oldest.into_iter().map(|(topic, due_at)| (now - due_at, topic.to_owned())).collect();
         // Most overdue first, and then by name.
-        topics.sort_by(|(a_ms, a_topic), (b_ms, b_topic)| b_ms.cmp(a_ms).then(a_topic.cmp(b_topic)));
+        topics
+            .sort_by(|(a_ms, a_topic), (b_ms, b_topic)| b_ms.cmp(a_ms).then(a_topic.cmp(b_topic)));
         Ok(topics)
     }
 
@@ -155,20 +165,31 @@ impl DeliveryStore for MemoryStore {
         Ok(settled)
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::for_release(released, notes)?;
         let refund = |row: &mut Row| row.attempts = row.attempts.saturating_sub(1);
         Ok(self.apply(released, changes, Effects::default(), None, refund).statuses)
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         let table = self.table();
         let now = table.now();
         let is_delayed = |row: &Row| {
-            let is_in_window = (now + 1..=now + milliseconds(page.within)).contains(&row.available_at);
+            let is_in_window =
+                (now + 1..=now + milliseconds(page.within)).contains(&row.available_at);
             let is_wanted = match kind {
                 Waiting::Failed => row.reason.is_some(),
-                Waiting::HeldBack => row.reason.as_ref().is_some_and(|reason| reason == kind.reason()),
+                Waiting::HeldBack => {
+                    row.reason.as_ref().is_some_and(|reason| reason == kind.reason())
+                }
             };
             row.state == State::Pending && is_in_window && is_wanted && row.topic == page.topic
         };
@@ -180,13 +201,15 @@ impl DeliveryStore for MemoryStore {
             }
         }
         // Build the rows that a database would return, so that the same code makes the page.
-        let rows = delayed.into_iter().take(page.limit as usize).map(|(position, row)| DelayedMessageRow {
-            id: Text(position.id.to_string()),
-            due_us: position.due_us,
-            last_entry: row.last_entry().map(Text),
-            now_ms: now,
-            is_wanted: true,
-            is_at_bound: false,
+        let rows = delayed.into_iter().take(page.limit as usize).map(|(position, row)| {
+            DelayedMessageRow {
+                id: Text(position.id.to_string()),
+                due_us: position.due_us,
+                last_entry: row.last_entry().map(Text),
+                now_ms: now,
+                is_wanted: true,
+                is_at_bound: false,
+            }
         });
         kind.page(rows.collect(), page.limit)
     }
@@ -196,7 +219,8 @@ impl DeliveryStore for MemoryStore {
         let now = table.now();
         let mut woken = 0;
         for Position { due_us, id } in messages {
-            let is_unmoved = |row: &&mut Row| row.state == State::Pending && row.available_at * 1000 == *due_us;
+            let is_unmoved =
+                |row: &&mut Row| row.state == State::Pending && row.available_at * 1000 == *due_us;
             if let Some(row) = table.rows.get_mut(id).filter(is_unmoved) {
                 row.available_at = now;
                 woken += 1;
@@ -218,7 +242,8 @@ impl ClaimOperations for MemoryStore {
         let now = table.now();
         let mut claims = Vec::new();
         for lane in lanes {
-            let claimable = table.rows.iter().filter(|(id, row)| table.may_claim(**id, row, lane, terms, now));
+            let claimable =
+                table.rows.iter().filter(|(id, row)| table.may_claim(**id, row, lane, terms, now));
             let mut due = Vec::from_iter(claimable.map(|(id, row)| (row.available_at, *id)));
             due.sort_unstable();
             for (_, id) in due.into_iter().take(lane.slots as usize) {
@@ -231,14 +256,25 @@ impl ClaimOperations for MemoryStore {
     }
 
     /// Gives the keys' free slots to waiting messages, and marks the other due messages as `held`.
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, _: &Starts) -> Result<u64, StoreError> {
+    async fn arrange(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        _: &Starts,
+    ) -> Result<u64, StoreError> {
         let (_, keyed_lanes) = split_by_key_limits(lanes);
         Ok(self.table().arrange(&keyed_lanes, mode, pick))
     }
 
     /// A database reads only some ranges (*windows*) of a large backlog at a time. This store
     /// always reads every due message, so there is no further window.
-    async fn window_start(&self, _: &str, _: Position, _: Edge) -> Result<Option<Position>, StoreError> {
+    async fn window_start(
+        &self,
+        _: &str,
+        _: Position,
+        _: Edge,
+    ) -> Result<Option<Position>, StoreError> {
         Ok(None)
     }
 
@@ -248,9 +284,17 @@ impl ClaimOperations for MemoryStore {
 }
 
 impl Table {
-    fn may_claim(&self, id: MessageId, row: &Row, lane: &Lane, terms: ClaimTerms, now: i64) -> bool {
+    fn may_claim(
+        &self,
+        id: MessageId,
+        row: &Row,
+        lane: &Lane,
+        terms: ClaimTerms,
+        now: i64,
+    ) -> bool {
         // Claiming a message that is still `processing` counts the expiry of its lease.
-        let lapses_after_claim = row.lapses.saturating_add(u32::from(row.state == State::Processing));
+        let lapses_after_claim =
+            row.lapses.saturating_add(u32::from(row.state == State::Processing));
         *row.topic == *lane.topic
             && self.is_due_and_not_paused(row, now)
             && (!terms.only_first() || row.is_first_attempt())
@@ -289,22 +333,37 @@ impl MemoryStore {
         row.available_at = now + milliseconds(lease);
         row.lease_id = Some(lease_id);
         let claim = claim_from_row(id, row, now, self.payload_max);
-        let times = MessageTimes { created_at_ms: row.created_at, expires_at_ms: row.expires_at, now_ms: now };
+        let times = MessageTimes {
+            created_at_ms: row.created_at,
+            expires_at_ms: row.expires_at,
+            now_ms: now,
+        };
         let previous = decode_previous(row.is_first_attempt(), row.last_entry().as_deref(), times);
         Some((Claim { lapsed, order: lane.order, key_failures, ..claim }, previous))
     }
 
     /// Claims the first message (`head`) of each of these keys as a successor. Only a first attempt
     /// without lease expiries qualifies.
-    fn claim_successors(&self, table: &mut Table, keys: &[KeyName], successors: &Successors) -> Vec<ClaimedMessage> {
-        let terms = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
+    fn claim_successors(
+        &self,
+        table: &mut Table,
+        keys: &[KeyName],
+        successors: &Successors,
+    ) -> Vec<ClaimedMessage> {
+        let terms =
+            ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
         let claim_head = |name: &KeyName| {
             let lane = successors.lane(&name.0)?;
             let id = table.keys.get(name)?.head?;
             if !table.may_claim(id, table.rows.get(&id)?, lane, terms, table.now()) {
                 return None;
             }
-            self.lease(table, Held { id, lease_id: lease_of_successor(successors, id) }, lane, terms.lease)
+            self.lease(
+                table,
+                Held { id, lease_id: lease_of_successor(successors, id) },
+                lane,
+                terms.lease,
+            )
         };
         let mut claims = Vec::from_iter(keys.iter().filter_map(claim_head));
         claims.sort_by_key(|(claim, _)| claim.message.id);
@@ -339,11 +398,14 @@ impl MemoryStore {
         }
 
         // Update the keys first, because a message's key is found through its row.
-        let updates =
-            accepted.iter().filter(|change| change.updates_key()).map(|change| KeyUpdate::of(change.id, change));
+        let updates = accepted
+            .iter()
+            .filter(|change| change.updates_key())
+            .map(|change| KeyUpdate::of(change.id, change));
         let updated_keys = table.update_keys(updates);
         for change in accepted {
-            // If delivered messages are deleted at once, the change says `deleted`, which is no `State`.
+            // If delivered messages are deleted at once, the change says `deleted`, which is no
+            // `State`.
             let Some(state) = State::parse(change.state) else {
                 table.rows.remove(&change.id);
                 continue;
@@ -361,8 +423,12 @@ impl MemoryStore {
                 LeaseStatus::Lost
             }
         };
-        let successors = successors.map(|successors| self.claim_successors(&mut table, &updated_keys, successors));
-        Settled { statuses: settlements.iter().map(status).collect(), successors: successors.unwrap_or_default() }
+        let successors = successors
+            .map(|successors| self.claim_successors(&mut table, &updated_keys, successors));
+        Settled {
+            statuses: settlements.iter().map(status).collect(),
+            successors: successors.unwrap_or_default(),
+        }
     }
 }
 
@@ -397,7 +463,11 @@ fn claim_from_row(id: MessageId, row: &Row, now: i64, payload_max: u64) -> Claim
             topic: row.topic.as_str().into(),
             key: row.key.clone(),
             payload: Payload::Bytes(row.payload.clone()),
-            headers: row.headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect(),
+            headers: row
+                .headers
+                .iter()
+                .map(|(name, value)| (name.clone(), value.clone()))
+                .collect(),
             created_at_ms: row.created_at.max(0) as u64,
         },
         lease_id: row.lease_id.unwrap_or(LeaseId(uuid::Uuid::nil())),

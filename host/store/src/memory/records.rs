@@ -1,7 +1,7 @@
 //! Implements searches, the audit log and rollups for the memory store.
 //!
-//! The trait keeps its released names. An *intervention* is an entry of the audit log, and a *tally*
-//! is a rollup.
+//! The trait keeps its released names. An *intervention* is an entry of the audit log, and a
+//! *tally* is a rollup.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,8 @@ use super::{MemoryStore, Row};
 use crate::admin::needle::Needle;
 use crate::admin::record_rows::read_scan;
 use crate::{
-    Extent, HistoryEntry, Intervention, Listed, MessageDetail, MessageStatus, OutboxRecords, Period, Scanned, Search,
-    StoreError, Tallies, Tally,
+    Extent, HistoryEntry, Intervention, Listed, MessageDetail, MessageStatus, OutboxRecords,
+    Period, Scanned, Search, StoreError, Tallies, Tally,
 };
 
 /// A message that is due within this time may be about to become the head of its key.
@@ -25,8 +25,9 @@ const ID_END_BYTES_MIN: usize = 8;
 
 #[async_trait]
 impl OutboxRecords for MemoryStore {
-    /// Examines the first `window` messages in the search's *scope*, which is the part that a database
-    /// reads through an index. Returns at most `limit` of them that match the whole search.
+    /// Examines the first `window` messages in the search's *scope*, which is the part that a
+    /// database reads through an index. Returns at most `limit` of them that match the whole
+    /// search.
     async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
         let table = self.table();
         let is_in_scope = |(id, row): &(&MessageId, &Row)| {
@@ -41,25 +42,36 @@ impl OutboxRecords for MemoryStore {
             scope.reverse();
         }
         let now = table.now();
+        let rows = scope
+            .into_iter()
+            .zip(1..)
+            .map(|((id, row), position)| (id.0, position, matches(search, *id, row, now)));
+        // Besides the matches, `read_scan` needs the rows from the window's end onwards. They tell
+        // it where the scan has stopped, and whether it can continue.
         let rows =
-            scope.into_iter().zip(1..).map(|((id, row), position)| (id.0, position, matches(search, *id, row, now)));
-        // Besides the matches, `read_scan` needs the rows from the window's end onwards. They tell it
-        // where the scan has stopped, and whether it can continue.
-        let rows = rows.filter(|(_, position, is_match)| *is_match || *position >= i64::from(window));
+            rows.filter(|(_, position, is_match)| *is_match || *position >= i64::from(window));
         Ok(read_scan(rows, window, limit))
     }
 
-    /// Loads messages for a list, newest first. `extent` says how much of each error and payload to load.
+    /// Loads messages for a list, newest first. `extent` says how much of each error and payload to
+    /// load.
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
         let table = self.table();
         let listed = ids.iter().filter_map(|id| {
             let row = table.rows.get(id)?;
             let mut summary = summary(*id, row);
-            summary.last_error =
-                summary.last_error.map(|error| error.chars().take(extent.error_chars as usize).collect());
-            let last = row.history.last().map(|last| HistoryEntry { error: None, response: None, ..last.clone() });
-            let payload_start =
-                String::from_utf8_lossy(&row.payload).chars().take(extent.payload_chars as usize).collect();
+            summary.last_error = summary
+                .last_error
+                .map(|error| error.chars().take(extent.error_chars as usize).collect());
+            let last = row.history.last().map(|last| HistoryEntry {
+                error: None,
+                response: None,
+                ..last.clone()
+            });
+            let payload_start = String::from_utf8_lossy(&row.payload)
+                .chars()
+                .take(extent.payload_chars as usize)
+                .collect();
             Some(Listed { summary, last, payload_start })
         });
         let mut listed: Vec<Listed> = listed.collect();
@@ -105,7 +117,8 @@ impl OutboxRecords for MemoryStore {
         for id in ids {
             let Some(row) = table.rows.get_mut(id) else { continue };
             // A redrive resets the attempts, but keeps the reason of the last failure.
-            let is_redriven = row.state == State::Pending && row.attempts == 0 && row.reason.is_some();
+            let is_redriven =
+                row.state == State::Pending && row.attempts == 0 && row.reason.is_some();
             // As a dead letter, a key's head would block the key.
             let is_head = table.keys.values().any(|key| key.head == Some(*id));
             let is_due_soon = row.available_at <= now + HEAD_MARGIN_MS;
@@ -149,15 +162,20 @@ impl OutboxRecords for MemoryStore {
 
 fn matches(search: &Search, id: MessageId, row: &Row, now: i64) -> bool {
     fn matches_list(list: &[impl AsRef<str>], value: Option<&String>) -> bool {
-        list.is_empty() || value.is_some_and(|value| list.iter().any(|listed| listed.as_ref() == value))
+        list.is_empty()
+            || value.is_some_and(|value| list.iter().any(|listed| listed.as_ref() == value))
     }
     // A `Needle` is the search text, prepared so that case and JSON escapes are ignored.
     let contains_text = |needle: Needle| {
-        let headers_and_payload =
-            [serde_json::json!(row.headers).to_string(), String::from_utf8_lossy(&row.payload).into_owned()];
-        let mut parts =
-            headers_and_payload.iter().chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());
-        let is_end_of_id = needle.text.len() >= ID_END_BYTES_MIN && id.to_string().ends_with(&needle.text);
+        let headers_and_payload = [
+            serde_json::json!(row.headers).to_string(),
+            String::from_utf8_lossy(&row.payload).into_owned(),
+        ];
+        let mut parts = headers_and_payload
+            .iter()
+            .chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());
+        let is_end_of_id =
+            needle.text.len() >= ID_END_BYTES_MIN && id.to_string().ends_with(&needle.text);
         is_end_of_id || parts.any(|part| needle.is_in(part))
     };
     let has_failed = (row.state == State::Dead || row.reason.is_some()) && !is_discarded(row);

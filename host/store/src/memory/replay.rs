@@ -17,10 +17,17 @@ impl OutboxReplay for MemoryStore {
             let has_record = |kind| table.cancellations.contains_key(&(*id, kind));
             // These records say that the message was cancelled while in flight or delivered, that
             // it was replaced after its maximum wait, or that its copies were cancelled.
-            let is_cancelled = [Kind::Started, Kind::PastMaxWait, Kind::CopiesCancelled].into_iter().any(has_record);
+            let is_cancelled = [Kind::Started, Kind::PastMaxWait, Kind::CopiesCancelled]
+                .into_iter()
+                .any(has_record);
             // A cancelled message counts as expired, so that a replay skips it.
             let is_expired = row.expires_at.is_some_and(|at| at <= table.now()) || is_cancelled;
-            Some(ReplayFacts { id: *id, seq: row.seq as i64, headers: Vec::from_iter(row.headers.clone()), is_expired })
+            Some(ReplayFacts {
+                id: *id,
+                seq: row.seq as i64,
+                headers: Vec::from_iter(row.headers.clone()),
+                is_expired,
+            })
         };
         Ok(ids.iter().filter_map(facts).collect())
     }
@@ -34,7 +41,11 @@ impl OutboxReplay for MemoryStore {
         let now = table.now();
         let mut count = 0;
         for message in messages {
-            let Some(row) = table.rows.get_mut(&message.id).filter(|row| row.state == message.state) else { continue };
+            let Some(row) =
+                table.rows.get_mut(&message.id).filter(|row| row.state == message.state)
+            else {
+                continue;
+            };
             if row.state == State::Delivered {
                 row.checkpoint = None;
             }

@@ -10,7 +10,10 @@ use crate::{OutboxSchedules, StoreError, StoredSchedule, StoredSchedules, Tick};
 impl OutboxSchedules for MemoryStore {
     async fn schedules(&self) -> Result<StoredSchedules, StoreError> {
         let table = self.table();
-        Ok(StoredSchedules { now_ms: table.now(), schedules: table.schedules.values().cloned().collect() })
+        Ok(StoredSchedules {
+            now_ms: table.now(),
+            schedules: table.schedules.values().cloned().collect(),
+        })
     }
 
     async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError> {
@@ -19,7 +22,12 @@ impl OutboxSchedules for MemoryStore {
         if stored.is_none_or(|stored| stored.timetable != timetable) {
             let since_ms = table.now();
             let last_tick_ms = stored.and_then(|stored| stored.last_tick_ms);
-            let schedule = StoredSchedule { name: name.into(), timetable: timetable.into(), since_ms, last_tick_ms };
+            let schedule = StoredSchedule {
+                name: name.into(),
+                timetable: timetable.into(),
+                since_ms,
+                last_tick_ms,
+            };
             table.schedules.insert(name.into(), schedule);
         }
         Ok(())
@@ -28,12 +36,19 @@ impl OutboxSchedules for MemoryStore {
     async fn publish_tick(&self, tick: &Tick) -> Result<bool, StoreError> {
         let mut table = self.table();
         match table.schedules.get_mut(&tick.schedule) {
-            Some(stored) if stored.last_tick_ms < Some(tick.at_ms) => stored.last_tick_ms = Some(tick.at_ms),
+            Some(stored) if stored.last_tick_ms < Some(tick.at_ms) => {
+                stored.last_tick_ms = Some(tick.at_ms)
+            }
             _ => return Ok(false),
         }
         let Draft { topic, key, payload, headers, .. } = tick.message.clone();
-        let id =
-            table.insert(MemoryMessage { topic, key, payload: payload.into(), headers, ..MemoryMessage::default() });
+        let id = table.insert(MemoryMessage {
+            topic,
+            key,
+            payload: payload.into(),
+            headers,
+            ..MemoryMessage::default()
+        });
         table.rows.entry(id).and_modify(|row| row.expires_at = tick.expires_at_ms);
         self.signal.raise();
         Ok(true)

@@ -13,7 +13,12 @@ impl OutboxLimits for MemoryStore {
         Ok(StoredLimit { revision, state, now_us: table.now() * 1000 })
     }
 
-    async fn write_limit(&self, name: &str, revision: i64, state: &str) -> Result<bool, StoreError> {
+    async fn write_limit(
+        &self,
+        name: &str,
+        revision: i64,
+        state: &str,
+    ) -> Result<bool, StoreError> {
         let mut table = self.table();
         let is_current = table.limits.get(name).map_or(0, |(stored, _)| *stored) == revision;
         if is_current {

@@ -1,9 +1,9 @@
 //! Implements [`Database`] for MySQL and MariaDB. It runs the statements of the shared code in
 //! `database/`, and has the admin operations that work differently on each database.
 //!
-//! `fill!` writes values into a statement as literals, and `fill!("text")` alone makes a fragment of
-//! SQL. A message's `phase` is its state, except that `pending` and `processing` are both `live`.
-//! `session.queue` buffers a statement, which is sent with the next one. `admin`, `claims`,
+//! `fill!` writes values into a statement as literals, and `fill!("text")` alone makes a fragment
+//! of SQL. A message's `phase` is its state, except that `pending` and `processing` are both
+//! `live`. `session.queue` buffers a statement, which is sent with the next one. `admin`, `claims`,
 //! `settles` and `checkpoints` are groups of connections.
 
 use std::time::Duration;
@@ -25,8 +25,8 @@ use crate::refusals::RefusalLog;
 use crate::row::{KeySummaryRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
 use crate::{
-    Finished, KEY_DEPTH_MAX, MessageFilter, NewCopy, Operation, Period, RecipientSearch, Requeue, Scanned, Search,
-    SnapshotHolder, StoreError, Tally,
+    Finished, KEY_DEPTH_MAX, MessageFilter, NewCopy, Operation, Period, RecipientSearch, Requeue,
+    Scanned, Search, SnapshotHolder, StoreError, Tally,
 };
 
 #[async_trait]
@@ -44,7 +44,11 @@ impl Database for MySql {
         (&self.undeletable, &self.refusals)
     }
 
-    async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
+    async fn rows_for<T: AnyRow>(
+        &self,
+        reader: Reader,
+        query: Query,
+    ) -> Result<Vec<T>, StoreError> {
         match reader {
             Reader::Claim => self.claims.rows(to_sql(query)).await,
             Reader::Settle => self.settles.rows(to_sql(query)).await,
@@ -93,11 +97,24 @@ impl Database for MySql {
             Some(state @ (State::Held | State::Dead)) => ("ended", list([state.as_str()])),
             // Delivered messages have no reason.
             None if reason.is_some() => ("ended", list(["live", "held", "dead"])),
-            Some(State::Delivered) | None => ("primary", list(["live", "held", "dead", "delivered"])),
+            Some(State::Delivered) | None => {
+                ("primary", list(["live", "held", "dead", "delivered"]))
+            }
         };
         let state = state.map(State::as_str);
         let after = after.map(|id| id.0);
-        self.admin.rows(fill!(self.sql.list_messages, fill!(index), phases, state, topic, reason, after, limit)).await
+        self.admin
+            .rows(fill!(
+                self.sql.list_messages,
+                fill!(index),
+                phases,
+                state,
+                topic,
+                reason,
+                after,
+                limit
+            ))
+            .await
     }
 
     async fn stats_rows(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
@@ -119,7 +136,13 @@ impl Database for MySql {
                 let mut keys: Vec<KeySummaryRow> = session.rows(list_keys).await?;
                 for row in &keys {
                     let head = row.head.as_deref().and_then(unhex);
-                    session.queue(fill!(session.sql.key_depth, row.topic.0, row.key.0, head, KEY_DEPTH_MAX));
+                    session.queue(fill!(
+                        session.sql.key_depth,
+                        row.topic.0,
+                        row.key.0,
+                        head,
+                        KEY_DEPTH_MAX
+                    ));
                 }
                 let depths: Vec<(i64,)> = session.send().await?;
                 keys.iter_mut().zip(depths).for_each(|(key, (depth,))| key.depth = depth);
@@ -137,22 +160,33 @@ impl Database for MySql {
         limit: u32,
     ) -> Result<Vec<MessageId>, StoreError> {
         match operation {
-            Operation::Redrive => self.first_where(&ids, fill!("phase = 'dead'"), "ended_at, id", limit).await,
+            Operation::Redrive => {
+                self.first_where(&ids, fill!("phase = 'dead'"), "ended_at, id", limit).await
+            }
             // The only other operation that comes here is `RetryNow`.
             _ => self.first_where(&ids, fill!("state = 'pending'"), "id", limit).await,
         }
     }
 
-    async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
+    async fn discard_ids(
+        &self,
+        ids: &[MessageId],
+        states: &[State],
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         let states = list(states.iter().map(|state| state.as_str()));
-        let is_discardable = fill!("state in (?1) and not (state = 'dead' and reason <=> 'discarded')", states);
+        let is_discardable =
+            fill!("state in (?1) and not (state = 'dead' and reason <=> 'discarded')", states);
         let ids = uuids(&self.first_where(ids, is_discardable, "id", limit).await?);
         let discarded = self.admin.transact(move |session| {
             Box::pin(async move {
                 // The empty fragment leaves out `skip locked`, so this waits for locked messages.
                 let locked: Vec<LockedMessage> =
                     session.rows(fill!(session.sql.lock_messages, ids, states, fill!(""))).await?;
-                session.queue(fill!(session.sql.discard, list(locked.iter().map(|message| message.id))));
+                session.queue(fill!(
+                    session.sql.discard,
+                    list(locked.iter().map(|message| message.id))
+                ));
                 // Free their keys' slots, and leave it to a later claim to pass them on.
                 let topics_to_pass_slots_on = &[];
                 update_keys(session, topics_to_pass_slots_on, &locked, |message| {
@@ -167,26 +201,41 @@ impl Database for MySql {
 
     /// Deletes at most `limit` finished messages that are older than `age`, after the `skip`
     /// oldest.
-    async fn purge_batch(&self, state: Finished, age: Duration, limit: i64, skip: i64) -> Result<u64, StoreError> {
+    async fn purge_batch(
+        &self,
+        state: Finished,
+        age: Duration,
+        limit: i64,
+        skip: i64,
+    ) -> Result<u64, StoreError> {
         let state = if state == Finished::Dead { "dead" } else { "delivered" };
         let purged = self.admin.transact(move |session| {
             Box::pin(async move {
                 let sql = session.sql;
-                let purgeable: Vec<Uuid> =
-                    session.column(fill!(sql.purgeable_ids, state, milliseconds(age), limit, skip)).await?;
-                let locked: Vec<Uuid> =
-                    session.column(fill!(sql.lock_messages, list(purgeable), state, fill!("skip locked"))).await?;
+                let purgeable: Vec<Uuid> = session
+                    .column(fill!(sql.purgeable_ids, state, milliseconds(age), limit, skip))
+                    .await?;
+                let locked: Vec<Uuid> = session
+                    .column(fill!(sql.lock_messages, list(purgeable), state, fill!("skip locked")))
+                    .await?;
                 session.execute(fill!(sql.delete_messages, list(locked))).await
             })
         });
         purged.await
     }
 
-    async fn purge_replace_keys(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+    async fn purge_replace_keys(
+        &self,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         let age_ms = milliseconds(older_than);
-        let old: Vec<(Vec<u8>, Vec<u8>)> = self.admin.rows(fill!(self.sql.old_replace_keys, age_ms, limit)).await?;
-        let deletes: Vec<Sql> =
-            old.iter().map(|(topic, key)| fill!(self.sql.purge_replace_keys, topic, key, age_ms)).collect();
+        let old: Vec<(Vec<u8>, Vec<u8>)> =
+            self.admin.rows(fill!(self.sql.old_replace_keys, age_ms, limit)).await?;
+        let deletes: Vec<Sql> = old
+            .iter()
+            .map(|(topic, key)| fill!(self.sql.purge_replace_keys, topic, key, age_ms))
+            .collect();
         // Each delete commits by itself, so that none holds a lock on one key while it waits for
         // another. `do 0` does nothing, and only sends the queued statements.
         let purged = self.admin.run(move |session| {
@@ -201,8 +250,10 @@ impl Database for MySql {
         let ids = uuids(ids);
         let removed = self.admin.transact(move |session| {
             Box::pin(async move {
-                // MySQL's version of `delete_cancelled.sql` only locks the messages that may be deleted.
-                let locked: Vec<Uuid> = session.column(fill!(session.sql.delete_cancelled, ids)).await?;
+                // MySQL's version of `delete_cancelled.sql` only locks the messages that may be
+                // deleted.
+                let locked: Vec<Uuid> =
+                    session.column(fill!(session.sql.delete_cancelled, ids)).await?;
                 session.queue(fill!(session.sql.delete_messages, list(&locked)));
                 Ok(locked.len() as u64)
             })
@@ -217,17 +268,24 @@ impl Database for MySql {
         let changed = self.admin.transact(move |session| {
             Box::pin(async move {
                 let sql = session.sql;
-                let held: Vec<Uuid> = session.column(fill!(sql.lock_held_of_topic, topic, limit)).await?;
+                let held: Vec<Uuid> =
+                    session.column(fill!(sql.lock_held_of_topic, topic, limit)).await?;
                 let freed = session.execute(fill!(sql.unhold_messages, list(held))).await?;
                 // More held messages may remain, and the keys are deleted only after the last one.
                 if freed == u64::from(limit) {
                     return Ok(freed);
                 }
-                let keys: Vec<Vec<u8>> = session.column(fill!(sql.lock_keys_of_topic, topic, limit)).await?;
-                let waiting: Vec<FirstWaiting> = session.rows(fill!(sql.first_waiting, topic, list(keys))).await?;
+                let keys: Vec<Vec<u8>> =
+                    session.column(fill!(sql.lock_keys_of_topic, topic, limit)).await?;
+                let waiting: Vec<FirstWaiting> =
+                    session.rows(fill!(sql.first_waiting, topic, list(keys))).await?;
                 // A key stays as long as one of its messages is held.
-                let unused_keys =
-                    list(waiting.iter().filter(|(_, _, first_held)| first_held.is_none()).map(|(key, ..)| key));
+                let unused_keys = list(
+                    waiting
+                        .iter()
+                        .filter(|(_, _, first_held)| first_held.is_none())
+                        .map(|(key, ..)| key),
+                );
                 Ok(freed + session.execute(fill!(sql.delete_keys, topic, unused_keys)).await?)
             })
         });
@@ -239,7 +297,9 @@ impl Database for MySql {
     fn check_topic(&self, topic: &str) -> Result<(), StoreError> {
         match topic.len() {
             ..=1000 => Ok(()),
-            bytes => Err(StoreError::Refused(format!("the topic has {bytes} bytes; MySQL allows 1000"))),
+            bytes => {
+                Err(StoreError::Refused(format!("the topic has {bytes} bytes; MySQL allows 1000")))
+            }
         }
     }
 
@@ -254,14 +314,17 @@ impl Database for MySql {
         self.scan_by_best_index(search, recipients, window, limit).await
     }
 
-    /// Adds the counts to the current time slot of each chart period, and deletes the time slots that
-    /// have become too old.
+    /// Adds the counts to the current time slot of each chart period, and deletes the time slots
+    /// that have become too old.
     async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
         if tallies.is_empty() {
             return Ok(());
         }
         let current_slot = |period: Period| {
-            fill!("timestampdiff(second, '1970-01-01', utc_timestamp()) * 1000 div ?1", period.slot_ms())
+            fill!(
+                "timestampdiff(second, '1970-01-01', utc_timestamp()) * 1000 div ?1",
+                period.slot_ms()
+            )
         };
         // All relays lock the rows in the same order, to avoid deadlocks.
         let mut tallies: Vec<&Tally> = tallies.iter().collect();
@@ -270,13 +333,31 @@ impl Database for MySql {
             tallies.iter().map(move |Tally { topic, cause, delivered, failed, waited_ms }| {
                 let slot_ms = period.slot_ms();
                 let slot = current_slot(period);
-                fill!("(?1, ?2, ?3, ?4, ?5, ?6, ?7)", slot_ms, slot, topic, cause, delivered, failed, waited_ms)
+                fill!(
+                    "(?1, ?2, ?3, ?4, ?5, ?6, ?7)",
+                    slot_ms,
+                    slot,
+                    topic,
+                    cause,
+                    delivered,
+                    failed,
+                    waited_ms
+                )
             })
         });
         let is_too_old = |period: Period| {
-            fill!("slot_ms = ?1 and slot <= ?2 - ?3", period.slot_ms(), current_slot(period), period.slots())
+            fill!(
+                "slot_ms = ?1 and slot <= ?2 - ?3",
+                period.slot_ms(),
+                current_slot(period),
+                period.slots()
+            )
         };
-        let add = fill!(self.sql.add_rollups, Sql::any(Period::ALL.into_iter().map(is_too_old)), list(rows));
+        let add = fill!(
+            self.sql.add_rollups,
+            Sql::any(Period::ALL.into_iter().map(is_too_old)),
+            list(rows)
+        );
         self.admin.execute(add).await.map(drop)
     }
 
@@ -302,7 +383,15 @@ impl Database for MySql {
         let statement = |copy: &NewCopy| {
             let headers = copy.headers_json().to_string();
             let after_ms = milliseconds(copy.after);
-            fill!(self.sql.insert_replay_copies, copy.id.0, copy.original.0, copy.topic, copy.key, headers, after_ms)
+            fill!(
+                self.sql.insert_replay_copies,
+                copy.id.0,
+                copy.original.0,
+                copy.topic,
+                copy.key,
+                headers,
+                after_ms
+            )
         };
         let statements = copies.iter().map(statement).collect();
         self.execute_all(statements).await
@@ -317,7 +406,11 @@ impl Database for MySql {
         let Object::Table { name, column } = need.object else { return Ok(None) };
         let table = self.privileges.table.in_mysql(&self.privileges.name(name));
         let privileges = need.privileges;
-        self.admin.run(move |session| Box::pin(privileges::role_that_lacks(session, privileges, table, column))).await
+        self.admin
+            .run(move |session| {
+                Box::pin(privileges::role_that_lacks(session, privileges, table, column))
+            })
+            .await
     }
 
     async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {
@@ -325,7 +418,10 @@ impl Database for MySql {
             Box::pin(async move {
                 match session.rows(fill!(session.sql.oldest_snapshot)).await {
                     // An account that may not see other sessions reports no holder.
-                    Err(error) if server_error(&error).is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) => {
+                    Err(error)
+                        if server_error(&error)
+                            .is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) =>
+                    {
                         Ok(None)
                     }
                     holders => Ok(holders?.pop()),
@@ -345,8 +441,10 @@ impl MySql {
         order: &'static str,
         limit: u32,
     ) -> Result<Vec<MessageId>, StoreError> {
-        let chosen =
-            self.admin.rows(fill!(self.sql.choose_for_action, uuids(ids), condition, fill!(order), limit)).await?;
+        let chosen = self
+            .admin
+            .rows(fill!(self.sql.choose_for_action, uuids(ids), condition, fill!(order), limit))
+            .await?;
         Ok(chosen.into_iter().map(|(id,)| MessageId(id)).collect())
     }
 

@@ -53,23 +53,38 @@ impl ClaimOperations for MySql {
     }
 
     /// Gives the keys' free slots to their waiting messages, and holds their other due messages.
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
+    async fn arrange(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        starts: &Starts,
+    ) -> Result<u64, StoreError> {
         let free_from = self.claim_state.bounds_of(lanes);
         let lanes = lanes.to_vec();
         let starts = starts.clone();
         let arranged = self.claims.transact(move |session| {
-            Box::pin(async move { arrange_lanes(session, &lanes, mode, pick, &starts, &free_from).await })
+            Box::pin(async move {
+                arrange_lanes(session, &lanes, mode, pick, &starts, &free_from).await
+            })
         });
         self.refusals.ignore_refusal(arranged.await)
     }
 
     /// Returns the position of the due message that `edge` names, for example the 500th from the
     /// end. A claim can start there to reach the keys behind a backlog.
-    async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
+    async fn window_start(
+        &self,
+        topic: &str,
+        start: Position,
+        edge: Edge,
+    ) -> Result<Option<Position>, StoreError> {
         let (direction, offset) = edge.order();
         let start = from_position(&self.sql, start);
-        let mut found: Vec<(i64, Uuid)> =
-            self.claims.rows(fill!(self.sql.window_start, topic, start, offset, fill!(direction))).await?;
+        let mut found: Vec<(i64, Uuid)> = self
+            .claims
+            .rows(fill!(self.sql.window_start, topic, start, offset, fill!(direction)))
+            .await?;
         Ok(found.pop().map(|(due_us, id)| Position { due_us, id: MessageId(id) }))
     }
 
@@ -94,7 +109,14 @@ pub(super) async fn claim_successors(
     let columns = fill!(sql.claimed_columns, terms.lease_id, payload_max);
     let lock_promoted = |lane: &Lane| {
         let ids = promoted.get(lane.topic.as_bytes()).filter(|ids| !ids.is_empty())?;
-        Some(fill!(sql.claim_by_key, columns, lane.topic, list(ids), claim.lapses_max, has_slot(sql, lane)))
+        Some(fill!(
+            sql.claim_by_key,
+            columns,
+            lane.topic,
+            list(ids),
+            claim.lapses_max,
+            has_slot(sql, lane)
+        ))
     };
     let locks = Vec::from_iter(successors.lanes.iter().filter_map(lock_promoted));
     if locks.is_empty() {
@@ -102,7 +124,9 @@ pub(super) async fn claim_successors(
     }
     locks.into_iter().for_each(|lock| session.queue(lock));
     let rows: Vec<ClaimRow> = session.send().await?;
-    let claims = Vec::from_iter(rows.into_iter().filter(ClaimRow::is_first_attempt).filter_map(|row| row.read().ok()));
+    let claims = Vec::from_iter(
+        rows.into_iter().filter(ClaimRow::is_first_attempt).filter_map(|row| row.read().ok()),
+    );
     terms.lease(session, &claims);
     Ok(finish_claims(claims, &successors.lanes, payload_max))
 }
@@ -131,8 +155,15 @@ impl LeaseTerms {
         // In a lane with per-key limits, first find the messages that have one of their key's
         // slots, and then lock them by ID.
         for lane in &by_key {
-            let due =
-                due_with_keys(session, lane, window_size(&by_key, ArrangeMode::Idle), lapses_max, pick, starts).await?;
+            let due = due_with_keys(
+                session,
+                lane,
+                window_size(&by_key, ArrangeMode::Idle),
+                lapses_max,
+                pick,
+                starts,
+            )
+            .await?;
             let with_slot: Vec<Uuid> =
                 due.iter().filter(|message| message.has_turn).map(|message| message.id).collect();
             // Another relay may have locked some of these messages, so continue with the next ones
@@ -142,7 +173,14 @@ impl LeaseTerms {
             while rows.len() < rows_max && !remaining.is_empty() {
                 let room = rows_max - rows.len();
                 let (next, later) = remaining.split_at(remaining.len().min(room));
-                let lock = fill!(sql.claim_by_key, columns, lane.topic, list(next), lapses_max, has_slot(sql, lane));
+                let lock = fill!(
+                    sql.claim_by_key,
+                    columns,
+                    lane.topic,
+                    list(next),
+                    lapses_max,
+                    has_slot(sql, lane)
+                );
                 rows.extend(session.rows(lock).await?);
                 remaining = later;
             }
@@ -151,7 +189,9 @@ impl LeaseTerms {
         for lane in plain {
             let only_first = self.claim.only_first();
             let start = from_position(sql, starts.of(&lane.topic));
-            session.queue(fill!(sql.claim, columns, lane.topic, lane.slots, lapses_max, only_first, start));
+            session.queue(fill!(
+                sql.claim, columns, lane.topic, lane.slots, lapses_max, only_first, start
+            ));
         }
         rows.extend(session.send().await?);
         rows.into_iter().map(|row| row.read().map_err(sqlx::Error::decode)).collect()
@@ -161,7 +201,12 @@ impl LeaseTerms {
     fn lease(self, session: &mut Session<'_>, claims: &[ClaimedMessage]) {
         if !claims.is_empty() {
             let ids = list(claims.iter().map(|(claim, _)| claim.message.id.0));
-            session.queue(fill!(session.sql.lease, ids, self.lease_id, milliseconds(self.claim.lease)));
+            session.queue(fill!(
+                session.sql.lease,
+                ids,
+                self.lease_id,
+                milliseconds(self.claim.lease)
+            ));
         }
     }
 
@@ -182,13 +227,21 @@ impl LeaseTerms {
             }
         }
         if let Some((message, error)) = refused.first() {
-            warn!("a message of topic {:?} cannot be claimed and is set aside: {error}", message.topic);
+            warn!(
+                "a message of topic {:?} cannot be claimed and is set aside: {error}",
+                message.topic
+            );
         }
         for (message, error) in refused {
-            // If no message of the topic could be leased, this one is not the cause. It is then only
-            // delayed, instead of becoming a dead letter.
+            // If no message of the topic could be leased, this one is not the cause. It is then
+            // only delayed, instead of becoming a dead letter.
             let is_at_fault = leased.iter().any(|(claim, _)| claim.message.topic == message.topic);
-            session.queue(fill!(session.sql.quarantine_unclaimable, message.id.0, error, is_at_fault));
+            session.queue(fill!(
+                session.sql.quarantine_unclaimable,
+                message.id.0,
+                error,
+                is_at_fault
+            ));
             // A message that can't even be quarantined stays due.
             send_and_catch_rejection(session).await?;
         }

@@ -67,7 +67,9 @@ impl MySql {
         let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
         let connector = connector(options)?;
         let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
-        let group = |options: &StoreOptions, _: Class| Group::new(options, connector.clone(), &sql, &health);
+        let group = |options: &StoreOptions, _: Class| {
+            Group::new(options, connector.clone(), &sql, &health)
+        };
         let no_shared_poll = None;
         Ok(Self::assemble(options, sql.clone(), no_shared_poll, group))
     }
@@ -157,8 +159,8 @@ impl Group {
         Group { connections, sql: sql.clone(), lock_timeout, statement_timeout }
     }
 
-    /// Runs `work` on a connection of this group and sends the statements that it left queued. After a deadlock or a locked
-    /// row it rolls back and tries again, until the lock timeout.
+    /// Runs `work` on a connection of this group and sends the statements that it left queued.
+    /// After a deadlock or a locked row it rolls back and tries again, until the lock timeout.
     pub(super) async fn run<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
@@ -188,7 +190,9 @@ impl Group {
                     };
                     // The connection stays usable only after a lock conflict or a rejected row.
                     let store_error = server_error(&driver_error).map(mysql_error);
-                    let Some(error @ (StoreError::Locked(_) | StoreError::Refused(_))) = store_error else {
+                    let Some(error @ (StoreError::Locked(_) | StoreError::Refused(_))) =
+                        store_error
+                    else {
                         return Err(driver_error);
                     };
                     // Roll back explicitly, since closing the connection would free its locks too
@@ -196,7 +200,8 @@ impl Group {
                     if session.roll_back().await.is_err() {
                         return Err(driver_error);
                     }
-                    let may_retry = matches!(error, StoreError::Locked(_)) && started.elapsed() < lock_timeout;
+                    let may_retry =
+                        matches!(error, StoreError::Locked(_)) && started.elapsed() < lock_timeout;
                     if !may_retry {
                         return Ok(Err(error));
                     }
@@ -249,7 +254,11 @@ impl Group {
 
 /// Returns the SQL that applies a session's settings. The statement timeout is passed twice: in
 /// milliseconds for itself, and in whole seconds for the server's network timeouts.
-pub(super) fn settings(sql: &Statements, statement_timeout: Duration, lock_timeout: Duration) -> Sql {
+pub(super) fn settings(
+    sql: &Statements,
+    statement_timeout: Duration,
+    lock_timeout: Duration,
+) -> Sql {
     let statement_s = whole_seconds(statement_timeout);
     let lock_s = whole_seconds(lock_timeout);
     fill!(

@@ -24,11 +24,18 @@ pub(super) struct Phase {
 impl MySql {
     /// Counts the messages, and estimates the phases that have more than `rows_max`. With `None`,
     /// every phase is counted exactly.
-    pub(super) async fn count_messages(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
+    pub(super) async fn count_messages(
+        &self,
+        rows_max: Option<i64>,
+    ) -> Result<Vec<StatsRow>, StoreError> {
         let (select_undelivered, large) = self.undelivered_query(rows_max).await?;
         // `seq` numbers the messages as they are published. The count stops at `COUNTED_MAX`.
         let (delivered_count, first_delivered_seq, first_seq, last_seq): (i64, i64, i64, i64) =
-            self.admin.rows(fill!(self.sql.sample_bounds, COUNTED_MAX)).await?.pop().unwrap_or_default();
+            self.admin
+                .rows(fill!(self.sql.sample_bounds, COUNTED_MAX))
+                .await?
+                .pop()
+                .unwrap_or_default();
         let has_many_delivered = delivered_count == COUNTED_MAX;
         // Sample the range of `seq` that has the messages to estimate, or nothing if there are
         // none. `in_sample` is an SQL condition, and each sampled row stands for `scale` messages.
@@ -40,8 +47,15 @@ impl MySql {
             (fill!("false"), 1)
         };
         let is_large = Sql::any(large.iter().map(Phase::condition));
-        let stats =
-            fill!(self.sql.stats, COUNTED_MAX, in_sample, scale, select_undelivered, has_many_delivered, is_large);
+        let stats = fill!(
+            self.sql.stats,
+            COUNTED_MAX,
+            in_sample,
+            scale,
+            select_undelivered,
+            has_many_delivered,
+            is_large
+        );
         let mut rows: Vec<StatsRow> = self.admin.rows(stats).await?;
         for phase in &large {
             if let Some(row) = rows.iter_mut().find(|row| row.topic.0.as_bytes() == phase.topic) {
@@ -53,11 +67,15 @@ impl MySql {
 
     /// Returns a query that selects the undelivered messages, and the phases that have more than
     /// `rows_max` messages. The query reads only a part of those large phases.
-    pub(super) async fn undelivered_query(&self, rows_max: Option<i64>) -> Result<(Sql, Vec<Phase>), StoreError> {
+    pub(super) async fn undelivered_query(
+        &self,
+        rows_max: Option<i64>,
+    ) -> Result<(Sql, Vec<Phase>), StoreError> {
         let mut small: Vec<Phase> = Vec::new();
         let mut large: Vec<Phase> = Vec::new();
         if let Some(rows_max) = rows_max {
-            let phases: Vec<(Vec<u8>, Vec<u8>, bool)> = self.admin.rows(fill!(self.sql.topic_phases, rows_max)).await?;
+            let phases: Vec<(Vec<u8>, Vec<u8>, bool)> =
+                self.admin.rows(fill!(self.sql.topic_phases, rows_max)).await?;
             for (topic, name, is_large) in phases {
                 let same_size = if is_large { &mut large } else { &mut small };
                 same_size.push(Phase { topic, name });
@@ -71,16 +89,25 @@ impl MySql {
             _ => self.sql.undelivered_rows.with([("last_history_entry", "null".into())]),
         };
         // The index `ended` begins with the phase, and `due` with the topic and the phase.
-        let select_by_index = |index: &str, condition: Sql| fill!(undelivered, fill!(index), condition);
+        let select_by_index =
+            |index: &str, condition: Sql| fill!(undelivered, fill!(index), condition);
         if large.is_empty() {
-            return Ok((select_by_index("ended", fill!("m.phase in ('live', 'held', 'dead')")), large));
+            return Ok((
+                select_by_index("ended", fill!("m.phase in ('live', 'held', 'dead')")),
+                large,
+            ));
         }
-        // Select all of each small phase, and the first due and first future rows of each large one.
+        // Select all of each small phase, and the first due and first future rows of each large
+        // one.
         let mut query = select_by_index("due", Sql::any(small.iter().map(Phase::condition)));
         let order = fill!("order by m.topic, m.phase, m.available_at");
         for phase in &large {
             for operator in ["<=", ">"] {
-                let range = fill!("?1 and m.available_at ?2 utc_timestamp(6)", phase.condition(), fill!(operator));
+                let range = fill!(
+                    "?1 and m.available_at ?2 utc_timestamp(6)",
+                    phase.condition(),
+                    fill!(operator)
+                );
                 query = fill!(
                     "?1 union all (?2 ?3 limit ?4)",
                     query,

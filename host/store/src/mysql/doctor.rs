@@ -40,7 +40,9 @@ from_row! {
 pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
     let mut findings = Vec::new();
     let at_most = options.client_timeout().max(Duration::from_secs(10));
-    if let Err(error) = with_timeout(at_most, run_checks(options, snapshot_max, &mut findings)).await {
+    if let Err(error) =
+        with_timeout(at_most, run_checks(options, snapshot_max, &mut findings)).await
+    {
         let has_connected = !findings.is_empty();
         let advice = if has_connected {
             "the remaining checks were skipped"
@@ -76,7 +78,11 @@ async fn run_checks(
         let procedures = procedures::examine(session, &options.table).await;
         findings.push(procedures.unwrap_or_else(|error| Finding::unknown("procedures", &error)));
     }
-    findings.push(snapshot(session, snapshot_max).await.unwrap_or_else(|error| Finding::unknown("snapshot", &error)));
+    findings.push(
+        snapshot(session, snapshot_max)
+            .await
+            .unwrap_or_else(|error| Finding::unknown("snapshot", &error)),
+    );
     // The findings are complete, so an error while closing is ignored.
     let _ = connection.close().await;
     Ok(())
@@ -101,7 +107,8 @@ impl Server {
         if self.read_only {
             Finding::fail(CHECK, "the server is read-only", "point the URL at the primary")
         } else if self.logs_statements {
-            let found = "the binary log holds statements, so the server refuses writes at READ COMMITTED";
+            let found =
+                "the binary log holds statements, so the server refuses writes at READ COMMITTED";
             Finding::fail(CHECK, found, "set binlog_format = ROW or MIXED")
         } else if self.logs_mixed {
             let found = "binlog_format is MIXED, so a trigger that publishes with a dedup key or cancels blocks other rows' writers";
@@ -121,7 +128,11 @@ impl Server {
         if self.packet_max as u64 >= needed {
             return Finding::ok("packets", found);
         }
-        Finding::warn("packets", found, format!("set it to {needed}: a larger statement ends its connection"))
+        Finding::warn(
+            "packets",
+            found,
+            format!("set it to {needed}: a larger statement ends its connection"),
+        )
     }
 }
 
@@ -129,8 +140,14 @@ impl Server {
 async fn snapshot(session: &mut Session<'_>, age_max: Duration) -> Result<Finding, StoreError> {
     const CHECK: &str = "snapshot";
     let holder = match session.rows::<SnapshotHolder>(fill!(session.sql.oldest_snapshot)).await {
-        Err(error) if server_error(&error).is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) => {
-            return Ok(Finding::warn(CHECK, "this account can't see open transactions", "grant process on *.* to it"));
+        Err(error)
+            if server_error(&error).is_some_and(|error| error.number() == SERVER_ACCESS_DENIED) =>
+        {
+            return Ok(Finding::warn(
+                CHECK,
+                "this account can't see open transactions",
+                "grant process on *.* to it",
+            ));
         }
         holders => holders?.pop(),
     };

@@ -43,14 +43,22 @@ impl Driver for MySqlConnection {
     }
 
     fn url_at(server: &Server<Self>, address: IpAddr) -> String {
-        let (authority, rest) = server.url.trim_start_matches("mysql://").split_once('/').unwrap_or_default();
+        let (authority, rest) =
+            server.url.trim_start_matches("mysql://").split_once('/').unwrap_or_default();
         // This is `user:password@`, or empty.
         let userinfo = &authority[..authority.rfind('@').map_or(0, |at| at + 1)];
-        let url = format!("mysql://{userinfo}{}/{rest}", SocketAddr::new(address, server.options.get_port()));
+        let url = format!(
+            "mysql://{userinfo}{}/{rest}",
+            SocketAddr::new(address, server.options.get_port())
+        );
         if url.contains("tls-sni-servername=") {
             return url;
         }
-        format!("{url}{}tls-sni-servername={}", if url.contains('?') { '&' } else { '?' }, server.options.get_host())
+        format!(
+            "{url}{}tls-sni-servername={}",
+            if url.contains('?') { '&' } else { '?' },
+            server.options.get_host()
+        )
     }
 
     fn socket(options: &MySqlConnectOptions) -> String {
@@ -66,8 +74,9 @@ impl Driver for MySqlConnection {
 #[async_trait]
 impl DatabaseConnection for MySqlConnection {
     async fn is_writable(&mut self) -> sqlx::Result<bool> {
-        let query =
-            sqlx::raw_sql("select 1 from dual where concat(@@read_only) in ('0', 'OFF') and not @@innodb_read_only");
+        let query = sqlx::raw_sql(
+            "select 1 from dual where concat(@@read_only) in ('0', 'OFF') and not @@innodb_read_only",
+        );
         Ok(!query.fetch_all(self).await?.is_empty())
     }
 
@@ -86,7 +95,8 @@ mod tests {
 
     #[test]
     fn the_url_of_one_address_still_verifies_the_host_name() {
-        let server = MySqlConnection::servers("mysql://u:p@db.example/shop").unwrap().swap_remove(0);
+        let server =
+            MySqlConnection::servers("mysql://u:p@db.example/shop").unwrap().swap_remove(0);
 
         let url = MySqlConnection::url_at(&server, "::1".parse().unwrap());
 

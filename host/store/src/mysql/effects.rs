@@ -13,15 +13,29 @@ use crate::row::milliseconds;
 const COPIES_MAX: usize = 200;
 
 /// Queues the copies and follow-ups of the messages whose lease is still held.
-pub(super) fn publish(session: &mut Session<'_>, effects: &Effects, is_leased: impl Fn(&Held) -> bool) {
+pub(super) fn publish(
+    session: &mut Session<'_>,
+    effects: &Effects,
+    is_leased: impl Fn(&Held) -> bool,
+) {
     let sql = session.sql;
     let copies = Vec::from_iter(effects.copies.iter().filter(|(lease, _)| is_leased(lease)));
     for chunk in copies.chunks(COPIES_MAX) {
-        let rows = Sql::union_all(chunk.iter().map(|(lease, NewCopy { topic, key, headers, dedup_scope })| {
-            fill!(sql.new_copy_row, lease.id.0, topic, key, json!(headers).to_string(), dedup_scope)
-        }));
+        let rows = Sql::union_all(chunk.iter().map(
+            |(lease, NewCopy { topic, key, headers, dedup_scope })| {
+                fill!(
+                    sql.new_copy_row,
+                    lease.id.0,
+                    topic,
+                    key,
+                    json!(headers).to_string(),
+                    dedup_scope
+                )
+            },
+        ));
         let dedup_key = fill!(sql.copy_dedup_key);
-        // An earlier copy that has finished must not suppress a new one, so clear its dedup key first.
+        // An earlier copy that has finished must not suppress a new one, so clear its dedup key
+        // first.
         session.queue(fill!(sql.free_dedup_keys, rows, dedup_key));
         session.queue(fill!(sql.publish_copies, rows, dedup_key));
     }

@@ -26,8 +26,8 @@ use super::literal::{Sql, fill, list};
 use super::session::Session;
 use crate::from_row::from_row;
 use crate::key_slots::{
-    ArrangeMode, KeyChange, KeyRow, LOCKED_KEY, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max,
-    window_size,
+    ArrangeMode, KeyChange, KeyRow, LOCKED_KEY, arrange, keys_max, keys_with_hidden_first_attempts,
+    per_key_max, window_size,
 };
 use crate::key_updates::{KeyUpdate, StoredKey};
 
@@ -130,13 +130,27 @@ pub(super) async fn due_with_keys(
     let has_slot = has_slot(session.sql, lane);
     let only_first = pick == Pick::FirstAttempts;
     let start = from_position(session.sql, starts.of(&lane.topic));
-    session.rows(fill!(session.sql.due_with_keys, lane.topic, window, lapses_max, has_slot, only_first, start)).await
+    session
+        .rows(fill!(
+            session.sql.due_with_keys,
+            lane.topic,
+            window,
+            lapses_max,
+            has_slot,
+            only_first,
+            start
+        ))
+        .await
 }
 
 /// Returns the condition that a message is at or after `position` in the queue.
 pub(super) fn from_position(sql: &Statements, position: Position) -> Sql {
     let is_start_of_topic = position.due_us <= 0;
-    if is_start_of_topic { fill!("true") } else { fill!(sql.is_from_position, position.due_us, position.id.0) }
+    if is_start_of_topic {
+        fill!("true")
+    } else {
+        fill!(sql.is_from_position, position.due_us, position.id.0)
+    }
 }
 
 /// Returns the condition that a message has one of its key's slots, and may start.
@@ -162,7 +176,9 @@ pub(super) async fn arrange_lanes(
         let mut new_keys = BTreeSet::new();
         // Collect the keys of the due messages, however many leases those have lost.
         let lapses_max = u32::MAX;
-        for message in due_with_keys(session, lane, window_size(lanes, mode), lapses_max, pick, starts).await? {
+        for message in
+            due_with_keys(session, lane, window_size(lanes, mode), lapses_max, pick, starts).await?
+        {
             let Some(key) = message.key else { continue };
             // A key without a free slot can only have its messages marked as held. Only an idle
             // relay does that, because it costs two writes and the slot is usually freed soon.
@@ -176,7 +192,10 @@ pub(super) async fn arrange_lanes(
             to_arrange.due.push(message.id);
         }
         if !new_keys.is_empty() {
-            session.queue(fill!(sql.add_keys, list(new_keys.iter().map(|key| fill!("(?1, ?2)", lane.topic, key)))));
+            session.queue(fill!(
+                sql.add_keys,
+                list(new_keys.iter().map(|key| fill!("(?1, ?2)", lane.topic, key)))
+            ));
         }
         // Add the keys that have a free slot, whose messages may all be held.
         let free = fill!(
@@ -186,13 +205,16 @@ pub(super) async fn arrange_lanes(
             free_from.of(&lane.topic).due_us
         );
         to_arrange.keys.extend(session.column::<KeyBytes>(free).await?);
-        changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, pick, to_arrange).await?.changed;
+        changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, pick, to_arrange)
+            .await?
+            .changed;
     }
     Ok(changed)
 }
 
-/// Applies results to their keys, and passes the slots that are freed in `lanes` to the next messages. It must run
-/// before a finished message is deleted. Returns those next messages by topic, and leaves them locked.
+/// Applies results to their keys, and passes the slots that are freed in `lanes` to the next
+/// messages. It must run before a finished message is deleted. Returns those next messages by
+/// topic, and leaves them locked.
 pub(super) async fn update_keys(
     session: &mut Session<'_>,
     lanes: &[Lane],
@@ -208,7 +230,9 @@ pub(super) async fn update_keys(
     }
     let mut promoted = Promoted::new();
     for (topic, to_arrange) in topics {
-        let arranged = arrange_keys(session, &topic, lanes, ArrangeMode::SlotsFreed, Pick::OLDEST, to_arrange).await?;
+        let arranged =
+            arrange_keys(session, &topic, lanes, ArrangeMode::SlotsFreed, Pick::OLDEST, to_arrange)
+                .await?;
         promoted.insert(topic, arranged.given);
     }
     Ok(promoted)
@@ -229,7 +253,8 @@ async fn arrange_keys(
     let is_settle = !updates.is_empty();
     // A settle must update its keys, so it waits for their locks.
     let skip = fill!(if is_settle { "" } else { "skip locked" });
-    let mut keys: Vec<LockedKey> = session.rows(fill!(session.sql.lock_keys, topic, list(keys), skip)).await?;
+    let mut keys: Vec<LockedKey> =
+        session.rows(fill!(session.sql.lock_keys, topic, list(keys), skip)).await?;
     if is_settle {
         // A result changes a key only if its message has one of the key's slots.
         keys.retain(|key| key.slot_holders().iter().any(|id| updates.contains_key(id)));
@@ -238,12 +263,17 @@ async fn arrange_keys(
         return Ok(Arranged::default());
     }
     // The shared functions take a slice of lanes. This one has the topic's lane, or is empty.
-    let lane = lanes.iter().find(|lane| lane.topic.as_bytes() == topic).map(std::slice::from_ref).unwrap_or_default();
+    let lane = lanes
+        .iter()
+        .find(|lane| lane.topic.as_bytes() == topic)
+        .map(std::slice::from_ref)
+        .unwrap_or_default();
     let rows = read_key_rows(session, topic, lane, &keys, due).await?;
     let mut changes = arrange(rows, lane, mode, pick, &updates);
     // A pending retry can yield its slot to a first attempt. That change is dropped if the retry
     // can't be locked, since another relay may be claiming it.
-    let yielded: Vec<Uuid> = changes.iter().filter_map(|change| unhex(change.yielded.as_ref()?)).collect();
+    let yielded: Vec<Uuid> =
+        changes.iter().filter_map(|change| unhex(change.yielded.as_ref()?)).collect();
     if !yielded.is_empty() {
         let locked_by_us = try_lock_messages(session, yielded, &["pending"]).await?;
         changes.retain(|change| change.yielded.as_ref().is_none_or(|id| locked_by_us.contains(id)));
@@ -262,18 +292,22 @@ async fn read_key_rows(
     due: Vec<Uuid>,
 ) -> sqlx::Result<Vec<KeyRow>> {
     let messages = read_messages(session, topic, lane, keys, due).await?;
-    let indexes: HashMap<&KeyBytes, usize> = keys.iter().enumerate().map(|(index, key)| (&key.key, index)).collect();
+    let indexes: HashMap<&KeyBytes, usize> =
+        keys.iter().enumerate().map(|(index, key)| (&key.key, index)).collect();
     let join_with_key = |message: KeyMessage| {
         let index = *indexes.get(message.key.as_ref()?)?;
         Some(keys[index].row(index, Some(message)))
     };
-    let mut rows: Vec<KeyRow> = keys.iter().enumerate().map(|(index, key)| key.row(index, None)).collect();
+    let mut rows: Vec<KeyRow> =
+        keys.iter().enumerate().map(|(index, key)| key.row(index, None)).collect();
     rows.extend(messages.into_iter().filter_map(join_with_key));
     // Only each key's oldest held messages were read. Add the first attempts that wait behind them.
     for row in keys_with_hidden_first_attempts(&rows, lane) {
         let Some(LockedKey { key, .. }) = key_at(keys, &row.place) else { continue };
-        // While a key's circuit breaker is open, only its newest first attempt may start, as a probe.
-        let (count, direction) = if row.is_circuit_open() { (1, "desc") } else { (per_key_max(lane), "asc") };
+        // While a key's circuit breaker is open, only its newest first attempt may start, as a
+        // probe.
+        let (count, direction) =
+            if row.is_circuit_open() { (1, "desc") } else { (per_key_max(lane), "asc") };
         session.queue(fill!(session.sql.held_first_attempts, topic, key, count, fill!(direction)));
     }
     rows.extend(session.send::<KeyMessage>().await?.into_iter().filter_map(join_with_key));
@@ -297,7 +331,8 @@ async fn try_lock_messages(
     Ok(session.column(lock).await?.into_iter().map(hex).collect())
 }
 
-/// Reads the messages that are due or have a slot, plus the first waiting ones if the topic has a lane.
+/// Reads the messages that are due or have a slot, plus the first waiting ones if the topic has a
+/// lane.
 async fn read_messages(
     session: &mut Session<'_>,
     topic: &[u8],
@@ -313,7 +348,8 @@ async fn read_messages(
         let first = fill!(sql.first_waiting, topic, list(keys.iter().map(|key| &key.key)));
         for (key, pending, held) in session.rows::<FirstWaiting>(first).await? {
             ids.extend(pending.into_iter().chain(held));
-            // A key with several slots may need more held messages. They arrive with the rows below.
+            // A key with several slots may need more held messages. They arrive with the rows
+            // below.
             if held.is_some() && per_key > 1 {
                 session.queue(fill!(sql.read_held, topic, key, per_key));
             }
@@ -330,8 +366,11 @@ async fn write_messages(
     changes: &mut [KeyChange],
 ) -> sqlx::Result<Arranged> {
     let sql = session.sql;
-    let ids: Vec<Uuid> =
-        changes.iter().flat_map(|change| change.given.iter().chain(&change.held)).filter_map(|id| unhex(id)).collect();
+    let ids: Vec<Uuid> = changes
+        .iter()
+        .flat_map(|change| change.given.iter().chain(&change.held))
+        .filter_map(|id| unhex(id))
+        .collect();
     if ids.is_empty() {
         return Ok(Arranged { changed: changes.len() as u64, given: Vec::new() });
     }
@@ -345,13 +384,19 @@ async fn write_messages(
             change.key.head = None;
             change.key.turns.retain(|id| locked_by_us.contains(id) || !change.given.contains(id));
         }
-        let is_paused = key_at(keys, &change.place).is_some_and(|key| key.pause_if_locked(change, &locked_by_us));
-        let is_fully_written = change.given.iter().chain(&change.held).all(|id| locked_by_us.contains(id));
+        let is_paused = key_at(keys, &change.place)
+            .is_some_and(|key| key.pause_if_locked(change, &locked_by_us));
+        let is_fully_written =
+            change.given.iter().chain(&change.held).all(|id| locked_by_us.contains(id));
         if is_paused || is_fully_written {
             changed_count += 1;
         }
-        given.extend(change.given.iter().filter(|id| locked_by_us.contains(*id)).filter_map(|id| unhex(id)));
-        held.extend(change.held.iter().filter(|id| locked_by_us.contains(*id)).filter_map(|id| unhex(id)));
+        given.extend(
+            change.given.iter().filter(|id| locked_by_us.contains(*id)).filter_map(|id| unhex(id)),
+        );
+        held.extend(
+            change.held.iter().filter(|id| locked_by_us.contains(*id)).filter_map(|id| unhex(id)),
+        );
     }
     for (statement, ids) in [(&sql.unhold_messages, &given), (&sql.hold_messages, &held)] {
         if !ids.is_empty() {
@@ -361,8 +406,14 @@ async fn write_messages(
     Ok(Arranged { changed: changed_count, given })
 }
 
-/// Queues the writes of the changed keys, and deletes the keys that have no unfinished message left.
-fn write_keys(session: &mut Session<'_>, topic: &[u8], keys: &[LockedKey], changes: Vec<KeyChange>) {
+/// Queues the writes of the changed keys, and deletes the keys that have no unfinished message
+/// left.
+fn write_keys(
+    session: &mut Session<'_>,
+    topic: &[u8],
+    keys: &[LockedKey],
+    changes: Vec<KeyChange>,
+) {
     const ROW: &str = "(?1, ?2, ?3, ?4, timestamp '1970-01-01 00:00:00' + interval ?5 * 1000 microsecond, ?6, ?7)";
     let mut to_delete = Vec::new();
     let mut rows = Vec::new();
@@ -405,7 +456,11 @@ impl LockedKey {
     /// The pause is longer if the last one had the same cause. Returns whether the key was paused.
     ///
     /// `self` is the key as it was read, and `key` is its new state.
-    fn pause_if_locked(&self, KeyChange { key, given, .. }: &mut KeyChange, locked_by_us: &HashSet<String>) -> bool {
+    fn pause_if_locked(
+        &self,
+        KeyChange { key, given, .. }: &mut KeyChange,
+        locked_by_us: &HashSet<String>,
+    ) -> bool {
         if given.is_empty() {
             return false;
         }

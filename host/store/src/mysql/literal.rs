@@ -73,7 +73,8 @@ impl std::fmt::Display for Sql {
 /// Returns a string literal for SQL that an operator may read. It is quoted if it has only harmless
 /// characters, and hexadecimal otherwise.
 pub(super) fn readable_literal(text: &str) -> Sql {
-    let is_harmless = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.` ".contains(&byte));
+    let is_harmless =
+        text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.` ".contains(&byte));
     if is_harmless { Sql(format!("'{text}'")) } else { fill!("_utf8mb4 ?1", text) }
 }
 
@@ -157,7 +158,13 @@ mod tests {
 
     #[test]
     fn strings_are_written_in_hexadecimal() {
-        let sql = fill!("?2 - ?1 in (?3) or ?1 in (?4)", 7_i64, "'?1\\", list([Some("a"), None]), list::<u32>([]));
+        let sql = fill!(
+            "?2 - ?1 in (?3) or ?1 in (?4)",
+            7_i64,
+            "'?1\\",
+            list([Some("a"), None]),
+            list::<u32>([])
+        );
 
         assert_eq!(sql.0, "x'273f315c' - 7 in (x'61',null) or 7 in (null)");
     }
@@ -170,7 +177,10 @@ mod tests {
 
     #[test]
     fn quoted_names_are_kept_and_comments_are_removed() {
-        assert_eq!(fill!("-- ?1 `\nfrom `a?1``--b` limit ?1", 5_u32).0, "\nfrom `a?1``--b` limit 5");
+        assert_eq!(
+            fill!("-- ?1 `\nfrom `a?1``--b` limit ?1", 5_u32).0,
+            "\nfrom `a?1``--b` limit 5"
+        );
         assert_eq!(fill!("do 'migrate --print'").0, "do 'migrate --print'");
     }
 }

@@ -47,8 +47,16 @@ pub(super) fn migrations() -> [Migration<'static>; 4] {
             works_with: 5,
             text: include_str!("../../../../migrations/mysql/0006_producers_and_schedules.sql"),
         },
-        Migration { version: 7, works_with: 5, text: include_str!("../../../../migrations/mysql/0007_endpoints.sql") },
-        Migration { version: 8, works_with: 5, text: include_str!("../../../../migrations/mysql/0008_limits.sql") },
+        Migration {
+            version: 7,
+            works_with: 5,
+            text: include_str!("../../../../migrations/mysql/0007_endpoints.sql"),
+        },
+        Migration {
+            version: 8,
+            works_with: 5,
+            text: include_str!("../../../../migrations/mysql/0008_limits.sql"),
+        },
     ]
 }
 
@@ -61,7 +69,8 @@ const VIEWS_REVISION: u32 = 27;
 
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a migration waits for another one. It is less than the minute that a whole migration may take.
+/// How long a migration waits for another one. It is less than the minute that a whole migration
+/// may take.
 pub(super) const LOCK_WAIT_S: u64 = 50;
 
 /// Each of outboxd's tables, with a column that distinguishes it from an application's table of the
@@ -78,20 +87,27 @@ const OWN_TABLES: [(&str, &str); 6] = [
 const VERSIONS_TABLE: (&str, &str) = ("{versions}", "works_with");
 
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    let (migrated, _procedures) =
-        with_session(options, async |session| update_schema(session, &options.table, Caller::StartingRelay).await)
-            .await?;
+    let (migrated, _procedures) = with_session(options, async |session| {
+        update_schema(session, &options.table, Caller::StartingRelay).await
+    })
+    .await?;
     Ok(migrated)
 }
 
-pub(crate) async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
-    with_session(options, async |session| update_schema(session, &options.table, Caller::MigrateCommand).await).await
+pub(crate) async fn migrate_explicitly(
+    options: &StoreOptions,
+) -> Result<(Migrated, Procedures), StoreError> {
+    with_session(options, async |session| {
+        update_schema(session, &options.table, Caller::MigrateCommand).await
+    })
+    .await
 }
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    let (migrated, _procedures) =
-        with_session(options, async |session| update_schema(session, &options.table, Caller::VersionCheck).await)
-            .await?;
+    let (migrated, _procedures) = with_session(options, async |session| {
+        update_schema(session, &options.table, Caller::VersionCheck).await
+    })
+    .await?;
     Ok(migrated)
 }
 
@@ -106,7 +122,9 @@ pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreE
     let _ = connection.close().await;
     match enabled {
         // Before schema 6, the owner didn't need this privilege, so the account may lack it.
-        Err(error) if server_error(&error).is_some_and(|error| error.number() == TABLE_ACCESS_DENIED) => {
+        Err(error)
+            if server_error(&error).is_some_and(|error| error.number() == TABLE_ACCESS_DENIED) =>
+        {
             let versions = options.table.in_mysql(&options.table.derived("versions"));
             Err(StoreError::Broken(format!("this account needs \"grant update on {versions}\"")))
         }
@@ -151,8 +169,8 @@ async fn update_schema(
     let comparison = compare(session, table).await?;
     // A migration creates the versions table first and fills it last, so an empty one means that
     // it was interrupted. A missing one doesn't: a restore in progress creates that table last.
-    let was_interrupted =
-        !comparison.is_recorded && own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await?;
+    let was_interrupted = !comparison.is_recorded
+        && own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await?;
     let may_migrate = caller != Caller::VersionCheck;
     let migrated = if may_migrate && was_interrupted {
         apply(session, table).await?
@@ -180,10 +198,14 @@ async fn update_schema(
         let wait_s = 1;
         match lock_migrations(session, table, wait_s).await {
             Ok(()) => {
-                let installed = procedures::install(session, table, Drops::Never).await.unwrap_or_default().installed;
+                let installed = procedures::install(session, table, Drops::Never)
+                    .await
+                    .unwrap_or_default()
+                    .installed;
                 installed.iter().for_each(|name| info!("procedure {name} was installed"));
             }
-            // The lock's holder is installing them. If it has frozen, it must not delay every other relay's start.
+            // The lock's holder is installing them. If it has frozen, it must not delay every other
+            // relay's start.
             Err(StoreError::Locked(_)) => return Ok((migrated, Procedures::default())),
             Err(_) => {}
         }
@@ -196,15 +218,21 @@ async fn update_schema(
     Ok((migrated, Procedures::default()))
 }
 
-async fn replace_outdated_views(session: &mut Session<'_>, table: &TableName) -> Result<(), StoreError> {
-    let is_outdated = session.rows::<()>(fill!(session.sql.has_revision, VIEWS_REVISION)).await?.is_empty();
+async fn replace_outdated_views(
+    session: &mut Session<'_>,
+    table: &TableName,
+) -> Result<(), StoreError> {
+    let is_outdated =
+        session.rows::<()>(fill!(session.sql.has_revision, VIEWS_REVISION)).await?.is_empty();
     if !is_outdated {
         return Ok(());
     }
     // The old views still work for most applications, so a missing privilege doesn't fail the
     // deployment.
     if let Some(error) = procedures::try_execute(session, fill!(replace_views_sql(table))).await? {
-        warn!("the views of table {table} are outdated, and this account cannot replace them: {error}");
+        warn!(
+            "the views of table {table} are outdated, and this account cannot replace them: {error}"
+        );
     }
     Ok(())
 }
@@ -218,9 +246,14 @@ pub(super) async fn lock_migrations(
     // If this process freezes, the server closes its connection after 20 seconds, which releases
     // the lock.
     session.queue(fill!("set wait_timeout = 20"));
-    match session.row(fill!(session.sql.lock_migrations, table.schema(), table.table(), wait_s)).await? {
+    match session
+        .row(fill!(session.sql.lock_migrations, table.schema(), table.table(), wait_s))
+        .await?
+    {
         (true,) => Ok(()),
-        (false,) => Err(StoreError::Locked(format!("another migration of table {table} has not ended"))),
+        (false,) => {
+            Err(StoreError::Locked(format!("another migration of table {table} has not ended")))
+        }
     }
 }
 
@@ -241,14 +274,19 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
     let migrated = plan(recorded_version, table)?;
     session.require_writable();
     session.queue(fill!(sql.create_versions_table));
-    let missing: Vec<_> = migrations().into_iter().filter(|migration| migration.version > migrated.from).collect();
+    let missing: Vec<_> =
+        migrations().into_iter().filter(|migration| migration.version > migrated.from).collect();
     for migration in &missing {
         session.queue(fill!(names.render(migration.text.trim_end_matches([';', '\n']))));
     }
     // Record the newest version first. Otherwise an interruption could make a new outbox look like
     // an upgraded one, without the features that new outboxes start with.
     for migration in missing.iter().rev() {
-        session.queue(fill!(sql.record_migration, migration.version, migration.works_with_after(is_new)));
+        session.queue(fill!(
+            sql.record_migration,
+            migration.version,
+            migration.works_with_after(is_new)
+        ));
     }
     if !missing.is_empty() {
         session.queue(fill!(replace_views_sql(table)));
@@ -263,7 +301,9 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
 
 /// Returns the statements that replace the views and record their revision.
 fn replace_views_sql(table: &TableName) -> Arc<str> {
-    let record = format!("insert ignore into {{versions}} (version, works_with) values (-{VIEWS_REVISION}, 0)");
+    let record = format!(
+        "insert ignore into {{versions}} (version, works_with) values (-{VIEWS_REVISION}, 0)"
+    );
     Names::mysql(table).render(&format!("{VIEWS}\n{record}"))
 }
 
@@ -289,7 +329,11 @@ async fn own_table_exists(
     match session.column::<Text>(fill!("show columns from ?1", fill!(table))).await {
         Ok(columns) if columns.iter().any(|name| name.0 == column) => Ok(true),
         Ok(_) => Err(StoreError::Broken(foreign_table_error(&table, column))),
-        Err(error) if server_error(&error).is_some_and(|error| error.number() == MYSQL_TABLE_MISSING) => Ok(false),
+        Err(error)
+            if server_error(&error).is_some_and(|error| error.number() == MYSQL_TABLE_MISSING) =>
+        {
+            Ok(false)
+        }
         Err(error) => Err(error.into()),
     }
 }
@@ -315,8 +359,11 @@ pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let tables = migrations().map(|migration| migration.text).join("\n");
     let tables = names.render(&tables);
     let records = names.render(RECORD_PRINTED);
-    let definitions =
-        format!("{tables}\n{};\n\n{}\n{records}", replace_views_sql(table), procedures::definitions(table));
+    let definitions = format!(
+        "{tables}\n{};\n\n{}\n{records}",
+        replace_views_sql(table),
+        procedures::definitions(table)
+    );
     let statements = format!(
         "{};\n\n{definitions}{}",
         sql.create_versions_table.trim_end(),

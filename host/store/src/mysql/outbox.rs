@@ -22,7 +22,9 @@ use super::key_slots::{LockedMessage, from_position, hex, update_keys};
 use super::literal::{Sql, fill, list};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
-use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_slots::lanes_with_freed_slots;
@@ -42,18 +44,25 @@ impl DeliveryStore for MySql {
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
-        let renew = |(lease_id, ids): (Uuid, Sql)| fill!(self.sql.renew, ids, lease_id, milliseconds(lease));
-        let writes = Writes { statements: by_lease(held).map(renew).collect(), ..Writes::default() };
+        let renew = |(lease_id, ids): (Uuid, Sql)| {
+            fill!(self.sql.renew, ids, lease_id, milliseconds(lease))
+        };
+        let writes =
+            Writes { statements: by_lease(held).map(renew).collect(), ..Writes::default() };
         Ok(self.write_if_leased(held, writes).await?.statuses)
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
-        let save = fill!(self.sql.save_checkpoint, held.id.0, held.lease_id.0, checkpoint.to_column());
+        let save =
+            fill!(self.sql.save_checkpoint, held.id.0, held.lease_id.0, checkpoint.to_column());
         self.checkpoints.execute(save).await.map(lease_status)
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
-        let mut rows = self.checkpoints.rows(fill!(self.sql.load_checkpoint, held.id.0, held.lease_id.0)).await?;
+        let mut rows = self
+            .checkpoints
+            .rows(fill!(self.sql.load_checkpoint, held.id.0, held.lease_id.0))
+            .await?;
         Ok(loaded_checkpoint(rows.pop().map(|(column,)| column)))
     }
 
@@ -117,7 +126,9 @@ impl DeliveryStore for MySql {
         let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
         let settled = match self.write_changes(settlements, changes, &effects, successors).await {
             // If the database rejects deleting a message, retry and keep it as delivered.
-            Err(StoreError::Refused(error)) if self.on_delivered == OnDelivered::Delete && successors.is_none() => {
+            Err(StoreError::Refused(error))
+                if self.on_delivered == OnDelivered::Delete && successors.is_none() =>
+            {
                 let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
                 let settled = self.write_changes(settlements, changes, &effects, None).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
@@ -133,17 +144,38 @@ impl DeliveryStore for MySql {
         Ok(settled)
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         Ok(self
-            .write_changes(released, Change::for_release(released, notes)?, &Effects::default(), None)
+            .write_changes(
+                released,
+                Change::for_release(released, notes)?,
+                &Effects::default(),
+                None,
+            )
             .await?
             .statuses)
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         let Position { due_us, id } = page.start();
         let within_ms = milliseconds(page.within);
-        let delayed = fill!(self.sql.delayed_messages, page.topic, due_us, id.0, within_ms, page.limit, kind.reason());
+        let delayed = fill!(
+            self.sql.delayed_messages,
+            page.topic,
+            due_us,
+            id.0,
+            within_ms,
+            page.limit,
+            kind.reason()
+        );
         kind.page(self.admin.rows(delayed).await?, page.limit)
     }
 
@@ -177,14 +209,16 @@ struct Writes {
 }
 
 impl MySql {
-    /// Runs `due_topics.sql`, and returns for how many milliseconds each topic has been due, and its name.
+    /// Runs `due_topics.sql`, and returns for how many milliseconds each topic has been due, and
+    /// its name.
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
         // A busy topic may have a start position, which skips the old row versions in the index. It
         // gets its own subquery, which reads from there. The others are read from the beginning.
         let mut subqueries = fill!("");
         for (topic, position) in &poll.starts.0 {
             let is_from_position = from_position(&self.sql, *position);
-            let subquery = fill!(self.sql.due_topic_from_position, topic, is_from_position, position.due_us);
+            let subquery =
+                fill!(self.sql.due_topic_from_position, topic, is_from_position, position.due_us);
             subqueries = fill!("?1 ?2", subqueries, subquery);
         }
         let is_other_topic = if poll.starts.0.is_empty() {
@@ -194,14 +228,21 @@ impl MySql {
         };
         // An idle relay only reads, so without this check it would stay connected to a primary that
         // was demoted.
-        let due =
-            fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_other_topic, subqueries));
+        let due = fill!(
+            "?1; ?2",
+            fill!(self.sql.require_writable),
+            fill!(self.sql.due_topics, is_other_topic, subqueries)
+        );
         // A long poll needs connections with a longer statement timeout.
         let group = if poll.is_long() { &self.long_sweeps } else { &*self.claims };
         let topics = polling::run(&self.claim_state.bounds, poll, group.rows(due)).await?;
         // No plugin can handle a topic with an invalid name, so its messages become dead letters.
         let dead_letter = |topic: Vec<u8>| {
-            self.claims.execute(fill!(self.sql.dead_letter_invalid_topic, topic, invalid_topics::ERROR))
+            self.claims.execute(fill!(
+                self.sql.dead_letter_invalid_topic,
+                topic,
+                invalid_topics::ERROR
+            ))
         };
         Ok(without_invalid(topics, &self.refusals, dead_letter).await)
     }
@@ -228,7 +269,13 @@ impl MySql {
         let successors = successors.cloned();
         self.write_if_leased(
             &held,
-            Writes { statements, effects, key_updates, freed_lanes: lanes_with_freed_slots(settlements), successors },
+            Writes {
+                statements,
+                effects,
+                key_updates,
+                freed_lanes: lanes_with_freed_slots(settlements),
+                successors,
+            },
         )
         .await
     }
@@ -269,8 +316,9 @@ impl MySql {
     /// Locks the messages whose lease is still held, and runs `writes` for them. It takes one round
     /// trip, unless it must update keys or publish messages.
     async fn write_if_leased(&self, held: &[Held], writes: Writes) -> Result<Settled, StoreError> {
-        let locks: Vec<Sql> =
-            by_lease(held).map(|(lease_id, ids)| fill!(self.sql.lock_leased, ids, lease_id)).collect();
+        let locks: Vec<Sql> = by_lease(held)
+            .map(|(lease_id, ids)| fill!(self.sql.lock_leased, ids, lease_id))
+            .collect();
         let writes = Arc::new(writes);
         let idle_timeout = self.idle_timeout;
         let payload_max = self.payload_max;
@@ -280,17 +328,22 @@ impl MySql {
                 locks.into_iter().for_each(|lock| session.queue(lock));
                 let mut still_held = HashSet::new();
                 let mut claims = Vec::new();
-                // Key updates and new messages are not fenced by a lease ID, so they have to wait for
-                // the result of the locks.
-                let needs_locks_first = !writes.key_updates.is_empty() || writes.effects.publishes();
+                // Key updates and new messages are not fenced by a lease ID, so they have to wait
+                // for the result of the locks.
+                let needs_locks_first =
+                    !writes.key_updates.is_empty() || writes.effects.publishes();
                 if needs_locks_first {
                     let locked: Vec<LockedMessage> = session.send().await?;
                     still_held.extend(locked.iter().filter_map(LockedMessage::lease));
                     publish(session, &writes.effects, |held| still_held.contains(held));
-                    let update_of = |message: &LockedMessage| writes.key_updates.get(&message.lease()?).cloned();
-                    let promoted = update_keys(session, &writes.freed_lanes, &locked, update_of).await?;
+                    let update_of = |message: &LockedMessage| {
+                        writes.key_updates.get(&message.lease()?).cloned()
+                    };
+                    let promoted =
+                        update_keys(session, &writes.freed_lanes, &locked, update_of).await?;
                     if let Some(successors) = &writes.successors {
-                        claims = claim_successors(session, successors, &promoted, payload_max).await?;
+                        claims =
+                            claim_successors(session, successors, &promoted, payload_max).await?;
                     }
                 }
                 writes.statements.iter().for_each(|statement| session.queue(statement.clone()));
@@ -301,7 +354,8 @@ impl MySql {
             })
         });
         let (still_held, successors) = written.await?;
-        let status = |lease| if still_held.contains(lease) { LeaseStatus::Held } else { LeaseStatus::Lost };
+        let status =
+            |lease| if still_held.contains(lease) { LeaseStatus::Held } else { LeaseStatus::Lost };
         Ok(Settled { statuses: held.iter().map(status).collect(), successors })
     }
 }

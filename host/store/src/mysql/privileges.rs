@@ -1,4 +1,5 @@
-//! Finds missing privileges by trying a statement, since the grant tables don't show those that come from roles.
+//! Finds missing privileges by trying a statement, since the grant tables don't show those that
+//! come from roles.
 
 use sqlx::mysql::MySqlDatabaseError;
 
@@ -12,7 +13,8 @@ pub(super) const TABLE_ACCESS_DENIED: u16 = 1142;
 const COLUMN_ACCESS_DENIED: u16 = 1143;
 pub(super) const SERVER_ACCESS_DENIED: u16 = 1227;
 
-/// Tries each privilege with a statement that changes no row, and returns the account if one is denied.
+/// Tries each privilege with a statement that changes no row, and returns the account if one is
+/// denied.
 pub(super) async fn role_that_lacks(
     session: &mut Session<'_>,
     privileges: &'static str,

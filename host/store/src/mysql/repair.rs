@@ -6,7 +6,9 @@ use std::sync::LazyLock;
 use outboxd_core::TableName;
 
 use super::literal::{fill, readable_literal};
-use super::migrate::{LOCK_WAIT_S, VIEWS, lock_migrations, migrations, read_schema_version, with_session};
+use super::migrate::{
+    LOCK_WAIT_S, VIEWS, lock_migrations, migrations, read_schema_version, with_session,
+};
 use super::session::{Session, server_error};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::objects::{self, CatalogRow, Comparison, Object};
@@ -27,13 +29,21 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
 });
 
 /// Compares the catalog with [`OBJECTS`].
-pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Result<Comparison, StoreError> {
+pub(super) async fn compare(
+    session: &mut Session<'_>,
+    table: &TableName,
+) -> Result<Comparison, StoreError> {
     let recorded_version = read_schema_version(session, table).await?;
     let wanted_names = Comparison::names_to_look_up(&OBJECTS, table);
-    let list = wanted_names.iter().map(|name| readable_literal(name).to_string()).collect::<Vec<_>>().join(", ");
+    let list = wanted_names
+        .iter()
+        .map(|name| readable_literal(name).to_string())
+        .collect::<Vec<_>>()
+        .join(", ");
     // `fill!` puts values into a statement. The inner call marks `list` as SQL, so it isn't quoted.
-    let found: Vec<CatalogRow> =
-        session.rows(fill!(session.sql.catalog, table.schema().map(readable_literal), fill!(list))).await?;
+    let found: Vec<CatalogRow> = session
+        .rows(fill!(session.sql.catalog, table.schema().map(readable_literal), fill!(list)))
+        .await?;
     // The catalog omits tables on which the account has no privilege, so query each omitted one.
     // Unless the server says that it doesn't exist, it counts as hidden and not as missing.
     let mut hidden = Vec::new();
@@ -43,14 +53,25 @@ pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Res
         if is_in_catalog || !has_outbox {
             continue;
         }
-        match session.execute(fill!(format!("select 1 from {} where false", table.in_mysql(name)))).await {
+        match session
+            .execute(fill!(format!("select 1 from {} where false", table.in_mysql(name))))
+            .await
+        {
             Err(error) if server_error(&error).is_none() => return Err(error.into()),
-            Err(error) if server_error(&error).is_some_and(|error| error.number() == MYSQL_TABLE_MISSING) => {}
+            Err(error)
+                if server_error(&error)
+                    .is_some_and(|error| error.number() == MYSQL_TABLE_MISSING) => {}
             _ => hidden.push(name.as_str()),
         }
     }
     let is_visible = |name: &str| !hidden.contains(&name);
-    Ok(Comparison::new(&OBJECTS, (table, &Names::mysql(table)), recorded_version, &found, &is_visible))
+    Ok(Comparison::new(
+        &OBJECTS,
+        (table, &Names::mysql(table)),
+        recorded_version,
+        &found,
+        &is_visible,
+    ))
 }
 
 /// Repairs the schema, and returns a description of what was wrong, if anything. If the table
@@ -65,7 +86,11 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
             session.require_writable();
             let definition = names.render(&damage.object.definition);
             // Only MariaDB runs this comment, which lifts its statement timeout.
-            session.execute(fill!(format!("/*M! set statement max_statement_time = 0 for */ {definition}"))).await?;
+            session
+                .execute(fill!(format!(
+                    "/*M! set statement max_statement_time = 0 for */ {definition}"
+                )))
+                .await?;
         }
         Ok(comparison.describe_repair())
     })

@@ -22,14 +22,16 @@ pub(super) fn sample(first: i64, last: i64) -> (Sql, i64) {
     // Each run starts at a pseudo-random offset in its stride, because topics may alternate in a
     // regular pattern. The generator (MINSTD) has a fixed seed, so the sample is the same each
     // time.
-    let random_numbers = std::iter::successors(Some(1_i64), |random| Some(random * 48_271 % 2_147_483_647));
+    let random_numbers =
+        std::iter::successors(Some(1_i64), |random| Some(random * 48_271 % 2_147_483_647));
     let strides = (first..=last).step_by((scale * RUN_LENGTH) as usize);
     let starts: Vec<i64> = strides
         .zip(random_numbers)
         .map(|(stride, random)| stride.saturating_add(random % scale * RUN_LENGTH))
         .collect();
-    let range_of_runs =
-        |first: i64, last: i64| fill!("seq between ?1 and ?2", first, last.saturating_add(RUN_LENGTH - 1));
+    let range_of_runs = |first: i64, last: i64| {
+        fill!("seq between ?1 and ?2", first, last.saturating_add(RUN_LENGTH - 1))
+    };
     let groups = starts.chunks(RUNS_PER_GROUP).map(|group| {
         let runs = Sql::any(group.iter().map(|start| range_of_runs(*start, *start)));
         fill!("?1 and (?2)", range_of_runs(group[0], group[group.len() - 1]), runs)

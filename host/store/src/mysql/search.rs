@@ -24,13 +24,19 @@ impl MySql {
         // Every delivered match has one of these keys. If there is no such list, this is empty, and
         // the index by key can't be used.
         let keys = recipients.delivered_keys(search);
-        let undelivered_states =
-            Vec::from_iter(State::ALL.into_iter().filter(|state| *state != State::Delivered && search.takes(*state)));
+        let undelivered_states = Vec::from_iter(
+            State::ALL
+                .into_iter()
+                .filter(|state| *state != State::Delivered && search.takes(*state)),
+        );
         // An endpoint's copy has the endpoint's ID as its key, so the index by key can't find it by
-        // its event's key. If such copies may match, undelivered messages need a scan without that index.
-        let may_match_copy_by_event_key =
-            recipients.copies != Copies::None && !recipients.outbox_has_no_endpoints && recipients.endpoints.is_empty();
-        let needs_two_scans = !keys.is_empty() && !undelivered_states.is_empty() && may_match_copy_by_event_key;
+        // its event's key. If such copies may match, undelivered messages need a scan without that
+        // index.
+        let may_match_copy_by_event_key = recipients.copies != Copies::None
+            && !recipients.outbox_has_no_endpoints
+            && recipients.endpoints.is_empty();
+        let needs_two_scans =
+            !keys.is_empty() && !undelivered_states.is_empty() && may_match_copy_by_event_key;
         if !needs_two_scans {
             return self.scan_index(search, recipients, keys, window, limit).await;
         }
@@ -53,7 +59,9 @@ impl MySql {
         limit: u32,
     ) -> Result<Scanned, StoreError> {
         let Search { ids, time_ms, .. } = search;
-        let timestamp = |ms: i64| fill!("(timestamp '1970-01-01 00:00:00' + interval ?1 * 1000 microsecond)", ms);
+        let timestamp = |ms: i64| {
+            fill!("(timestamp '1970-01-01 00:00:00' + interval ?1 * 1000 microsecond)", ms)
+        };
         let ignores_time = *time_ms == Search::ALWAYS;
         let states_and_time = fill!(
             self.sql.search_scope,
@@ -98,8 +106,8 @@ impl MySql {
         let contains_text = match search.needle() {
             None => fill!("true"),
             Some(needle) => {
-                // The message is normalized by `replace(replace(…, from, to), from, to)` before it is
-                // compared with the searched text.
+                // The message is normalized by `replace(replace(…, from, to), from, to)` before it
+                // is compared with the searched text.
                 let opening_calls = fill!("replace(".repeat(needle.replacements.len()));
                 let mut closing_arguments = fill!("");
                 for [from, to] in &needle.replacements {
@@ -150,7 +158,8 @@ impl MySql {
 /// window continues from that point.
 fn merge_scans(scans: [Scanned; 2], oldest_first: bool, limit: usize) -> Scanned {
     // IDs grow with time, and inverting their bits reverses that order.
-    let sort_key = |id: &outboxd_core::MessageId| if oldest_first { id.0.as_u128() } else { !id.0.as_u128() };
+    let sort_key =
+        |id: &outboxd_core::MessageId| if oldest_first { id.0.as_u128() } else { !id.0.as_u128() };
     let mut stopped_at = scans.iter().filter_map(|scan| scan.stopped_at).min_by_key(sort_key);
     let mut ids = Vec::from_iter(scans.into_iter().flat_map(|scan| scan.ids));
     ids.retain(|id| stopped_at.is_none_or(|last| sort_key(id) <= sort_key(&last)));

@@ -27,7 +27,8 @@ pub(super) const IDLE_TIMEOUT_S: u64 = 8 * 3600;
 pub(super) trait Readable: for<'r> FromRow<'r, MySqlRow> + Send + 'static {}
 impl<T: for<'r> FromRow<'r, MySqlRow> + Send + 'static> Readable for T {}
 
-/// A connection, and the statements that wait to be sent on it. The server stops at the first one that fails.
+/// A connection, and the statements that wait to be sent on it. The server stops at the first one
+/// that fails.
 pub(super) struct Session<'c> {
     pub(super) sql: &'c Statements,
     connection: &'c mut MySqlConnection,
@@ -80,7 +81,9 @@ impl<'c> Session<'c> {
     pub(super) async fn send_raw(&mut self) -> sqlx::Result<Vec<MySqlRow>> {
         let mut rows = Vec::new();
         for packet in std::mem::take(&mut self.packets) {
-            rows.extend(sqlx::raw_sql(AssertSqlSafe(packet)).fetch_all(&mut *self.connection).await?);
+            rows.extend(
+                sqlx::raw_sql(AssertSqlSafe(packet)).fetch_all(&mut *self.connection).await?,
+            );
         }
         Ok(rows)
     }
@@ -108,7 +111,10 @@ impl<'c> Session<'c> {
         self.queue(statement);
         let mut matched = 0;
         for packet in std::mem::take(&mut self.packets) {
-            matched += sqlx::raw_sql(AssertSqlSafe(packet)).execute(&mut *self.connection).await?.rows_affected();
+            matched += sqlx::raw_sql(AssertSqlSafe(packet))
+                .execute(&mut *self.connection)
+                .await?
+                .rows_affected();
         }
         Ok(matched)
     }

@@ -67,10 +67,22 @@ impl Shared {
 ///
 /// The pool limits the connections of each outbox ID, and of each [`Class`] of statements, so that
 /// none can take them all. Work that belongs to no outbox uses a new ID.
-fn borrowing_group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, outbox_id: u64, class: Class) -> Group {
+fn borrowing_group(
+    pool: &Pool,
+    options: &StoreOptions,
+    sql: &Arc<Statements>,
+    outbox_id: u64,
+    class: Class,
+) -> Group {
     let settings = settings(sql, options.statement_timeout, options.lock_timeout).to_string();
-    let borrower =
-        Borrower::new(pool, outbox_id, class, settings.into(), options.connections_max, options.client_timeout());
+    let borrower = Borrower::new(
+        pool,
+        outbox_id,
+        class,
+        settings.into(),
+        options.connections_max,
+        options.client_timeout(),
+    );
     Group::with_connections(Connections::Shared(borrower), options, sql)
 }
 
@@ -81,8 +93,15 @@ impl SharedDatabase for Shared {
         let outbox_id = new_id();
         let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
         self.poller.add(&member, sql.batched_poll.clone());
-        let group = |options: &StoreOptions, class| borrowing_group(&self.pool, options, &sql, outbox_id, class);
-        Ok(Store::from_backend(Arc::new(MySql::assemble(options, sql.clone(), Some(member), group))))
+        let group = |options: &StoreOptions, class| {
+            borrowing_group(&self.pool, options, &sql, outbox_id, class)
+        };
+        Ok(Store::from_backend(Arc::new(MySql::assemble(
+            options,
+            sql.clone(),
+            Some(member),
+            group,
+        ))))
     }
 
     fn budget(&self) -> &Budget {
@@ -104,7 +123,11 @@ impl SharedDatabase for Shared {
             group.rows(fill!(self.sql.database_identity, options.table.schema())).await?;
         let (server, database, ignores_case) = rows.pop().ok_or(sqlx::Error::RowNotFound)?;
         let table = format!("{:?}", (database.0, options.table.table()));
-        Ok(format!("mysql {} {}", server.0, if ignores_case { table.to_lowercase() } else { table }))
+        Ok(format!(
+            "mysql {} {}",
+            server.0,
+            if ignores_case { table.to_lowercase() } else { table }
+        ))
     }
 }
 
@@ -124,9 +147,12 @@ impl Probe for BatchedPoll {
     /// `Duration::MAX` selects that.
     fn interval(&self, outboxes: usize) -> Duration {
         // This assumes that the server's other databases have as many outboxes as this one.
-        let outboxes_on_server = u32::try_from(outboxes * self.pool.databases()).unwrap_or(u32::MAX);
+        let outboxes_on_server =
+            u32::try_from(outboxes * self.pool.databases()).unwrap_or(u32::MAX);
         match self.notify {
-            Notify::Listen => INTERVAL_PER_OUTBOX.saturating_mul(outboxes_on_server).max(POLL_INTERVAL),
+            Notify::Listen => {
+                INTERVAL_PER_OUTBOX.saturating_mul(outboxes_on_server).max(POLL_INTERVAL)
+            }
             Notify::PollOnly => Duration::MAX,
         }
     }
@@ -137,8 +163,15 @@ impl Probe for BatchedPoll {
 
     /// Returns a *mark* for each outbox that has work due within `horizon` from now. A mark is a
     /// number that changes when there is new work.
-    async fn probe(&self, parts: &[Arc<str>], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
-        let statements = parts.iter().zip(0_i64..).map(|(part, index)| fill!(part, index, milliseconds(horizon)));
+    async fn probe(
+        &self,
+        parts: &[Arc<str>],
+        horizon: Duration,
+    ) -> Result<Vec<Option<i64>>, StoreError> {
+        let statements = parts
+            .iter()
+            .zip(0_i64..)
+            .map(|(part, index)| fill!(part, index, milliseconds(horizon)));
         let statements: Vec<Sql> = statements.collect();
         let polled = self.group.run(move |session| {
             session.require_writable();
@@ -147,7 +180,9 @@ impl Probe for BatchedPoll {
         });
         // Each outbox that has work returns its index and its highest `seq`, which is its mark.
         let found = polled.await?;
-        let mark_of = |index: i64| found.iter().find(|(found_index, _)| *found_index == index).map(|(_, mark)| *mark);
+        let mark_of = |index: i64| {
+            found.iter().find(|(found_index, _)| *found_index == index).map(|(_, mark)| *mark)
+        };
         Ok((0_i64..).take(parts.len()).map(mark_of).collect())
     }
 }

@@ -21,8 +21,15 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 pub(super) struct NewMessagePoll(OnceLock<AbortOnDropHandle<()>>);
 
 impl NewMessagePoll {
-    pub(super) fn ensure_started(&self, group: &Arc<Group>, latest_seqs: Sql, signal: &Arc<Signal>) {
-        self.0.get_or_init(|| AbortOnDropHandle::new(tokio::spawn(poll(group.clone(), latest_seqs, signal.clone()))));
+    pub(super) fn ensure_started(
+        &self,
+        group: &Arc<Group>,
+        latest_seqs: Sql,
+        signal: &Arc<Signal>,
+    ) {
+        self.0.get_or_init(|| {
+            AbortOnDropHandle::new(tokio::spawn(poll(group.clone(), latest_seqs, signal.clone())))
+        });
     }
 }
 
@@ -36,7 +43,8 @@ async fn poll(group: Arc<Group>, latest_seqs: Sql, signal: Arc<Signal>) {
             continue;
         };
         // At the first poll, any message may be new.
-        let has_new_message = known.is_none_or(|known| found.iter().any(|seq| !known.contains(seq)));
+        let has_new_message =
+            known.is_none_or(|known| found.iter().any(|seq| !known.contains(seq)));
         if has_new_message {
             signal.raise();
         }

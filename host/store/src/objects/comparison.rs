@@ -101,7 +101,11 @@ impl Comparison {
     ) -> Comparison {
         let unquoted = Names::unquoted(table);
         let applied = recorded.or_else(|| infer_version(objects, catalog, &unquoted));
-        let schema = if applied.is_some() { Schema::of(applied) } else { Schema { version: 0, ..Schema::NEW } };
+        let schema = if applied.is_some() {
+            Schema::of(applied)
+        } else {
+            Schema { version: 0, ..Schema::NEW }
+        };
         let revision = compare_revision(schema.version, catalog);
         // Nothing is compared on Citus, which has different objects and a single migration that
         // creates them all.
@@ -120,7 +124,9 @@ impl Comparison {
                 continue;
             }
             let found = rows_of(object, catalog, &unquoted);
-            let Some(problem) = find_problem(object, &found, revision, (table, names)) else { continue };
+            let Some(problem) = find_problem(object, &found, revision, (table, names)) else {
+                continue;
+            };
             let label = match object.kind {
                 _ if lacks_its_table => None,
                 Kind::Column => Some(format!("column {of_table}.{name}")),
@@ -164,7 +170,8 @@ impl Comparison {
             _ => false,
         };
         // Without a recorded version, any missing data may mean that a restore is still running.
-        let may_be_restoring = !self.is_recorded && *problem == Problem::Missing && object.kind.holds_data();
+        let may_be_restoring =
+            !self.is_recorded && *problem == Problem::Missing && object.kind.holds_data();
         is_required || may_be_restoring
     }
 
@@ -178,7 +185,9 @@ impl Comparison {
         if self.is_newer
             && let Some(damage) = self.describe(|_| true)
         {
-            return Err(StoreError::Broken(format!("{damage}; repair it with the newer outboxd that migrated it")));
+            return Err(StoreError::Broken(format!(
+                "{damage}; repair it with the newer outboxd that migrated it"
+            )));
         }
         Ok(self.damage.iter().filter(|damage| self.needs_repair(damage)).collect())
     }
@@ -196,22 +205,28 @@ impl Comparison {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         const ADVICE: &str = "run \"outboxd migrate\"";
         let is_index = |damage: &Damage| damage.object.kind == Kind::Index;
-        let is_severe = |damage: &Damage| damage.object.kind.holds_data() || damage.problem == Problem::Copied;
+        let is_severe =
+            |damage: &Damage| damage.object.kind.holds_data() || damage.problem == Problem::Copied;
         let version = doctor::schema(plan(self.applied, &self.table));
         if version.verdict != Verdict::Ok {
             return vec![version];
         }
         let schema = match self.describe(|damage| !is_index(damage)) {
-            Some(found) if self.damage.iter().any(is_severe) => Finding::fail(version.check, found, ADVICE),
+            Some(found) if self.damage.iter().any(is_severe) => {
+                Finding::fail(version.check, found, ADVICE)
+            }
             Some(found) => Finding::warn(version.check, found, ADVICE),
             None => version,
         };
         // Claims need the index of due messages. MySQL's statements also fail without an index that
         // is created with its table, because they name it.
-        let is_required =
-            |damage: &Damage| is_index(damage) && (damage.object.name == "{due_index}" || damage.object.is_inline);
+        let is_required = |damage: &Damage| {
+            is_index(damage) && (damage.object.name == "{due_index}" || damage.object.is_inline)
+        };
         let indexes = match self.describe(is_index) {
-            Some(found) if self.damage.iter().any(is_required) => Finding::fail("indexes", found, ADVICE),
+            Some(found) if self.damage.iter().any(is_required) => {
+                Finding::fail("indexes", found, ADVICE)
+            }
             Some(found) => Finding::warn("indexes", found, ADVICE),
             None => Finding::ok("indexes", "all expected indexes exist"),
         };
@@ -239,18 +254,27 @@ impl Comparison {
     fn describe(&self, applies: impl Fn(&Damage) -> bool) -> Option<String> {
         let mut clauses = Vec::new();
         for (problem, singular, plural) in [
-            (Problem::Copied, "uses the outbox of another schema", "use the outbox of another schema"),
+            (
+                Problem::Copied,
+                "uses the outbox of another schema",
+                "use the outbox of another schema",
+            ),
             (Problem::Missing, "is missing", "are missing"),
             (Problem::Changed, "was changed", "were changed"),
             (Problem::Outdated, "is outdated", "are outdated"),
         ] {
-            let damage = self.damage.iter().filter(|damage| damage.problem == problem && applies(damage));
+            let damage =
+                self.damage.iter().filter(|damage| damage.problem == problem && applies(damage));
             let labels = Vec::from_iter(damage.filter_map(|damage| damage.label.as_deref()));
             clauses.push(match labels.len() {
                 0 => continue,
                 1 => format!("{} {singular}", labels[0]),
                 count if count <= NAMED_MAX => format!("{} {plural}", labels.join(", ")),
-                count => format!("{} and {} more {plural}", labels[..NAMED_MAX].join(", "), count - NAMED_MAX),
+                count => format!(
+                    "{} and {} more {plural}",
+                    labels[..NAMED_MAX].join(", "),
+                    count - NAMED_MAX
+                ),
             });
         }
         (!clauses.is_empty()).then(|| clauses.join("; "))
@@ -263,7 +287,11 @@ fn has_object(catalog: &[CatalogRow], name: &str) -> bool {
 }
 
 /// Returns an object's rows in the catalog. `unquoted` fills the slots in its names.
-fn rows_of<'a>(object: &Object, catalog: &'a [CatalogRow], unquoted: &Names) -> Vec<&'a CatalogRow> {
+fn rows_of<'a>(
+    object: &Object,
+    catalog: &'a [CatalogRow],
+    unquoted: &Names,
+) -> Vec<&'a CatalogRow> {
     let of_table = unquoted.render(&object.table);
     let name = unquoted.render(&object.name);
     let is_same_object = |row: &&CatalogRow| {
@@ -276,15 +304,21 @@ fn rows_of<'a>(object: &Object, catalog: &'a [CatalogRow], unquoted: &Names) -> 
 
 /// Infers the schema's version from the newest object that exists and holds data. Returns `None` if
 /// there is no outbox.
-fn infer_version(objects: &[Object], catalog: &[CatalogRow], unquoted: &Names) -> Option<VersionRow> {
+fn infer_version(
+    objects: &[Object],
+    catalog: &[CatalogRow],
+    unquoted: &Names,
+) -> Option<VersionRow> {
     // If only the messages' table exists, it is an application's table to adopt, and not yet an
     // outbox.
-    let is_outbox = ["{control}", "{keys}"].iter().any(|slot| has_object(catalog, &unquoted.render(slot)));
+    let is_outbox =
+        ["{control}", "{keys}"].iter().any(|slot| has_object(catalog, &unquoted.render(slot)));
     if !is_outbox {
         return None;
     }
-    let existing =
-        objects.iter().filter(|object| object.kind.holds_data() && !rows_of(object, catalog, unquoted).is_empty());
+    let existing = objects.iter().filter(|object| {
+        object.kind.holds_data() && !rows_of(object, catalog, unquoted).is_empty()
+    });
     let version = existing.map(|object| object.version).max()?;
     // `works_with` is the oldest version whose relays may use the outbox, and features that they
     // would mishandle stay off. Every relay records the version, so an outbox without a record has
@@ -292,7 +326,8 @@ fn infer_version(objects: &[Object], catalog: &[CatalogRow], unquoted: &Names) -
     Some(VersionRow { version, works_with: version })
 }
 
-/// Returns whether the installed routines are older (`Less`) or newer (`Greater`) than this binary's.
+/// Returns whether the installed routines are older (`Less`) or newer (`Greater`) than this
+/// binary's.
 fn compare_revision(schema_version: i64, catalog: &[CatalogRow]) -> Ordering {
     let revision = catalog.iter().filter_map(|row| parse_revision(&row.body.0)).max().unwrap_or(0);
     (schema_version, revision).cmp(&(VERSION, REVISION))
@@ -310,8 +345,9 @@ fn find_problem(
     if found.is_empty() {
         // The routines that change with the revision have `REPEATABLE_VERSION`. An older revision
         // may not have had this one yet.
-        let is_of_later_revision =
-            revision.is_lt() && object.kind == Kind::Routine && object.version == REPEATABLE_VERSION;
+        let is_of_later_revision = revision.is_lt()
+            && object.kind == Kind::Routine
+            && object.version == REPEATABLE_VERSION;
         return Some(if is_of_later_revision { Problem::Outdated } else { Problem::Missing });
     }
     // An object without a body only has to exist.
@@ -323,7 +359,8 @@ fn find_problem(
     if bodies.clone().any(|body| normalized_body(body) == normalized_body(&expected)) {
         return None;
     }
-    // The body differs. If it doesn't name the outbox's schema although it should, it names another.
+    // The body differs. If it doesn't name the outbox's schema although it should, it names
+    // another.
     if refers_to_schema(&expected, table) && !bodies.any(|body| refers_to_schema(body, table)) {
         return Some(Problem::Copied);
     }
@@ -348,9 +385,15 @@ pub(crate) fn normalized_body(mut body: &str) -> String {
             [b'\'' | b'"' | b'`', ..] => (1, &body[..1], true),
             _ => (first.len_utf8(), "", true),
         };
-        let length = body[opening_len..].find(closing).map_or(body.len(), |at| opening_len + at + closing.len());
+        let length = body[opening_len..]
+            .find(closing)
+            .map_or(body.len(), |at| opening_len + at + closing.len());
         if is_code {
-            code.extend(body[..length].chars().filter(|character| !character.is_whitespace() && *character != '"'));
+            code.extend(
+                body[..length]
+                    .chars()
+                    .filter(|character| !character.is_whitespace() && *character != '"'),
+            );
         }
         body = &body[length..];
     }
@@ -361,8 +404,9 @@ pub(crate) fn normalized_body(mut body: &str) -> String {
 fn refers_to_schema(body: &str, table: &TableName) -> bool {
     let body = body.replace(['"', '\''], "");
     let prefix = format!("{}.", table.schema_or_default().replace(['"', '\''], ""));
-    let starts_a_name =
-        |(at, _)| !body[..at].ends_with(|character: char| character.is_alphanumeric() || character == '_');
+    let starts_a_name = |(at, _)| {
+        !body[..at].ends_with(|character: char| character.is_alphanumeric() || character == '_')
+    };
     body.match_indices(&prefix).any(starts_a_name)
 }
 

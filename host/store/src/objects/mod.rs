@@ -68,7 +68,8 @@ pub(crate) struct Object {
 impl Object {
     fn new(kind: Kind, name: &str, table: &str, version: i64, definition: String) -> Self {
         // The slots `{keys}` and `{keys_unqualified}` name the same object.
-        let [name, table] = [name, table].map(|name| name.trim_matches('`').replace("_unqualified", ""));
+        let [name, table] =
+            [name, table].map(|name| name.trim_matches('`').replace("_unqualified", ""));
         Object { kind, name, table, version, definition, is_inline: false }
     }
 
@@ -95,7 +96,9 @@ pub(crate) fn read<'a>(files: impl IntoIterator<Item = (i64, &'a str)>) -> Vec<O
     let mut objects: Vec<Object> = Vec::new();
     for (version, text) in files {
         for new in statements(text).iter().flat_map(|statement| defined_by(statement, version)) {
-            match objects.iter_mut().find(|old| (old.kind, &old.table, &old.name) == (new.kind, &new.table, &new.name))
+            match objects
+                .iter_mut()
+                .find(|old| (old.kind, &old.table, &old.name) == (new.kind, &new.table, &new.name))
             {
                 Some(old) => old.definition = new.definition,
                 None => objects.push(new),
@@ -105,9 +108,11 @@ pub(crate) fn read<'a>(files: impl IntoIterator<Item = (i64, &'a str)>) -> Vec<O
     objects
 }
 
-/// Returns the statements that begin a line with `create` or `alter table`, without their last semicolon.
+/// Returns the statements that begin a line with `create` or `alter table`, without their last
+/// semicolon.
 fn statements(text: &str) -> Vec<String> {
-    let starts_statement = |line: &&str| line.trim().starts_with("create ") || line.trim().starts_with("alter table ");
+    let starts_statement =
+        |line: &&str| line.trim().starts_with("create ") || line.trim().starts_with("alter table ");
     let mut statements = Vec::new();
     let mut lines = text.lines();
     while let Some(first) = lines.find(starts_statement) {
@@ -145,14 +150,19 @@ fn defined_by(statement: &str, version: i64) -> Vec<Object> {
         return added_to_table(table, statement, version);
     }
     // In a `create` statement, the kind is among the first eight words, and the name follows it.
-    let kinds = [Kind::Table, Kind::Sequence, Kind::Index, Kind::Routine, Kind::View, Kind::Trigger];
+    let kinds =
+        [Kind::Table, Kind::Sequence, Kind::Index, Kind::Routine, Kind::View, Kind::Trigger];
     let kind_and_name_at = |at: usize| {
         let kind = kinds.into_iter().find(|kind| kind.as_str() == words[at])?;
         Some((kind, words[at + 1]))
     };
-    let Some((kind, name)) = (0..words.len().min(8)).find_map(kind_and_name_at) else { return Vec::new() };
+    let Some((kind, name)) = (0..words.len().min(8)).find_map(kind_and_name_at) else {
+        return Vec::new();
+    };
     let of_table = match kind {
-        Kind::Index | Kind::Trigger => words.windows(2).find(|pair| pair[0] == "on").map_or("", |pair| pair[1]),
+        Kind::Index | Kind::Trigger => {
+            words.windows(2).find(|pair| pair[0] == "on").map_or("", |pair| pair[1])
+        }
         _ => "",
     };
     let mut objects = vec![Object::new(kind, name, of_table, version, statement.into())];
@@ -174,7 +184,13 @@ fn added_to_table(table: &str, statement: &str, version: i64) -> Vec<Object> {
             ["add", "constraint", name, ..] => (Kind::Constraint, name),
             _ => continue,
         };
-        objects.push(Object::new(kind, name, table, version, format!("alter table {table} {change}")));
+        objects.push(Object::new(
+            kind,
+            name,
+            table,
+            version,
+            format!("alter table {table} {change}"),
+        ));
     }
     objects
 }
@@ -190,7 +206,9 @@ fn created_with_table(table: &str, parts: &str, version: i64) -> Vec<Object> {
     for part in split_list(parts) {
         match words(part)[..] {
             ["primary", "key", ..] => objects.push(inline(Kind::PrimaryKey, "", part)),
-            ["index", name, ..] | ["unique", "index", name, ..] => objects.push(inline(Kind::Index, name, part)),
+            ["index", name, ..] | ["unique", "index", name, ..] => {
+                objects.push(inline(Kind::Index, name, part))
+            }
             ["unique" | "constraint", ..] | [] => {}
             [column, ..] => {
                 objects.push(inline(Kind::Column, column, &format!("column {part}")));
@@ -243,14 +261,16 @@ mod tests {
     fn an_object_has_the_version_of_its_first_definition_and_the_text_of_its_last() {
         let first = "create table if not exists {keys} (\n    -- A comment, with a comma;\n    `key` text default f(1, 2),
             unique index free (a, b),\n    primary key (a)\n);\ncreate function {f}() as $outboxd_body$\none;\n$outboxd_body$;";
-        let second = "alter table {keys}\n    add column if not exists a int,\n    add column b int;
+        let second =
+            "alter table {keys}\n    add column if not exists a int,\n    add column b int;
 create or replace function {f}() as $outboxd_body$\ntwo;\n$outboxd_body$;
 create trigger {t} after insert on {keys_unqualified}\nbegin\n    select 1;\nend;";
 
         let objects = read([(1, first), (2, second)]);
 
-        let line =
-            |object: &Object| format!("{} {} {} {}", object.version, object.kind.as_str(), object.table, object.name);
+        let line = |object: &Object| {
+            format!("{} {} {} {}", object.version, object.kind.as_str(), object.table, object.name)
+        };
         assert_eq!(
             Vec::from_iter(objects.iter().map(line)),
             [
@@ -264,7 +284,10 @@ create trigger {t} after insert on {keys_unqualified}\nbegin\n    select 1;\nend
                 "2 trigger {keys} {t}"
             ]
         );
-        assert_eq!(objects[1].definition, "alter table {keys} add column `key` text default f(1, 2)");
+        assert_eq!(
+            objects[1].definition,
+            "alter table {keys} add column `key` text default f(1, 2)"
+        );
         assert_eq!(objects[4].body(), Some("\ntwo;\n"));
     }
 }

@@ -26,8 +26,9 @@ use crate::row::{SummaryRow, count};
 use crate::statement::{CommonStatements, Statement};
 use crate::text::Text;
 use crate::{
-    Extent, Finished, HistoryEntry, Listed, Listening, MessageFilter, MessageSummary, OutboxAdmin as _, Period,
-    RecipientSearch, Requeue, Scanned, Search, SnapshotHolder, StoreError, Tally,
+    Extent, Finished, HistoryEntry, Listed, Listening, MessageFilter, MessageSummary,
+    OutboxAdmin as _, Period, RecipientSearch, Requeue, Scanned, Search, SnapshotHolder,
+    StoreError, Tally,
 };
 
 type BoundQuery = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
@@ -47,18 +48,30 @@ impl Database for Postgres {
         (&self.undeletable, &self.refusals)
     }
 
-    async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
+    async fn rows_for<T: AnyRow>(
+        &self,
+        reader: Reader,
+        query: Query,
+    ) -> Result<Vec<T>, StoreError> {
         self.fetch(reader, self.bind_parameters(query)).await
     }
 
     async fn execute(&self, query: Query) -> Result<u64, StoreError> {
         let query = self.bind_parameters(query);
-        Ok(self.admin.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
+        Ok(self
+            .admin
+            .run(move |connection| Box::pin(query.execute(connection)))
+            .await?
+            .rows_affected())
     }
 
     async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError> {
         let query = self.bind_parameters(query);
-        Ok(self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
+        Ok(self
+            .checkpoints
+            .run(move |connection| Box::pin(query.execute(connection)))
+            .await?
+            .rows_affected())
     }
 
     /// Runs `then` only if `first` has matched a row, in one transaction. Returns whether it has.
@@ -105,14 +118,20 @@ impl Database for Postgres {
         .await
     }
 
-    async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
+    async fn discard_ids(
+        &self,
+        ids: &[MessageId],
+        states: &[State],
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         let states = Vec::from_iter(states.iter().map(State::to_string));
         let discard = self.bind_parameters(query!(self.sql.discard, ids, states, limit));
         let free_slots = self.bind_parameters(query!(self.sql.free_discarded_slots));
         let discarded = self.admin.transact(move |connection| {
             Box::pin(async move {
                 let rows = discard.fetch_all(&mut *connection).await?;
-                let discarded_ids: Vec<Uuid> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+                let discarded_ids: Vec<Uuid> =
+                    rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
                 if !discarded_ids.is_empty() {
                     free_slots.bind(discarded_ids).execute(&mut *connection).await?;
                 }
@@ -124,8 +143,15 @@ impl Database for Postgres {
 
     /// Deletes at most `limit` finished messages that are older than `age`, after the `skip`
     /// oldest.
-    async fn purge_batch(&self, state: Finished, age: Duration, limit: i64, skip: i64) -> Result<u64, StoreError> {
-        let purge = if state == Finished::Dead { &self.sql.purge_dead } else { &self.sql.purge_delivered };
+    async fn purge_batch(
+        &self,
+        state: Finished,
+        age: Duration,
+        limit: i64,
+        skip: i64,
+    ) -> Result<u64, StoreError> {
+        let purge =
+            if state == Finished::Dead { &self.sql.purge_dead } else { &self.sql.purge_delivered };
         self.execute(query!(purge, age, limit, skip)).await
     }
 
@@ -154,14 +180,21 @@ impl Database for Postgres {
         window: u32,
         limit: u32,
     ) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
-        let scan = self.scan_query(&self.sql.scan_failures, search, recipients, window, limit).await?;
+        let scan =
+            self.scan_query(&self.sql.scan_failures, search, recipients, window, limit).await?;
         // One more parameter says how many characters of each error are needed to tell its cause.
         let scan = scan.bind(Extent::CAUSES.error_chars);
         let rows: Vec<FailureRow> = self.fetch(Reader::Operator, scan).await?;
-        let scanned = read_scan(rows.iter().map(|row| (row.id, row.position, row.is_match)), window, limit);
-        // `read_scan` stops at the limit or at the window's end, so leave out the later matches too.
-        let listed =
-            rows.into_iter().filter(|row| row.is_match).take(scanned.ids.len()).map(|row| row.listed).collect();
+        let scanned =
+            read_scan(rows.iter().map(|row| (row.id, row.position, row.is_match)), window, limit);
+        // `read_scan` stops at the limit or at the window's end, so leave out the later matches
+        // too.
+        let listed = rows
+            .into_iter()
+            .filter(|row| row.is_match)
+            .take(scanned.ids.len())
+            .map(|row| row.listed)
+            .collect();
         Ok(Some((scanned, listed)))
     }
 
@@ -174,23 +207,34 @@ impl Database for Postgres {
 
     /// Adds counts to the current time slot of each chart period.
     async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
-        let add = self.bind_parameters(query!(self.sql.add_rollups)).bind(Period::ALL.map(Period::slot_ms));
+        let add = self
+            .bind_parameters(query!(self.sql.add_rollups))
+            .bind(Period::ALL.map(Period::slot_ms));
         let add = add.bind(Period::ALL.map(Period::slots)).bind(json!(tallies).to_string());
         self.admin.run(move |connection| Box::pin(add.execute(connection))).await.map(drop)
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         let ids: Vec<MessageId> = messages.iter().map(|message| message.id).collect();
-        ignore_missing_checkpoint_column(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
+        ignore_missing_checkpoint_column(
+            self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await,
+        )?;
         self.execute(query!(self.sql.requeue, &ids[..], requeue_json(messages))).await
     }
 
     /// Called after a statement has found no endpoints. Fails if that result cannot be trusted.
     async fn confirm_no_endpoints(&self) -> Result<(), StoreError> {
-        let problem = match self.rows_for(Reader::Attempt, query!(self.sql.endpoints_hidden)).await?.pop() {
+        let problem = match self
+            .rows_for(Reader::Attempt, query!(self.sql.endpoints_hidden))
+            .await?
+            .pop()
+        {
             None => return Ok(()),
-            // A row means that endpoints may exist unseen. It says whether row level security is the cause.
-            Some((true,)) => "row level security hides all endpoints from this role; \"outboxd doctor\" names the fix",
+            // A row means that endpoints may exist unseen. It says whether row level security is
+            // the cause.
+            Some((true,)) => {
+                "row level security hides all endpoints from this role; \"outboxd doctor\" names the fix"
+            }
             Some((false,)) => {
                 "the endpoints table has no primary key; let a restore finish, or run \"outboxd migrate\""
             }
@@ -205,7 +249,8 @@ impl Database for Postgres {
     /// Returns this connection's role if it lacks the privilege that `need` describes.
     async fn role_that_lacks(&self, need: &Need) -> Result<Option<String>, StoreError> {
         let schema = self.privileges.table.schema_or_default();
-        let qualified = |suffix| format!("{}.{}", quoted(schema), quoted(&self.privileges.name(suffix)));
+        let qualified =
+            |suffix| format!("{}.{}", quoted(schema), quoted(&self.privileges.name(suffix)));
         let (kind, name) = match need.object {
             Object::Table { name: suffix, .. } => ("table", qualified(suffix)),
             Object::Sequence(suffix) => ("sequence", qualified(suffix)),
@@ -213,7 +258,11 @@ impl Database for Postgres {
             Object::Schema => ("schema", quoted(schema)),
             Object::Procedure(_) | Object::Server => return Ok(None),
         };
-        Ok(self.rows(query!(self.sql.lacks_privilege, kind, name, need.privileges)).await?.pop().map(|(role,)| role))
+        Ok(self
+            .rows(query!(self.sql.lacks_privilege, kind, name, need.privileges))
+            .await?
+            .pop()
+            .map(|(role,)| role))
     }
 
     async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {
@@ -242,7 +291,12 @@ impl Postgres {
         reader: Reader,
         query: BoundQuery,
     ) -> Result<Vec<T>, StoreError> {
-        Ok(self.fetch_raw(reader, query).await?.iter().map(T::from_row).collect::<Result<_, _>>()?)
+        Ok(self
+            .fetch_raw(reader, query)
+            .await?
+            .iter()
+            .map(T::from_row)
+            .collect::<Result<_, _>>()?)
     }
 
     async fn fetch_raw(&self, reader: Reader, query: BoundQuery) -> Result<Vec<PgRow>, StoreError> {
@@ -271,9 +325,12 @@ impl Postgres {
         let uses_key_index = !keys.is_empty() && self.finds_keys().await?;
         // A *wide* search includes delivered messages of any age, and so covers most of the table.
         let examines_all_states = search.is_wide() && !uses_key_index;
-        // The replacements normalize a message for the text search. They are bound as the array $17.
-        let (sql, replacements) = search.statement(scan, |index| format!("($17::text[])[{}]", index + 1));
-        let start_ms = if search.time_ms == Search::ALWAYS { None } else { Some(search.time_ms.start) };
+        // The replacements normalize a message for the text search. They are bound as the array
+        // $17.
+        let (sql, replacements) =
+            search.statement(scan, |index| format!("($17::text[])[{}]", index + 1));
+        let start_ms =
+            if search.time_ms == Search::ALWAYS { None } else { Some(search.time_ms.start) };
         let searched_text = search.needle().map(|needle| needle.text);
         Ok(self
             .bind_parameters(query!(sql, window, limit))
@@ -312,7 +369,9 @@ struct FailureRow {
 
 impl FromRow<'_, PgRow> for FailureRow {
     fn from_row(row: &PgRow) -> sqlx::Result<Self> {
-        let text = |column: usize| row.try_get::<Option<Text>, _>(column).map(|text| text.map(String::from));
+        let text = |column: usize| {
+            row.try_get::<Option<Text>, _>(column).map(|text| text.map(String::from))
+        };
         let (id, position, is_match): (Uuid, i64, bool) = FromRow::from_row(row)?;
         let summary = MessageSummary {
             id: id.to_string(),

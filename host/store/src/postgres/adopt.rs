@@ -86,7 +86,8 @@ fn find_problems(columns: &[Column]) -> Vec<ColumnProblem> {
 }
 
 fn problems_of(column: &Column) -> Vec<ColumnProblem> {
-    let Some((_, types, default)) = EXPECTED_COLUMNS.iter().find(|(name, ..)| *name == column.name) else {
+    let Some((_, types, default)) = EXPECTED_COLUMNS.iter().find(|(name, ..)| *name == column.name)
+    else {
         return Vec::new();
     };
     if let Some(preferred_type) = types.first()
@@ -103,7 +104,9 @@ fn too_short(column: &Column) -> Option<ColumnProblem> {
     let chars_max = column.chars_max?;
     let (_, chars_min) = CHARS_MIN.iter().find(|(listed, _)| listed == name)?;
     (chars_max < *chars_min).then(|| ColumnProblem {
-        found: format!("{name} takes {chars_max} characters, too few for the values that a relay writes there"),
+        found: format!(
+            "{name} takes {chars_max} characters, too few for the values that a relay writes there"
+        ),
         fix: format!("alter table {{table}} alter column {name} type text"),
         fixed_by: FixedBy::Migration,
     })
@@ -112,14 +115,17 @@ fn too_short(column: &Column) -> Option<ColumnProblem> {
 fn wrong_default(column: &Column, default: Option<&str>) -> Option<ColumnProblem> {
     let name = &column.name;
     match (&column.default_value, default) {
-        // With another default, producers' messages would be inserted as delivered, or in an unknown state.
-        (Some(actual), Some(expected)) if name == "state" && !actual.starts_with(expected) => Some(ColumnProblem {
-            found: format!(
-                "the default of state is {actual}, so a message that is inserted without a state is never delivered"
-            ),
-            fix: format!("alter table {{table}} alter column state set default {expected}"),
-            fixed_by: FixedBy::Operator,
-        }),
+        // With another default, producers' messages would be inserted as delivered, or in an
+        // unknown state.
+        (Some(actual), Some(expected)) if name == "state" && !actual.starts_with(expected) => {
+            Some(ColumnProblem {
+                found: format!(
+                    "the default of state is {actual}, so a message that is inserted without a state is never delivered"
+                ),
+                fix: format!("alter table {{table}} alter column state set default {expected}"),
+                fixed_by: FixedBy::Operator,
+            })
+        }
         (None, Some(expected)) => Some(ColumnProblem {
             found: format!("{name} has no default, and a message that lacks it is not delivered"),
             fix: format!("alter table {{table}} alter column {name} set default {expected}"),
@@ -132,15 +138,22 @@ fn wrong_default(column: &Column, default: Option<&str>) -> Option<ColumnProblem
 fn wrong_type(column: &Column, expected: &str, default: Option<&str>) -> ColumnProblem {
     let Column { name, kind, .. } = column;
     let lacks_time_zone = kind == "timestamp without time zone";
-    let why = if lacks_time_zone { ", which means a different instant in each time zone" } else { "" };
-    let zone = if lacks_time_zone { " (with the time zone that your application writes in)" } else { "" };
+    let why =
+        if lacks_time_zone { ", which means a different instant in each time zone" } else { "" };
+    let zone =
+        if lacks_time_zone { " (with the time zone that your application writes in)" } else { "" };
     // UTC is only a guess, since only the application knows the right time zone.
-    let using = if lacks_time_zone { format!("{name} at time zone 'UTC'") } else { format!("{name}::{expected}") };
+    let using = if lacks_time_zone {
+        format!("{name} at time zone 'UTC'")
+    } else {
+        format!("{name}::{expected}")
+    };
     // The old default may not convert to the new type, so it is dropped first.
     let (drop_default, set_default) = match default {
-        Some(default) => {
-            (format!("alter column {name} drop default, "), format!(", alter column {name} set default {default}"))
-        }
+        Some(default) => (
+            format!("alter column {name} drop default, "),
+            format!(", alter column {name} set default {default}"),
+        ),
         None => (String::new(), String::new()),
     };
     ColumnProblem {
@@ -161,38 +174,57 @@ const OWN_TABLES: [(&str, &[&str]); 4] = [
 ];
 
 /// Fails if an application's table has the name of one of [`OWN_TABLES`].
-pub(super) async fn reject_foreign_tables(connection: &mut PgConnection, names: &Names) -> Result<(), StoreError> {
+pub(super) async fn reject_foreign_tables(
+    connection: &mut PgConnection,
+    names: &Names,
+) -> Result<(), StoreError> {
     let own_tables = OWN_TABLES.map(|(slot, needed)| (names.render(slot).to_string(), needed));
-    let columns = read_columns(connection, names, own_tables.iter().map(|(table, _)| table.clone()).collect()).await?;
+    let columns = read_columns(
+        connection,
+        names,
+        own_tables.iter().map(|(table, _)| table.clone()).collect(),
+    )
+    .await?;
     for (table, needed) in own_tables {
-        let existing: Vec<&str> =
-            columns.iter().filter(|column| column.of_table == table).map(|column| column.name.as_str()).collect();
+        let existing: Vec<&str> = columns
+            .iter()
+            .filter(|column| column.of_table == table)
+            .map(|column| column.name.as_str())
+            .collect();
         let table_exists = !existing.is_empty();
-        if table_exists && let Some(missing) = needed.iter().find(|column| !existing.contains(column)) {
+        if table_exists
+            && let Some(missing) = needed.iter().find(|column| !existing.contains(column))
+        {
             return Err(StoreError::Broken(crate::schema::foreign_table_error(&table, missing)));
         }
     }
     Ok(())
 }
 
-/// Fails if an existing table can't serve as an outbox, or its producers seem to rely on change data capture.
+/// Fails if an existing table can't serve as an outbox, or its producers seem to rely on change
+/// data capture.
 pub(super) async fn reject_unsuitable_table(
     connection: &mut PgConnection,
     names: &Names,
     table: &TableName,
 ) -> Result<(), StoreError> {
-    const ADVICE: &str = "choose another name with --table, and fill it by a trigger (docs/guides/debezium.md)";
-    let existing = read_columns(connection, names, vec![names.render("{table}").to_string()]).await?;
+    const ADVICE: &str =
+        "choose another name with --table, and fill it by a trigger (docs/guides/debezium.md)";
+    let existing =
+        read_columns(connection, names, vec![names.render("{table}").to_string()]).await?;
     let has = |name: &str| existing.iter().any(|column| column.name == name);
-    let refuse = |why: String| Err(StoreError::Broken(format!("table {table} cannot be adopted: {why}")));
+    let refuse =
+        |why: String| Err(StoreError::Broken(format!("table {table} cannot be adopted: {why}")));
     if let Some(missing) = ["topic", "id", "payload"].into_iter().find(|name| !has(name)) {
         return refuse(format!("column {missing:?} does not exist; {ADVICE}"));
     }
     // With change data capture, producers delete each row right after inserting it. The signs are a
     // table without a state, whose rows were all deleted.
-    let was_emptied = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).was_emptied.clone())).persistent(false);
+    let was_emptied = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).was_emptied.clone()))
+        .persistent(false);
     if !has("state") && was_emptied.fetch_one(connection).await? {
-        let fix = names.render("alter table {table} add column state text not null default 'pending'");
+        let fix =
+            names.render("alter table {table} add column state text not null default 'pending'");
         return refuse(format!(
             "all its rows were deleted, and a row that its producer deletes is never delivered; {ADVICE}, or if producers keep their rows, run: {fix}"
         ));
@@ -205,7 +237,9 @@ pub(super) async fn column_problems(
     connection: &mut PgConnection,
     names: &Names,
 ) -> Result<Vec<ColumnProblem>, StoreError> {
-    Ok(find_problems(&read_columns(connection, names, vec![names.render("{table}").to_string()]).await?))
+    Ok(find_problems(
+        &read_columns(connection, names, vec![names.render("{table}").to_string()]).await?,
+    ))
 }
 
 async fn read_columns(
@@ -223,7 +257,13 @@ mod tests {
 
     fn column(name: &str, kind: &str, default: Option<&str>) -> Column {
         let default_value = default.map(str::to_owned);
-        Column { of_table: "outbox".into(), name: name.into(), kind: kind.into(), chars_max: None, default_value }
+        Column {
+            of_table: "outbox".into(),
+            name: name.into(),
+            kind: kind.into(),
+            chars_max: None,
+            default_value,
+        }
     }
 
     #[test]
@@ -240,10 +280,13 @@ mod tests {
 
     #[test]
     fn a_migration_fixes_a_missing_default_and_an_operator_a_different_one() {
-        let problems =
-            find_problems(&[column("attempts", "integer", None), column("state", "text", Some("'new'::text"))]);
+        let problems = find_problems(&[
+            column("attempts", "integer", None),
+            column("state", "text", Some("'new'::text")),
+        ]);
 
-        let fixes: Vec<_> = problems.iter().map(|problem| (problem.fix.as_str(), problem.fixed_by)).collect();
+        let fixes: Vec<_> =
+            problems.iter().map(|problem| (problem.fix.as_str(), problem.fixed_by)).collect();
         assert_eq!(
             fixes,
             [
@@ -255,15 +298,22 @@ mod tests {
 
     #[test]
     fn a_column_that_is_too_short_for_a_state_is_made_longer() {
-        let state = |chars_max| Column { chars_max, ..column("state", "character varying", Some("'pending'")) };
+        let state = |chars_max| Column {
+            chars_max,
+            ..column("state", "character varying", Some("'pending'"))
+        };
 
         assert_eq!(find_problems(&[state(Some(20)), state(None)]), []);
-        assert_eq!(find_problems(&[state(Some(9))])[0].fix, "alter table {table} alter column state type text");
+        assert_eq!(
+            find_problems(&[state(Some(9))])[0].fix,
+            "alter table {table} alter column state type text"
+        );
     }
 
     #[test]
     fn a_timestamp_without_a_time_zone_is_reported_with_its_fix() {
-        let problems = find_problems(&[column("available_at", "timestamp without time zone", Some("now()"))]);
+        let problems =
+            find_problems(&[column("available_at", "timestamp without time zone", Some("now()"))]);
 
         assert_eq!(
             problems[0].fix,

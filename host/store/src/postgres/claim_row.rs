@@ -28,7 +28,8 @@ pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
         key: text(&row.try_get_raw(2)?)?.map(Cow::into_owned),
         payload: match headers_json {
             Some(_) => payload(&row.try_get_raw(3)?, row.try_get(4)?)?,
-            // The claim returns null for headers that are too large, and such a message is not delivered.
+            // The claim returns null for headers that are too large, and such a message is not
+            // delivered.
             None => Payload::HEADERS_TOO_LARGE,
         },
         headers: parse_headers(&headers_json.unwrap_or_default()),
@@ -68,7 +69,9 @@ fn optional_time_ms(row: &PgRow, column: usize) -> Result<Option<i64>, Error> {
 /// returns only its `size`.
 fn payload(value: &PgValueRef<'_>, size: Option<i64>) -> Result<Payload, Error> {
     // The server has measured the wire format, whose prefix is not a part of the payload.
-    let size = size.map(|wire_size| u64::try_from(wire_size).unwrap_or(0).saturating_sub(prefix_len(value) as u64));
+    let size = size.map(|wire_size| {
+        u64::try_from(wire_size).unwrap_or(0).saturating_sub(prefix_len(value) as u64)
+    });
     Ok(match (bytes(value)?, size) {
         (Some(bytes), _) => Payload::Bytes(bytes.to_vec()),
         (None, Some(size)) => Payload::TooLarge { bytes: size },

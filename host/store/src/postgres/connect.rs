@@ -68,10 +68,13 @@ impl Postgres {
     /// Creates the store without connecting. Connections are opened when statements need them.
     pub(crate) fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
         let signal = Arc::new(Signal::default());
-        let listener = options.listens().then(|| Listener::start(options, signal.clone())).transpose()?;
+        let listener =
+            options.listens().then(|| Listener::start(options, signal.clone())).transpose()?;
         let connector = connector(options)?;
         let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
-        let group = |options: &StoreOptions, purpose| Group::new(options, connector.clone(), &health, purpose);
+        let group = |options: &StoreOptions, purpose| {
+            Group::new(options, connector.clone(), &health, purpose)
+        };
         let sql = Statements::of(options);
         let vacuum = Vacuum::new(options, &sql)?;
         Ok(Self::assemble(options, Parts { sql, signal, listener, member: None, vacuum }, group))
@@ -85,7 +88,9 @@ impl Postgres {
     ) -> Self {
         let Parts { sql, signal, listener, member, vacuum } = parts;
         // On Citus, the guard makes each statement lock the outbox's shard.
-        let group = |options: &StoreOptions, purpose| group(options, purpose).with_shard_guard(options, purpose);
+        let group = |options: &StoreOptions, purpose| {
+            group(options, purpose).with_shard_guard(options, purpose)
+        };
         let is_citus = options.shard.is_some();
         Postgres {
             sql,

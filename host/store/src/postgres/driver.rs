@@ -17,15 +17,23 @@ use crate::{PasswordSource, Pooler, StoreError, StoreOptions};
 pub(crate) type PgConnector = Arc<Connector<PgConnection>>;
 
 pub(crate) fn connector(options: &StoreOptions) -> Result<PgConnector, StoreError> {
-    Connector::new(&options.url, options.url_reader.as_ref(), &options.seen_addresses, authorize(options))
+    Connector::new(
+        &options.url,
+        options.url_reader.as_ref(),
+        &options.seen_addresses,
+        authorize(options),
+    )
 }
 
 /// Returns the connector for LISTEN, which may have a URL of its own.
 pub(super) fn listen_connector(options: &StoreOptions) -> Result<PgConnector, StoreError> {
     match &options.listen_url {
-        Some(url) => {
-            Connector::new(url, options.listen_url_reader.as_ref(), &options.seen_addresses, authorize(options))
-        }
+        Some(url) => Connector::new(
+            url,
+            options.listen_url_reader.as_ref(),
+            &options.seen_addresses,
+            authorize(options),
+        ),
         None => connector(options),
     }
 }
@@ -43,10 +51,12 @@ async fn with_password(
     source: Arc<dyn PasswordSource>,
 ) -> Result<Server<PgConnection>, StoreError> {
     let Server { url, options, .. } = without_password;
-    let password = source.password(options.get_host(), options.get_port(), options.get_username()).await?;
+    let password =
+        source.password(options.get_host(), options.get_port(), options.get_username()).await?;
     // Percent-encode it for the URL.
     let password: String = password.bytes().map(|byte| format!("%{byte:02X}")).collect();
-    let is_tls_optional = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
+    let is_tls_optional =
+        matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
     let separator = if url.contains('?') { '&' } else { '?' };
     let tls = if is_tls_optional { "&sslmode=require" } else { "" };
     server(format!("{url}{separator}password={password}{tls}"))
@@ -88,23 +98,33 @@ impl Driver for PgConnection {
     }
 
     fn url_at(server: &Server<Self>, address: IpAddr) -> String {
-        format!("{}{}hostaddr={address}", server.url, if server.url.contains('?') { '&' } else { '?' })
+        format!(
+            "{}{}hostaddr={address}",
+            server.url,
+            if server.url.contains('?') { '&' } else { '?' }
+        )
     }
 
     fn socket(options: &PgConnectOptions) -> String {
         let folder = options.get_socket().map(|folder| folder.display().to_string());
-        format!("{}:{}", folder.unwrap_or_else(|| options.get_host().to_owned()), options.get_port())
+        format!(
+            "{}:{}",
+            folder.unwrap_or_else(|| options.get_host().to_owned()),
+            options.get_port()
+        )
     }
 
     fn without_tls(options: &PgConnectOptions) -> Option<PgConnectOptions> {
-        matches!(options.get_ssl_mode(), PgSslMode::Prefer).then(|| options.clone().ssl_mode(PgSslMode::Disable))
+        matches!(options.get_ssl_mode(), PgSslMode::Prefer)
+            .then(|| options.clone().ssl_mode(PgSslMode::Disable))
     }
 }
 
 #[async_trait]
 impl DatabaseConnection for PgConnection {
     async fn is_writable(&mut self) -> sqlx::Result<bool> {
-        let query = sqlx::raw_sql("select 1 where current_setting('transaction_read_only') = 'off'");
+        let query =
+            sqlx::raw_sql("select 1 where current_setting('transaction_read_only') = 'off'");
         Ok(!query.fetch_all(self).await?.is_empty())
     }
 
@@ -124,12 +144,19 @@ fn server(url: String) -> Result<Server<PgConnection>, StoreError> {
     // As in libpq, `hostaddr` or else `PGHOSTADDR` overrides the host. The colons of an IPv6
     // address are percent-encoded in the URL.
     let address = url.split(['?', '&']).find_map(|parameter| parameter.strip_prefix("hostaddr="));
-    let address = address.map(|address| address.replace("%3A", ":")).or_else(|| std::env::var("PGHOSTADDR").ok());
-    let host = address.filter(|address| !address.is_empty()).unwrap_or_else(|| options.get_host().to_owned());
+    let address = address
+        .map(|address| address.replace("%3A", ":"))
+        .or_else(|| std::env::var("PGHOSTADDR").ok());
+    let host = address
+        .filter(|address| !address.is_empty())
+        .unwrap_or_else(|| options.get_host().to_owned());
     let is_socket = options.get_socket().is_some() || host.starts_with('/');
     let host_and_port = (!is_socket).then(|| (host, options.get_port()));
     // The driver would log the whole text of each slow statement.
-    let options = options.application_name(application_name()).extra_float_digits(None).disable_statement_logging();
+    let options = options
+        .application_name(application_name())
+        .extra_float_digits(None)
+        .disable_statement_logging();
     Ok(Server { url, options, host: host_and_port })
 }
 

@@ -20,7 +20,11 @@ type Query = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
 
 impl Postgres {
     /// Runs `settle` alone, or in one transaction with its effects if it has any.
-    pub(super) async fn with_effects<T, F>(&self, effects: &Effects, settle: F) -> Result<T, StoreError>
+    pub(super) async fn with_effects<T, F>(
+        &self,
+        effects: &Effects,
+        settle: F,
+    ) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut PgConnection) -> Work<'c, T> + Send + 'static,
@@ -44,13 +48,15 @@ impl Postgres {
     fn effect_queries(&self, effects: &Effects) -> Vec<Query> {
         // The follow-ups include the events that announce dead letters.
         let Effects { copies, drafts: follow_ups, checkpoints } = effects;
-        let publish_copies = self.fenced(&self.sql.publish_copies, copies.iter().map(|(held, _)| held)).map(|query| {
-            query
-                .bind(column(copies, |copy| copy.topic.as_str()))
-                .bind(column(copies, |copy| copy.key.as_deref()))
-                .bind(column(copies, |copy| json!(copy.headers).to_string()))
-                .bind(column(copies, |copy| copy.dedup_scope.as_str()))
-        });
+        let publish_copies = self
+            .fenced(&self.sql.publish_copies, copies.iter().map(|(held, _)| held))
+            .map(|query| {
+                query
+                    .bind(column(copies, |copy| copy.topic.as_str()))
+                    .bind(column(copies, |copy| copy.key.as_deref()))
+                    .bind(column(copies, |copy| json!(copy.headers).to_string()))
+                    .bind(column(copies, |copy| copy.dedup_scope.as_str()))
+            });
         let leases = follow_ups.iter().map(|(held, _)| held);
         let publish_follow_ups = self.fenced(&self.sql.publish_follow_ups, leases).map(|query| {
             query
@@ -64,9 +70,11 @@ impl Postgres {
         [publish_copies, publish_follow_ups, clear_checkpoints].into_iter().flatten().collect()
     }
 
-    /// Binds the message IDs and lease IDs as the first two parameters. Returns `None` if there are no leases.
+    /// Binds the message IDs and lease IDs as the first two parameters. Returns `None` if there are
+    /// no leases.
     fn fenced<'a>(&self, sql: &Arc<str>, leases: impl Iterator<Item = &'a Held>) -> Option<Query> {
-        let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) = leases.map(|held| (held.id.0, held.lease_id.0)).unzip();
+        let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
+            leases.map(|held| (held.id.0, held.lease_id.0)).unzip();
         let query = sqlx::query(AssertSqlSafe(sql.clone()));
         (!ids.is_empty()).then(|| query.bind(ids).bind(lease_ids))
     }

@@ -50,16 +50,21 @@ async fn find(
     table: &TableName,
     scope: Scope,
 ) -> Result<Option<ExposedPrivileges>, StoreError> {
-    let query = sqlx::query_as(AssertSqlSafe(names(table, scope).render("{exposed_privileges}"))).persistent(false);
+    let query = sqlx::query_as(AssertSqlSafe(names(table, scope).render("{exposed_privileges}")))
+        .persistent(false);
     // Each row has some roles, and a statement that revokes their privileges.
-    let (roles, fixes): (Vec<Vec<String>>, Vec<String>) = query.fetch_all(connection).await?.into_iter().unzip();
+    let (roles, fixes): (Vec<Vec<String>>, Vec<String>) =
+        query.fetch_all(connection).await?.into_iter().unzip();
     let distinct_roles = BTreeSet::from_iter(roles.concat());
     let roles = Vec::from_iter(distinct_roles).join(", ");
     Ok((!fixes.is_empty()).then(|| ExposedPrivileges { roles, fix: fixes.join("; ") }))
 }
 
 /// Returns a warning if the outbox is exposed.
-pub(super) async fn examine(connection: &mut PgConnection, table: &TableName) -> Result<Option<Finding>, StoreError> {
+pub(super) async fn examine(
+    connection: &mut PgConnection,
+    table: &TableName,
+) -> Result<Option<Finding>, StoreError> {
     Ok(find(connection, table, Scope::All).await?.map(|ExposedPrivileges { roles, fix }| {
         let found = format!(
             "roles that serve browsers have privileges on outbox {table}: {roles}; a visitor may be able to read payloads, or to publish messages that outboxd signs and sends"
@@ -90,8 +95,10 @@ pub(super) async fn revoke_default_privileges(
 /// the privileges if so.
 pub(super) fn wrap_printed(migrations: &str, table: &TableName) -> String {
     let names = names(table, Scope::All);
-    let [first, last] =
-        [include_str!("sql/schema/remember_if_new.sql"), include_str!("sql/schema/revoke_default_privileges.sql")]
-            .map(|sql| names.render(sql));
+    let [first, last] = [
+        include_str!("sql/schema/remember_if_new.sql"),
+        include_str!("sql/schema/revoke_default_privileges.sql"),
+    ]
+    .map(|sql| names.render(sql));
     format!("{first}\n{migrations}\n{last}")
 }

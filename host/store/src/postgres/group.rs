@@ -43,8 +43,12 @@ impl Group {
     ) -> Self {
         let name = if purpose == Purpose::Vacuum { "outboxd vacuum" } else { application_name() };
         let open = opener(connector, options.pooler, name, settings::session_sql(options, purpose));
-        let connections =
-            Connections::new(open, health.clone(), purpose.connections_max(options), options.client_timeout());
+        let connections = Connections::new(
+            open,
+            health.clone(),
+            purpose.connections_max(options),
+            options.client_timeout(),
+        );
         Group::with_connections(connections, options, purpose)
     }
 
@@ -88,14 +92,24 @@ impl Group {
 
     /// Runs a statement that can't be part of a transaction. Behind a pooler it gets no settings,
     /// so only the relay's own timeout applies.
-    pub(super) async fn execute_outside_transaction(&self, sql: Arc<str>) -> Result<(), StoreError> {
+    pub(super) async fn execute_outside_transaction(
+        &self,
+        sql: Arc<str>,
+    ) -> Result<(), StoreError> {
         let statement = sqlx::raw_sql(AssertSqlSafe(sql));
-        self.connections.run(move |session| Box::pin(statement.execute(&mut session.connection))).await.map(drop)
+        self.connections
+            .run(move |session| Box::pin(statement.execute(&mut session.connection)))
+            .await
+            .map(drop)
     }
 
     /// Runs `work`, in a transaction if it needs one. There is no rollback, because an error closes
     /// the connection, which ends the transaction too.
-    async fn run_job(&self, transaction: Transaction, work: Job<PgConnection>) -> Result<Output, StoreError> {
+    async fn run_job(
+        &self,
+        transaction: Transaction,
+        work: Job<PgConnection>,
+    ) -> Result<Output, StoreError> {
         if let Some(guard) = &self.guard {
             return guard.run(&self.connections, work).await;
         }
@@ -105,7 +119,9 @@ impl Group {
                 return work(&mut session.connection);
             }
             Box::pin(async move {
-                sqlx::raw_sql(AssertSqlSafe(session.begin(&begin))).execute(&mut session.connection).await?;
+                sqlx::raw_sql(AssertSqlSafe(session.begin(&begin)))
+                    .execute(&mut session.connection)
+                    .await?;
                 let output = work(&mut session.connection).await?;
                 sqlx::raw_sql("commit").execute(&mut session.connection).await?;
                 Ok(output)

@@ -24,7 +24,8 @@ use super::Postgres;
 use super::outbox::start_columns;
 use crate::StoreError;
 use crate::key_slots::{
-    ArrangeMode, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size,
+    ArrangeMode, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max,
+    window_size,
 };
 
 impl Postgres {
@@ -47,7 +48,8 @@ impl Postgres {
             // The statement can't see its own inserts, so read again to arrange them.
             rows = self.read_key_slots(lanes, mode, pick, starts).await?;
         }
-        // Only each key's oldest held messages were read. Add the first attempts that wait behind them.
+        // Only each key's oldest held messages were read. Add the first attempts that wait behind
+        // them.
         let keys = keys_with_hidden_first_attempts(&rows, lanes);
         rows.extend(self.read_held_first_attempts(keys, per_key_max(lanes)).await?);
         let no_updates = HashMap::new();
@@ -59,7 +61,9 @@ impl Postgres {
         let sql = AssertSqlSafe(self.sql.write_key_slots.clone());
         let written: i64 = self
             .claims
-            .run(move |connection| Box::pin(sqlx::query_scalar(sql).bind(changes).fetch_one(connection)))
+            .run(move |connection| {
+                Box::pin(sqlx::query_scalar(sql).bind(changes).fetch_one(connection))
+            })
             .await?;
         Ok(added + written.max(0) as u64)
     }
@@ -94,7 +98,11 @@ impl Postgres {
 
     /// Reads the held messages of these keys that have had no attempt yet, and returns a row for
     /// each.
-    async fn read_held_first_attempts(&self, keys: Vec<KeyRow>, per_key: i64) -> Result<Vec<KeyRow>, StoreError> {
+    async fn read_held_first_attempts(
+        &self,
+        keys: Vec<KeyRow>,
+        per_key: i64,
+    ) -> Result<Vec<KeyRow>, StoreError> {
         if keys.is_empty() {
             return Ok(keys);
         }

@@ -118,7 +118,10 @@ impl Listener {
     }
 
     /// Spawns `task`, and passes it a channel that says whether the relay is idle.
-    pub(super) fn with_task<F>(state: watch::Receiver<Listening>, task: impl FnOnce(watch::Receiver<bool>) -> F) -> Self
+    pub(super) fn with_task<F>(
+        state: watch::Receiver<Listening>,
+        task: impl FnOnce(watch::Receiver<bool>) -> F,
+    ) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -142,8 +145,9 @@ impl Listener {
             self.tracker().record_wait(Instant::now());
             let has_become_idle = self.set_idle(true);
             if has_become_idle {
-                // The relay must now be busy for `BUSY_PERIOD_TO_UNREGISTER` again before it unregisters. That
-                // limits how often the registration is written, even if its waits are short.
+                // The relay must now be busy for `BUSY_PERIOD_TO_UNREGISTER` again before it
+                // unregisters. That limits how often the registration is written, even if its waits
+                // are short.
                 self.tracker().busy_since = None;
             }
         }
@@ -184,7 +188,10 @@ impl BusyTracker {
 
     /// Counts a claim, and returns how long the relay has been claiming continuously.
     fn record_claim(&mut self, now: Instant) -> Duration {
-        if self.waiting_since.take().is_some_and(|since| now.saturating_duration_since(since) > GAP_IN_BUSY_PERIOD_MAX)
+        if self
+            .waiting_since
+            .take()
+            .is_some_and(|since| now.saturating_duration_since(since) > GAP_IN_BUSY_PERIOD_MAX)
         {
             self.busy_since = None;
         }
@@ -209,7 +216,11 @@ struct SubscriptionSource {
 
 impl SubscriptionSource {
     async fn open(&self) -> Result<Subscription, StoreError> {
-        with_timeout(self.client_timeout, Subscription::open(&self.connector, "outboxd listener", &self.channel)).await
+        with_timeout(
+            self.client_timeout,
+            Subscription::open(&self.connector, "outboxd listener", &self.channel),
+        )
+        .await
     }
 
     /// Waits until the current connection reaches its maximum age, and opens its replacement. The
@@ -272,7 +283,10 @@ impl ListenTask {
             // Log once for each outage, not once for each try.
             if !has_warned {
                 has_warned = true;
-                warn!("not listening on channel {}: {error}; falling back to polling", quoted(&self.source.channel));
+                warn!(
+                    "not listening on channel {}: {error}; falling back to polling",
+                    quoted(&self.source.channel)
+                );
             }
             sleep(backoff).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -290,7 +304,8 @@ impl ListenTask {
     /// Raises the signal for each notification, and keeps the registration up to date. Returns the
     /// replacement connection when it is ready, or an error when this connection is lost.
     async fn receive(&mut self, listener: &mut PgListener) -> Result<Subscription, StoreError> {
-        let mut replacement = AbortOnDropHandle::new(tokio::spawn(self.source.clone().replacement()));
+        let mut replacement =
+            AbortOnDropHandle::new(tokio::spawn(self.source.clone().replacement()));
         self.request_registration_write();
         let now = Instant::now();
         self.counting_since = now;
@@ -344,7 +359,9 @@ impl ListenTask {
             self.counting_since = Instant::now();
             self.useless_notifications.store(0, Relaxed);
         }
-        if self.muted_polls_left == 0 && self.useless_notifications.fetch_add(1, Relaxed) >= USELESS_NOTIFICATIONS_MAX {
+        if self.muted_polls_left == 0
+            && self.useless_notifications.fetch_add(1, Relaxed) >= USELESS_NOTIFICATIONS_MAX
+        {
             self.muted_polls_left = MUTED_POLLS;
             self.muted_poll_at = Instant::now() + MUTED_POLL_INTERVAL;
             self.request_registration_write();
@@ -361,7 +378,8 @@ impl ListenTask {
         }
     }
 
-    /// Makes [`Self::receive`] write the registration again, as if the relay had become idle or busy.
+    /// Makes [`Self::receive`] write the registration again, as if the relay had become idle or
+    /// busy.
     fn request_registration_write(&mut self) {
         self.idle.mark_changed();
     }

@@ -57,7 +57,8 @@ pub(super) async fn open(options: &StoreOptions) -> Result<PgConnection, StoreEr
 
 /// Sleeps and returns true if a try timed out on a lock, and there is time for another try.
 pub(super) async fn wait_to_retry<T>(result: &Result<T, StoreError>, started: Instant) -> bool {
-    let should_retry = matches!(result, Err(StoreError::Locked(_))) && started.elapsed() < RETRY_FOR;
+    let should_retry =
+        matches!(result, Err(StoreError::Locked(_))) && started.elapsed() < RETRY_FOR;
     if should_retry {
         sleep(RETRY_DELAY).await;
     }
@@ -65,7 +66,10 @@ pub(super) async fn wait_to_retry<T>(result: &Result<T, StoreError>, started: In
 }
 
 /// Tries the migration once. In the returned plan, `from` is 0 if there was no outbox yet.
-async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<Migrated, StoreError> {
+async fn apply(
+    connection: &mut PgConnection,
+    options: &StoreOptions,
+) -> Result<Migrated, StoreError> {
     let table = &options.table;
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
@@ -98,7 +102,11 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         }
         adopt::reject_unsuitable_table(&mut transaction, &names, table).await?;
     }
-    let problems = if creates_outbox { adopt::column_problems(&mut transaction, &names).await? } else { Vec::new() };
+    let problems = if creates_outbox {
+        adopt::column_problems(&mut transaction, &names).await?
+    } else {
+        Vec::new()
+    };
     reject_if_operator_must_fix(&problems, &names, table)?;
 
     execute(&mut transaction, sql.create_versions_table.clone()).await?;
@@ -118,7 +126,8 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         execute(&mut transaction, sql.repair_rows.clone()).await?;
         comparison.log_creation();
         // Supabase grants every new object to the roles that serve browsers, so revoke that.
-        let scope = if is_adopted { exposure::Scope::ExceptAdoptedTable } else { exposure::Scope::All };
+        let scope =
+            if is_adopted { exposure::Scope::ExceptAdoptedTable } else { exposure::Scope::All };
         exposure::revoke_default_privileges(&mut transaction, table, scope).await?;
     }
     transaction.commit().await?;
@@ -136,9 +145,12 @@ pub(super) async fn begin_migration<'a>(
     table: &TableName,
 ) -> Result<PgTransaction<'a>, StoreError> {
     let mut transaction = connection.begin().await?;
-    let settings = format!("set local client_min_messages = warning; set local lock_timeout = '{LOCK_TIMEOUT}'");
+    let settings = format!(
+        "set local client_min_messages = warning; set local lock_timeout = '{LOCK_TIMEOUT}'"
+    );
     execute(&mut transaction, settings).await?;
-    // The lock belongs to the transaction, so it works behind a pooler, and a killed migration releases it.
+    // The lock belongs to the transaction, so it works behind a pooler, and a killed migration
+    // releases it.
     sqlx::query("select pg_advisory_xact_lock(hashtextextended($1, 0))")
         .bind(format!("outboxd migrate {table}"))
         .persistent(false)
@@ -147,7 +159,10 @@ pub(super) async fn begin_migration<'a>(
     Ok(transaction)
 }
 
-pub(super) async fn execute(connection: &mut PgConnection, statements: impl Into<Arc<str>>) -> Result<(), StoreError> {
+pub(super) async fn execute(
+    connection: &mut PgConnection,
+    statements: impl Into<Arc<str>>,
+) -> Result<(), StoreError> {
     Ok(sqlx::raw_sql(AssertSqlSafe(statements.into())).execute(connection).await.map(drop)?)
 }
 
@@ -157,21 +172,34 @@ pub(super) async fn record_versions(
     versions: RangeInclusive<i64>,
     is_new: bool,
 ) -> Result<(), StoreError> {
-    execute(connection, version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
+    execute(
+        connection,
+        version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new),
+    )
+    .await
 }
 
 /// Whether this role can and should replace the routines.
-pub(super) async fn are_routines_outdated(connection: &mut PgConnection, names: &Names) -> Result<bool, StoreError> {
-    let outdated = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).routines_outdated.clone()));
+pub(super) async fn are_routines_outdated(
+    connection: &mut PgConnection,
+    names: &Names,
+) -> Result<bool, StoreError> {
+    let outdated =
+        sqlx::query_scalar(AssertSqlSafe(Statements::new(names).routines_outdated.clone()));
     Ok(outdated.bind(i64::from(REVISION)).persistent(false).fetch_one(connection).await?)
 }
 
 /// Fails if an adopted table has problems that only an operator may fix. The error lists the
 /// statement for each.
-fn reject_if_operator_must_fix(problems: &[ColumnProblem], names: &Names, table: &TableName) -> Result<(), StoreError> {
+fn reject_if_operator_must_fix(
+    problems: &[ColumnProblem],
+    names: &Names,
+    table: &TableName,
+) -> Result<(), StoreError> {
     let manual = problems.iter().filter(|problem| problem.fixed_by == FixedBy::Operator);
-    let reasons: Vec<String> =
-        manual.map(|problem| format!("{}; run: {}", problem.found, names.render(&problem.fix))).collect();
+    let reasons: Vec<String> = manual
+        .map(|problem| format!("{}; run: {}", problem.found, names.render(&problem.fix)))
+        .collect();
     if reasons.is_empty() {
         return Ok(());
     }
@@ -196,13 +224,17 @@ pub(super) fn require_supported_server(version: Option<u32>) -> Result<(), Store
 
 /// Builds the index of endpoint copies if it is missing or invalid. Then it enables the optional
 /// features, unless `is_enabled` says that they already are.
-pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) -> Result<(), StoreError> {
+pub(crate) async fn enable_features(
+    options: &StoreOptions,
+    is_enabled: bool,
+) -> Result<(), StoreError> {
     let names = Names::postgres(&options.table);
     let sql = Statements::new(&names);
     let _lock = lock_index_builds(options).await?;
     let mut connection = connector(options)?.open().await?.connection;
     let index: Option<(bool,)> =
-        super::session::fetch_in_transaction(&mut connection, sql.endpoint_index_invalid.clone()).await?;
+        super::session::fetch_in_transaction(&mut connection, sql.endpoint_index_invalid.clone())
+            .await?;
     let is_missing = index.is_none();
     let is_invalid = index == Some((true,));
     // A concurrent build that was interrupted leaves an invalid index behind.
@@ -211,7 +243,9 @@ pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) ->
         sqlx::raw_sql(AssertSqlSafe(drop)).execute(&mut connection).await?;
     }
     if is_missing || is_invalid {
-        sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone())).execute(&mut connection).await?;
+        sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone()))
+            .execute(&mut connection)
+            .await?;
     }
     if !is_enabled {
         sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
@@ -252,7 +286,11 @@ pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError>
         super::session::fetch_in_transaction(&mut connection, sql.has_key_index.clone()).await?;
     if valid_indexes == Some((0,)) {
         // A concurrent build that was interrupted leaves an invalid index behind.
-        execute(&mut connection, names.render("drop index concurrently if exists {schema}.{key_index}")).await?;
+        execute(
+            &mut connection,
+            names.render("drop index concurrently if exists {schema}.{key_index}"),
+        )
+        .await?;
         execute(&mut connection, sql.create_key_index.clone()).await?;
     }
     let _ = connection.close().await;
@@ -275,7 +313,10 @@ pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, St
 }
 
 /// Compares the schema with the expected one on an open connection, and logs nothing.
-pub(super) async fn inspect_schema(connection: &mut PgConnection, table: &TableName) -> Result<Comparison, StoreError> {
+pub(super) async fn inspect_schema(
+    connection: &mut PgConnection,
+    table: &TableName,
+) -> Result<Comparison, StoreError> {
     require_supported_server(connection.server_version_num())?;
     // Behind a pooler, only a transaction stays on one server connection.
     let mut transaction = connection.begin().await?;
@@ -289,7 +330,8 @@ pub(super) async fn table_exists(
     names: &Names,
     table: &str,
 ) -> Result<bool, StoreError> {
-    let query = sqlx::query_scalar("select to_regclass($1) is not null").bind(names.render(table).to_string());
+    let query = sqlx::query_scalar("select to_regclass($1) is not null")
+        .bind(names.render(table).to_string());
     Ok(query.persistent(false).fetch_one(connection).await?)
 }
 
@@ -319,7 +361,8 @@ pub(super) async fn read_schema_version(
 pub(crate) fn print(table: &TableName) -> String {
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
-    let migrations = crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
+    let migrations =
+        crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
     exposure::wrap_printed(&format!("{migrations}\n{}", names.render(REPEATABLE)), table)
 }
 
@@ -333,7 +376,13 @@ mod tests {
             panic!("the server is accepted")
         };
 
-        assert_eq!(error, "the server says that it is PostgreSQL 14.23; outboxd needs PostgreSQL 15 or later");
-        assert!(require_supported_server(Some(150_000)).is_ok() && require_supported_server(None).is_ok());
+        assert_eq!(
+            error,
+            "the server says that it is PostgreSQL 14.23; outboxd needs PostgreSQL 15 or later"
+        );
+        assert!(
+            require_supported_server(Some(150_000)).is_ok()
+                && require_supported_server(None).is_ok()
+        );
     }
 }

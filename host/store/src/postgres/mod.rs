@@ -38,7 +38,9 @@ mod vacuum;
 pub(crate) use connect::Postgres;
 pub(crate) use doctor::examine;
 pub(crate) use driver::{addresses, connector};
-pub(crate) use migrate::{LOCK_TIMEOUT, check_version, enable_features, index_keys, migrate, print};
+pub(crate) use migrate::{
+    LOCK_TIMEOUT, check_version, enable_features, index_keys, migrate, print,
+};
 pub(crate) use repair::repair;
 pub(crate) use session::Session;
 pub(crate) use shared::Shared;

@@ -1,5 +1,5 @@
-//! Implements [`DeliveryStore`] and [`ClaimOperations`] for PostgreSQL. These are the operations that a
-//! relay uses to poll, claim, renew and settle.
+//! Implements [`DeliveryStore`] and [`ClaimOperations`] for PostgreSQL. These are the operations
+//! that a relay uses to poll, claim, renew and settle.
 //!
 //! A *lane* is one topic's part of a claim, and `starts` has the position from which each topic is
 //! read. A *successor* is the next message of an ordered key, which a settle may claim.
@@ -16,7 +16,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::due_bounds::{Poll, Starts};
 use outboxd_core::failure::{Pick, Position};
-use outboxd_core::{Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Settlement};
+use outboxd_core::{
+    Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Settlement,
+};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
@@ -26,7 +28,9 @@ use super::{Postgres, claim_row};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::database::{Database, query};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::key_slots::{ArrangeMode, window_size};
 use crate::lookahead::Edge;
@@ -49,7 +53,13 @@ impl DeliveryStore for Postgres {
         let rows: Vec<LeaseRow<Uuid>> = self
             .settles
             .run(move |connection| {
-                Box::pin(sqlx::query_as(sql).bind(ids).bind(lease_ids).bind(lease_ms).fetch_all(connection))
+                Box::pin(
+                    sqlx::query_as(sql)
+                        .bind(ids)
+                        .bind(lease_ids)
+                        .bind(lease_ms)
+                        .fetch_all(connection),
+                )
             })
             .await?;
         self.count_dead_rows(rows.len() as u64);
@@ -59,7 +69,11 @@ impl DeliveryStore for Postgres {
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0).bind(checkpoint.to_column());
-        let rows = self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
+        let rows = self
+            .checkpoints
+            .run(move |connection| Box::pin(query.execute(connection)))
+            .await?
+            .rows_affected();
         self.count_dead_rows(rows);
         Ok(lease_status(rows))
     }
@@ -67,7 +81,10 @@ impl DeliveryStore for Postgres {
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
         let query = sqlx::query_scalar(AssertSqlSafe(self.sql.load_checkpoint.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0);
-        self.checkpoints.run(move |connection| Box::pin(query.fetch_optional(connection))).await.map(loaded_checkpoint)
+        self.checkpoints
+            .run(move |connection| Box::pin(query.fetch_optional(connection)))
+            .await
+            .map(loaded_checkpoint)
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
@@ -115,7 +132,9 @@ impl DeliveryStore for Postgres {
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         // A producer's cancel looks for messages in flight by when their lease ends. So an
         // unusually long lease is recorded in the database before the first claim.
-        self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await }).await?;
+        self.long_lease
+            .announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await })
+            .await?;
         claim(self, lanes, terms).await
     }
 
@@ -134,18 +153,23 @@ impl DeliveryStore for Postgres {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
-        let written = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
-            self.settle_by_deleting(settlements, &effects, successors).await
-        } else {
-            let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
-            self.settle_any(settlements, changes, &effects, successors).await
-        };
+        let written =
+            if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
+                self.settle_by_deleting(settlements, &effects, successors).await
+            } else {
+                let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
+                self.settle_any(settlements, changes, &effects, successors).await
+            };
         // If the table rejects a result, retry with changes that any table accepts. A settle that
         // claims successors just fails, since the relay then repeats it without them.
         let written = match written {
             Err(StoreError::Refused(error)) if successors.is_none() => {
-                let changes =
-                    self.simplify_changes(Change::for_settle(settlements, OnDelivered::Keep, notes)?, &error).await?;
+                let changes = self
+                    .simplify_changes(
+                        Change::for_settle(settlements, OnDelivered::Keep, notes)?,
+                        &error,
+                    )
+                    .await?;
                 self.settle_any(settlements, changes, &effects, None).await?
             }
             // A permanent error, such as a missing insert privilege, becomes `Refused` if the
@@ -166,20 +190,27 @@ impl DeliveryStore for Postgres {
         Ok(settled)
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::for_release(released, notes)?;
         let updates_keys = changes.iter().any(Change::updates_key);
         let write = async |changes| {
             if updates_keys {
                 // Only the settle's statement can update keys.
-                self.settle_any(released, changes, &Effects::default(), None).await.map(|written| written.held)
+                self.settle_any(released, changes, &Effects::default(), None)
+                    .await
+                    .map(|written| written.held)
             } else {
                 self.release_all(changes).await
             }
         };
         let rows = match write(changes).await {
             Err(StoreError::Refused(error)) => {
-                let simplified = self.simplify_changes(Change::for_release(released, notes)?, &error).await?;
+                let simplified =
+                    self.simplify_changes(Change::for_release(released, notes)?, &error).await?;
                 write(simplified).await?
             }
             written => written?,
@@ -189,10 +220,16 @@ impl DeliveryStore for Postgres {
     }
 
     /// Reads a page of a topic's pending messages that are not due yet.
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
         let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone()));
-        let query = query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
-        let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
+        let query =
+            query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
+        let query =
+            query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
         let rows = self.admin.run(move |connection| Box::pin(query.fetch_all(connection))).await?;
         kind.page(rows, page.limit)
     }
@@ -203,7 +240,11 @@ impl DeliveryStore for Postgres {
             messages.iter().map(|message| (message.id.0, message.due_us)).unzip();
         let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone()));
         let query = query.bind(ids).bind(due_us);
-        let woken = self.claims.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
+        let woken = self
+            .claims
+            .run(move |connection| Box::pin(query.execute(connection)))
+            .await?
+            .rows_affected();
         self.count_dead_rows(woken);
         Ok(woken)
     }
@@ -239,7 +280,13 @@ impl ClaimOperations for Postgres {
     }
 
     /// Gives the free slots of keys to waiting messages, and holds the other due messages.
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
+    async fn arrange(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        starts: &Starts,
+    ) -> Result<u64, StoreError> {
         // If the database rejects a row, `with_repair` repairs the table and retries. A rejection
         // that remains is only logged, so that other messages can still be claimed.
         let changed = self.with_repair(|| self.arrange_keys(lanes, mode, pick, starts)).await;
@@ -250,10 +297,19 @@ impl ClaimOperations for Postgres {
 
     /// Returns where a *window* starts, which is the run of due messages that one claim reads.
     /// `edge` places it after a number of due messages, or that many before the last one.
-    async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
+    async fn window_start(
+        &self,
+        topic: &str,
+        start: Position,
+        edge: Edge,
+    ) -> Result<Option<Position>, StoreError> {
         let (direction, offset) = edge.order();
         let sql = AssertSqlSafe(self.sql.window_start.with([("direction", direction.into())]));
-        let query = sqlx::query_as(sql).bind(topic.to_owned()).bind(start.due_us).bind(start.id.0).bind(offset);
+        let query = sqlx::query_as(sql)
+            .bind(topic.to_owned())
+            .bind(start.due_us)
+            .bind(start.id.0)
+            .bind(offset);
         let found: Option<(i64, Uuid)> =
             self.claims.run(move |connection| Box::pin(query.fetch_optional(connection))).await?;
         Ok(found.map(|(due_us, id)| Position { due_us, id: MessageId(id) }))
@@ -275,7 +331,10 @@ impl Postgres {
         let connections = if poll.is_long() { &self.long_sweeps } else { &self.claims };
         let statement = connections.run(move |connection| Box::pin(query.fetch_all(connection)));
         let due = polling::run(&self.claim_state.bounds, poll, statement).await?;
-        Ok(due.into_iter().map(|(topic, due_ms)| (due_ms, String::from_utf8_lossy(&topic).into())).collect())
+        Ok(due
+            .into_iter()
+            .map(|(topic, due_ms)| (due_ms, String::from_utf8_lossy(&topic).into()))
+            .collect())
     }
 
     /// Claims with `sql`, which is `claim_by_key.sql` if the lanes are ordered or limited by key,
@@ -310,7 +369,9 @@ impl Postgres {
                     Some(flags) => query.bind(window).bind(i64::from(KEY_FAILURES_MAX)).bind(flags),
                 };
                 let only_first_attempts = terms.only_first();
-                Box::pin(query.bind(only_first_attempts).bind(due_us).bind(ids).fetch_all(connection))
+                Box::pin(
+                    query.bind(only_first_attempts).bind(due_us).bind(ids).fetch_all(connection),
+                )
             })
             .await
     }
@@ -320,7 +381,9 @@ impl Postgres {
     fn read_claims(&self, rows: &[PgRow], lanes: &[Lane]) -> Vec<ClaimedMessage> {
         self.count_dead_rows(rows.len() as u64);
         let decode_row = |row| {
-            let log_error = |error: &sqlx::Error| self.refusals.log("a message cannot be read, nor delivered", error);
+            let log_error = |error: &sqlx::Error| {
+                self.refusals.log("a message cannot be read, nor delivered", error)
+            };
             claim_row::decode(row).inspect_err(log_error).ok()
         };
         finish_claims(rows.iter().filter_map(decode_row).collect(), lanes, self.payload_max as u64)
@@ -332,10 +395,13 @@ pub(super) fn start_columns<'a>(
     topics: impl Iterator<Item = &'a Arc<str>>,
     starts: &Starts,
 ) -> (Vec<String>, Vec<i64>, Vec<Uuid>) {
-    topics.map(|topic| (topic.to_string(), starts.of(topic).due_us, starts.of(topic).id.0)).collect()
+    topics
+        .map(|topic| (topic.to_string(), starts.of(topic).due_us, starts.of(topic).id.0))
+        .collect()
 }
 
-/// Statements take a lease as a duration, so that only the database's clock decides when it expires.
+/// Statements take a lease as a duration, so that only the database's clock decides when it
+/// expires.
 fn lease_ms(lease: Duration) -> i64 {
     milliseconds(lease)
 }

@@ -17,8 +17,9 @@ use crate::change::Change;
 use crate::{ClaimTerms, StoreError};
 
 impl Postgres {
-    /// Runs a statement, and if it is rejected, repairs the table and retries. A row from before the table was adopted
-    /// can violate the check constraint, which would block its topic and every message that is claimed with it.
+    /// Runs a statement, and if it is rejected, repairs the table and retries. A row from before
+    /// the table was adopted can violate the check constraint, which would block its topic and
+    /// every message that is claimed with it.
     pub(super) async fn with_repair<T, F>(&self, statement: impl Fn() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
@@ -30,7 +31,9 @@ impl Postgres {
                     &error,
                 );
                 let repair = AssertSqlSafe(self.sql.repair_rows.clone());
-                let repairing = self.claims.run(move |connection| Box::pin(sqlx::query(repair).execute(connection)));
+                let repairing = self
+                    .claims
+                    .run(move |connection| Box::pin(sqlx::query(repair).execute(connection)));
                 repairing.await?;
                 statement().await
             }
@@ -52,10 +55,13 @@ impl Postgres {
         let Err(StoreError::Refused(_)) = all_lanes else { return all_lanes };
         let mut rows = Vec::new();
         for lane in lanes {
-            let claimed = match self.claim_lanes(std::slice::from_ref(lane), sql, terms, starts).await {
-                Err(StoreError::Refused(error)) => self.quarantine_unclaimable(lane, &error).await.map(|()| Vec::new()),
-                claimed => claimed,
-            };
+            let claimed =
+                match self.claim_lanes(std::slice::from_ref(lane), sql, terms, starts).await {
+                    Err(StoreError::Refused(error)) => {
+                        self.quarantine_unclaimable(lane, &error).await.map(|()| Vec::new())
+                    }
+                    claimed => claimed,
+                };
             // An error must not drop messages that are leased already.
             match claimed {
                 Ok(more) => rows.extend(more),
@@ -76,7 +82,8 @@ impl Postgres {
         let quarantining = self.claims.transact(move |connection| {
             Box::pin(async move {
                 // The statement is a `do` block, which takes no parameters.
-                let set_topic = sqlx::query("select set_config('outboxd.suspected', $1, true)").bind(topic);
+                let set_topic =
+                    sqlx::query("select set_config('outboxd.suspected', $1, true)").bind(topic);
                 set_topic.persistent(false).execute(&mut *connection).await?;
                 sqlx::raw_sql(sql).execute(connection).await?;
                 Ok(())
@@ -96,12 +103,22 @@ impl Postgres {
 
     /// Rewrites changes after the table has rejected one, so that any table accepts them. Strings
     /// become ASCII that fits the column, and delivered messages are kept instead of deleted.
-    pub(super) async fn simplify_changes(&self, changes: Vec<Change>, error: &str) -> Result<Vec<Change>, StoreError> {
+    pub(super) async fn simplify_changes(
+        &self,
+        changes: Vec<Change>,
+        error: &str,
+    ) -> Result<Vec<Change>, StoreError> {
         let sql = AssertSqlSafe(self.sql.error_chars_max.clone());
-        let chars_max: Option<i64> =
-            self.settles.run(move |connection| Box::pin(sqlx::query_scalar(sql).fetch_one(connection))).await?;
-        let chars_max = chars_max.and_then(|chars| usize::try_from(chars).ok()).unwrap_or(usize::MAX);
-        self.refusals.log("the database rejected a result; it is saved as ASCII, and its message is kept", &error);
+        let chars_max: Option<i64> = self
+            .settles
+            .run(move |connection| Box::pin(sqlx::query_scalar(sql).fetch_one(connection)))
+            .await?;
+        let chars_max =
+            chars_max.and_then(|chars| usize::try_from(chars).ok()).unwrap_or(usize::MAX);
+        self.refusals.log(
+            "the database rejected a result; it is saved as ASCII, and its message is kept",
+            &error,
+        );
         Ok(changes.into_iter().map(|change| change.sanitized(chars_max)).collect())
     }
 }

@@ -12,7 +12,8 @@ use super::driver::{APPLICATION_NAME, connector};
 use crate::error::with_timeout;
 use crate::{StoreError, StoreOptions, connect};
 
-/// Adds an environment to the name of this process's connections. Call it before the first one is opened.
+/// Adds an environment to the name of this process's connections. Call it before the first one is
+/// opened.
 pub fn name_connections(environment: &str) {
     APPLICATION_NAME.get_or_init(|| format!("outboxd ({environment})"));
 }
@@ -22,7 +23,10 @@ pub fn name_connections(environment: &str) {
 ///
 /// Set `has_siblings` if one connection may serve many outboxes. Otherwise only connections whose
 /// last query used this outbox count, as far as this role can see that.
-pub async fn foreign_relay(options: &StoreOptions, has_siblings: bool) -> Result<Option<String>, StoreError> {
+pub async fn foreign_relay(
+    options: &StoreOptions,
+    has_siblings: bool,
+) -> Result<Option<String>, StoreError> {
     if connect::kind(&options.url)? != DatabaseKind::Postgres {
         return Ok(None);
     }
@@ -30,7 +34,9 @@ pub async fn foreign_relay(options: &StoreOptions, has_siblings: bool) -> Result
         let mut connection = connector(options)?.open().await?.connection;
         // Behind a pooler, only a transaction stays on one server connection.
         let mut transaction = connection.begin().await?;
-        let query = sqlx::query_scalar(AssertSqlSafe(Statements::of(options).foreign_relay.clone())).bind(has_siblings);
+        let query =
+            sqlx::query_scalar(AssertSqlSafe(Statements::of(options).foreign_relay.clone()))
+                .bind(has_siblings);
         let address = query.persistent(false).fetch_optional(&mut *transaction).await?;
         transaction.rollback().await?;
         connection.close().await.ok();

@@ -11,7 +11,9 @@ use outboxd_core::TableName;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection};
 
-use super::migrate::{begin_migration, execute, open, read_schema_version, record_versions, wait_to_retry};
+use super::migrate::{
+    begin_migration, execute, open, read_schema_version, record_versions, wait_to_retry,
+};
 use super::objects::{MIGRATIONS, OBJECTS, REPEATABLE};
 use super::{Statements, adopt};
 use crate::from_row::from_row;
@@ -22,12 +24,17 @@ use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 /// Compares the catalog with [`OBJECTS`]. Behind a pooler, call this in a transaction.
-pub(super) async fn compare(connection: &mut PgConnection, table: &TableName) -> Result<Comparison, StoreError> {
+pub(super) async fn compare(
+    connection: &mut PgConnection,
+    table: &TableName,
+) -> Result<Comparison, StoreError> {
     let names = Names::postgres_schema(table);
     adopt::reject_foreign_tables(connection, &names).await?;
     let recorded = read_schema_version(connection, &names).await?;
-    let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
-    let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
+    let catalog =
+        sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
+    let catalog =
+        catalog.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
     let rows = catalog.fetch_all(connection).await?;
     // Unlike MySQL's, this catalog also shows the tables on which the role has no privilege.
     let is_visible = |_table: &str| true;
@@ -43,25 +50,36 @@ from_row! {
 }
 
 /// Finds lost grants, keys and defaults, and disabled triggers.
-pub(super) async fn schema_defects(connection: &mut PgConnection, names: &Names) -> Result<Vec<Defect>, StoreError> {
+pub(super) async fn schema_defects(
+    connection: &mut PgConnection,
+    names: &Names,
+) -> Result<Vec<Defect>, StoreError> {
     let sql = AssertSqlSafe(Statements::new(names).schema_defects.clone());
     Ok(sqlx::query_as(sql).persistent(false).fetch_all(connection).await?)
 }
 
 /// Replaces all routines, not only damaged ones, since each contains the name of its schema. Their
 /// grants are kept, and so are the settings that their owner added.
-pub(super) async fn install_routines(connection: &mut PgConnection, table: &TableName) -> Result<(), StoreError> {
+pub(super) async fn install_routines(
+    connection: &mut PgConnection,
+    table: &TableName,
+) -> Result<(), StoreError> {
     let names = Names::postgres_schema(table);
     // Replacing a routine resets its settings, so first read the statements that restore them.
-    let query = sqlx::query_scalar(AssertSqlSafe(Statements::new(&names).routine_settings.clone())).persistent(false);
-    let query = query.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
+    let query = sqlx::query_scalar(AssertSqlSafe(Statements::new(&names).routine_settings.clone()))
+        .persistent(false);
+    let query =
+        query.bind(table.schema_or_default()).bind(Comparison::names_to_look_up(&OBJECTS, table));
     let restore_settings: Vec<String> = query.fetch_all(&mut *connection).await?;
     // Most routines are in the script `REPEATABLE`, which belongs to no schema version and can be
     // run again. The others come from the numbered migrations.
-    let others =
-        OBJECTS.iter().filter(|object| object.kind == Kind::Routine && !REPEATABLE.contains(&object.definition));
-    let routines = String::from_iter(others.map(|routine| format!("{};\n", routine.definition))) + REPEATABLE;
-    execute(connection, format!("{}{}", names.render(&routines), restore_settings.join(";\n"))).await
+    let others = OBJECTS
+        .iter()
+        .filter(|object| object.kind == Kind::Routine && !REPEATABLE.contains(&object.definition));
+    let routines =
+        String::from_iter(others.map(|routine| format!("{};\n", routine.definition))) + REPEATABLE;
+    execute(connection, format!("{}{}", names.render(&routines), restore_settings.join(";\n")))
+        .await
 }
 
 /// Repairs the schema, and returns a description of what was wrong, if anything.
@@ -80,10 +98,19 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
     };
     // Building an index reads the whole table, so it runs concurrently and producers continue. An
     // interrupted build leaves an invalid index, which is dropped first.
-    for index in remaining.to_repair()?.iter().map(|damage| damage.object).filter(|object| object.kind == Kind::Index) {
-        execute(&mut connection, names.render(&format!("drop index concurrently if exists {{schema}}.{}", index.name)))
-            .await?;
-        let create = index.definition.replacen("index if not exists", "index concurrently if not exists", 1);
+    for index in remaining
+        .to_repair()?
+        .iter()
+        .map(|damage| damage.object)
+        .filter(|object| object.kind == Kind::Index)
+    {
+        execute(
+            &mut connection,
+            names.render(&format!("drop index concurrently if exists {{schema}}.{}", index.name)),
+        )
+        .await?;
+        let create =
+            index.definition.replacen("index if not exists", "index concurrently if not exists", 1);
         execute(&mut connection, names.render(&create)).await?;
     }
     let _ = connection.close().await;
@@ -98,9 +125,14 @@ async fn repair_in_transaction(
 ) -> Result<(Option<String>, Comparison), StoreError> {
     let mut transaction = begin_migration(connection, table).await?;
     let before = compare(&mut transaction, table).await?;
-    let damage = Vec::from_iter(before.to_repair()?.into_iter().filter(|damage| damage.object.kind != Kind::Index));
-    let missing: Vec<&Object> =
-        damage.iter().filter(|damage| damage.problem == Problem::Missing).map(|damage| damage.object).collect();
+    let damage = Vec::from_iter(
+        before.to_repair()?.into_iter().filter(|damage| damage.object.kind != Kind::Index),
+    );
+    let missing: Vec<&Object> = damage
+        .iter()
+        .filter(|damage| damage.problem == Problem::Missing)
+        .map(|damage| damage.object)
+        .collect();
     recreate_data_objects(&mut transaction, names, &missing).await?;
     // If the versions table was empty, the version was inferred from the objects. No older relay
     // uses such an outbox, so it is recorded like a new one. That enables the features that older
@@ -121,7 +153,9 @@ async fn repair_in_transaction(
         // Restore the columns' defaults. If someone dropped a function, the defaults that called it
         // were dropped with it.
         let problems = adopt::column_problems(&mut transaction, names).await?;
-        for problem in problems.into_iter().filter(|problem| problem.fixed_by == adopt::FixedBy::Migration) {
+        for problem in
+            problems.into_iter().filter(|problem| problem.fixed_by == adopt::FixedBy::Migration)
+        {
             execute(&mut transaction, names.render(&problem.fix)).await?;
             descriptions.push(problem.found);
         }
@@ -164,7 +198,11 @@ async fn recreate_data_objects(
     }
     // A recreated sequence starts at 1, so new messages would overtake older ones of their key.
     if missing.iter().any(|object| object.name == "{seq}") {
-        execute(connection, names.render("select setval({seq_literal}, max(seq)) from {table} where seq > 0")).await?;
+        execute(
+            connection,
+            names.render("select setval({seq_literal}, max(seq)) from {table} where seq > 0"),
+        )
+        .await?;
     }
     Ok(())
 }

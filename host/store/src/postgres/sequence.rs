@@ -47,7 +47,9 @@ pub(super) async fn advance_if_behind(connection: &mut PgConnection, options: &S
         let sequence = names.render("{seq}");
         let advance = sqlx::query(AssertSqlSafe(Statements::new(&names).advance_sequence.clone()));
         match advance.bind(highest + MARGIN).persistent(false).execute(&mut *transaction).await {
-            Ok(_) => warn!("{sequence} was behind its table, as after logical replication, and has been advanced"),
+            Ok(_) => warn!(
+                "{sequence} was behind its table, as after logical replication, and has been advanced"
+            ),
             Err(_) => warn!("{}", finding(last_value, highest, &sequence).describe()),
         }
     }
@@ -56,7 +58,10 @@ pub(super) async fn advance_if_behind(connection: &mut PgConnection, options: &S
 
 /// Returns the sequence's last value and the highest `seq` in the table. It takes a lock, so other
 /// relays wait until the transaction ends.
-async fn read_positions(transaction: &mut PgConnection, names: &Names) -> Result<(i64, i64), StoreError> {
+async fn read_positions(
+    transaction: &mut PgConnection,
+    names: &Names,
+) -> Result<(i64, i64), StoreError> {
     let lock = names.render("set local lock_timeout = '200ms'; set local statement_timeout = '5s'; select pg_advisory_xact_lock(hashtextextended({seq_literal}, 0))");
     sqlx::raw_sql(AssertSqlSafe(lock)).execute(&mut *transaction).await?;
     Ok(sqlx::query_as(AssertSqlSafe(Statements::new(names).sequence_position.clone()))

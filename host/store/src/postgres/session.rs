@@ -38,7 +38,11 @@ pub(crate) struct Session {
 
 impl Session {
     /// Opens a connection that the server lists as `name`.
-    async fn open(connector: &PgConnector, configured: Pooler, name: &str) -> Result<Session, StoreError> {
+    async fn open(
+        connector: &PgConnector,
+        configured: Pooler,
+        name: &str,
+    ) -> Result<Session, StoreError> {
         // There may be a pooler even if none is configured.
         if configured == Pooler::None {
             let (session, _) = Session::probe(connector, name).await?;
@@ -49,8 +53,12 @@ impl Session {
         }
         // With its cache turned off, the driver doesn't name prepared statements. A pooler would
         // mix up the names.
-        let unnamed = |options: PgConnectOptions| options.application_name(name).statement_cache_capacity(0);
-        Ok(Session { connection: connector.open_with(&unnamed).await?.connection, is_direct: false })
+        let unnamed =
+            |options: PgConnectOptions| options.application_name(name).statement_cache_capacity(0);
+        Ok(Session {
+            connection: connector.open_with(&unnamed).await?.connection,
+            is_direct: false,
+        })
     }
 
     /// Opens a connection and finds out whether it is direct. Also returns the options for
@@ -59,7 +67,10 @@ impl Session {
     /// The startup message has a random application name. On a direct connection, that becomes the
     /// backend's default value, so it survives a reset. A pooler starts its backends itself and
     /// passes a client's name on with `set`, so there a reset removes it.
-    pub(super) async fn probe(connector: &PgConnector, name: &str) -> Result<(Session, PgConnectOptions), StoreError> {
+    pub(super) async fn probe(
+        connector: &PgConnector,
+        name: &str,
+    ) -> Result<(Session, PgConnectOptions), StoreError> {
         let marker = format!("outboxd connecting {}", Uuid::new_v4().simple());
         let marked = |options: PgConnectOptions| options.application_name(&marker);
         let Opened { mut connection, server } = connector.open_with(&marked).await?;
@@ -69,19 +80,24 @@ impl Session {
             "select set_config('application_name', {}, false) where set_config('application_name', null, true) = '{marker}'",
             literal(name)
         );
-        let renamed = sqlx::raw_sql(AssertSqlSafe(rename_if_direct)).fetch_all(&mut connection).await?;
+        let renamed =
+            sqlx::raw_sql(AssertSqlSafe(rename_if_direct)).fetch_all(&mut connection).await?;
         let is_direct = !renamed.is_empty();
         Ok((Session { connection, is_direct }, server.options.application_name(name)))
     }
 
     /// Returns true if a pooler is seen lending this connection's backend to another client, or
     /// switching this connection to another backend. `options` must lead to the same server.
-    pub(super) async fn is_shared(&mut self, options: &PgConnectOptions) -> Result<bool, StoreError> {
+    pub(super) async fn is_shared(
+        &mut self,
+        options: &PgConnectOptions,
+    ) -> Result<bool, StoreError> {
         if self.is_direct {
             return Ok(false);
         }
         let own_pid = backend_pid(&mut self.connection).await?;
-        let mut second_client = timeout(SECOND_CLIENT_TIMEOUT, options.connect()).await.ok().and_then(Result::ok);
+        let mut second_client =
+            timeout(SECOND_CLIENT_TIMEOUT, options.connect()).await.ok().and_then(Result::ok);
         let mut is_shared = false;
         for _ in 0..COMPARISONS {
             // Most poolers lend the backend that was released last, so the second client gets ours.
@@ -92,7 +108,8 @@ impl Session {
                     _ => second_client = None,
                 }
             }
-            // Other poolers rotate their backends, which shows if this connection asks twice in a row.
+            // Other poolers rotate their backends, which shows if this connection asks twice in a
+            // row.
             is_shared = is_shared
                 || backend_pid(&mut self.connection).await? != own_pid
                 || backend_pid(&mut self.connection).await? != own_pid;
@@ -120,7 +137,11 @@ impl DatabaseConnection for Session {
     }
 
     async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()> {
-        if self.is_direct && !settings.is_empty() { self.connection.set_up(settings).await } else { Ok(()) }
+        if self.is_direct && !settings.is_empty() {
+            self.connection.set_up(settings).await
+        } else {
+            Ok(())
+        }
     }
 
     fn close_without_waiting(self) {
@@ -164,7 +185,10 @@ where
     T: for<'r> FromRow<'r, PgRow> + Send + Unpin,
 {
     let mut transaction = connection.begin().await?;
-    let row = sqlx::query_as(AssertSqlSafe(sql)).persistent(false).fetch_optional(&mut *transaction).await;
+    let row = sqlx::query_as(AssertSqlSafe(sql))
+        .persistent(false)
+        .fetch_optional(&mut *transaction)
+        .await;
     // The transaction must end after an error too.
     transaction.rollback().await?;
     Ok(row?)

@@ -43,15 +43,20 @@ impl Purpose {
 
 /// Returns the SQL that applies the settings to a new session, in one round trip.
 pub(super) fn session_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
-    let statements = settings(options, purpose).into_iter().map(|(name, value)| format!("set {name} = '{value}'"));
+    let statements = settings(options, purpose)
+        .into_iter()
+        .map(|(name, value)| format!("set {name} = '{value}'"));
     Vec::from_iter(statements).join("; ").into()
 }
 
 /// Returns the SQL that begins a transaction and applies the settings only to it.
 pub(super) fn begin_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
-    // A default isolation level only affects later transactions, so `begin` names the level instead.
+    // A default isolation level only affects later transactions, so `begin` names the level
+    // instead.
     let mut begin = String::from("begin isolation level read committed");
-    for (name, value) in settings(options, purpose).iter().filter(|(name, _)| *name != "default_transaction_isolation")
+    for (name, value) in settings(options, purpose)
+        .iter()
+        .filter(|(name, _)| *name != "default_transaction_isolation")
     {
         begin += &format!("; set local {name} = '{value}'");
     }
@@ -63,8 +68,10 @@ pub(super) fn begin_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
 /// client, such as its encoding.
 pub(super) fn switch_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
     let own = settings(options, purpose);
-    let all_names = Purpose::ALL.into_iter().flat_map(|other| settings(options, other)).map(|(name, _)| name);
-    let to_reset: BTreeSet<&str> = all_names.filter(|name| !own.iter().any(|(own_name, _)| own_name == name)).collect();
+    let all_names =
+        Purpose::ALL.into_iter().flat_map(|other| settings(options, other)).map(|(name, _)| name);
+    let to_reset: BTreeSet<&str> =
+        all_names.filter(|name| !own.iter().any(|(own_name, _)| own_name == name)).collect();
     let mut sql = session_sql(options, purpose).to_string();
     for name in to_reset {
         sql += &format!("; reset {name}");
@@ -74,7 +81,8 @@ pub(super) fn switch_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
 
 fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, String)> {
     // PostgreSQL reads 0 as no timeout, and accepts only 32 bits.
-    let milliseconds = |duration: Duration| duration.as_millis().clamp(1, i32::MAX as u128).to_string();
+    let milliseconds =
+        |duration: Duration| duration.as_millis().clamp(1, i32::MAX as u128).to_string();
     let lock_timeout = match purpose {
         Purpose::Settles => options.lock_timeout.min(SETTLE_LOCK_TIMEOUT),
         Purpose::Polls | Purpose::IdleRegistrations => options.lock_timeout.min(POLL_LOCK_TIMEOUT),
@@ -84,8 +92,8 @@ fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, Stri
         ("default_transaction_isolation", "read committed".into()),
         ("statement_timeout", milliseconds(options.statement_timeout)),
         ("lock_timeout", milliseconds(lock_timeout)),
-        // A relay whose host dies within a transaction would otherwise keep its rows locked until TCP gives up. Behind
-        // a pooler each statement is a transaction.
+        // A relay whose host dies within a transaction would otherwise keep its rows locked until
+        // TCP gives up. Behind a pooler each statement is a transaction.
         ("idle_in_transaction_session_timeout", milliseconds(options.statement_timeout)),
         // JIT compilation takes longer than running any of these statements.
         ("jit", "off".into()),
@@ -105,7 +113,8 @@ fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, Stri
             ("plan_cache_mode", "force_generic_plan"),
             ("enable_seqscan", "off"),
             ("enable_tidscan", "on"),
-            // A bitmap scan reads every old version of a key, where from_key_row.sql stops at the newest.
+            // A bitmap scan reads every old version of a key, where from_key_row.sql stops at the
+            // newest.
             ("enable_bitmapscan", "off"),
         ],
         Purpose::Settles => &[
@@ -117,15 +126,19 @@ fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, Stri
             // them in the order of their IDs. That can deadlock.
             ("enable_bitmapscan", "off"),
         ],
-        Purpose::Checkpoints => &[("plan_cache_mode", "force_generic_plan"), ("enable_seqscan", "off")],
+        Purpose::Checkpoints => {
+            &[("plan_cache_mode", "force_generic_plan"), ("enable_seqscan", "off")]
+        }
         // Operators' queries depend on their parameters. A generic plan for any state would read
         // the whole table just to find that there are no dead letters.
         Purpose::Admin => &[("plan_cache_mode", "force_custom_plan")],
         // This hides the warning that a vacuum was skipped because another one is running.
         Purpose::Vacuum => &[("client_min_messages", "error")],
-        Purpose::Polls => {
-            &[("plan_cache_mode", "force_generic_plan"), ("enable_seqscan", "off"), ("enable_bitmapscan", "off")]
-        }
+        Purpose::Polls => &[
+            ("plan_cache_mode", "force_generic_plan"),
+            ("enable_seqscan", "off"),
+            ("enable_bitmapscan", "off"),
+        ],
         Purpose::IdleRegistrations => &[],
     };
     settings.extend(for_purpose.iter().map(|(name, value)| (*name, (*value).to_owned())));

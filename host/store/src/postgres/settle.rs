@@ -30,7 +30,10 @@ pub(super) struct SettleRows {
 
 impl Postgres {
     /// Releases messages without changing their keys, and returns the leases that were held.
-    pub(super) async fn release_all(&self, changes: Vec<Change>) -> Result<Vec<LeaseRow<Uuid>>, StoreError> {
+    pub(super) async fn release_all(
+        &self,
+        changes: Vec<Change>,
+    ) -> Result<Vec<LeaseRow<Uuid>>, StoreError> {
         let changes = Columns::from(changes);
         let query = self
             .fenced_by(&self.sql.release, changes.ids, changes.lease_ids)
@@ -60,18 +63,21 @@ impl Postgres {
                 .bind(changes.errors)
                 .bind(changes.entries)
         } else {
-            self.bind_successors(self.fenced_by(&self.sql.settle, changes.ids, changes.lease_ids), successors)
-                .bind(changes.entries)
-                .bind(changes.states)
-                .bind(changes.after_ms)
-                .bind(changes.reasons)
-                .bind(changes.errors)
-                .bind(changes.frees_key)
-                .bind(changes.pause_ms)
-                .bind(changes.causes)
-                .bind(changes.key_failures)
-                .bind(changes.is_ordered)
-                .bind(changes.is_release)
+            self.bind_successors(
+                self.fenced_by(&self.sql.settle, changes.ids, changes.lease_ids),
+                successors,
+            )
+            .bind(changes.entries)
+            .bind(changes.states)
+            .bind(changes.after_ms)
+            .bind(changes.reasons)
+            .bind(changes.errors)
+            .bind(changes.frees_key)
+            .bind(changes.pause_ms)
+            .bind(changes.causes)
+            .bind(changes.key_failures)
+            .bind(changes.is_ordered)
+            .bind(changes.is_release)
         };
         self.write(query, effects).await
     }
@@ -84,13 +90,22 @@ impl Postgres {
         successors: Option<&Successors>,
     ) -> Result<SettleRows, StoreError> {
         let mut settlements: Vec<&Settlement> = settlements.iter().collect();
-        // Settles, releases and renewals lock messages in the order of their IDs, so that they don't deadlock.
+        // Settles, releases and renewals lock messages in the order of their IDs, so that they
+        // don't deadlock.
         settlements.sort_unstable_by_key(|settlement| settlement.id);
-        let (ids, lease_ids) = settlements.iter().map(|settlement| (settlement.id.0, settlement.lease_id.0)).unzip();
+        let (ids, lease_ids) =
+            settlements.iter().map(|settlement| (settlement.id.0, settlement.lease_id.0)).unzip();
         let query = if settlements.iter().any(|settlement| settlement.has_key) {
-            let is_ordered =
-                Vec::from_iter(settlements.iter().map(|settlement| matches!(settlement.order, Order::ByKey { .. })));
-            self.bind_successors(self.fenced_by(&self.sql.settle_delete, ids, lease_ids), successors).bind(is_ordered)
+            let is_ordered = Vec::from_iter(
+                settlements
+                    .iter()
+                    .map(|settlement| matches!(settlement.order, Order::ByKey { .. })),
+            );
+            self.bind_successors(
+                self.fenced_by(&self.sql.settle_delete, ids, lease_ids),
+                successors,
+            )
+            .bind(is_ordered)
         } else {
             self.fenced_by(&self.sql.settle_delete_keyless, ids, lease_ids)
         };
@@ -116,7 +131,10 @@ impl Postgres {
     /// ID and lease ID of a lease that was held. In a successor's row they are null.
     async fn write(&self, query: Query, effects: &Effects) -> Result<SettleRows, StoreError> {
         let mut written = SettleRows::default();
-        for row in self.with_effects(effects, move |connection| Box::pin(query.fetch_all(connection))).await? {
+        for row in self
+            .with_effects(effects, move |connection| Box::pin(query.fetch_all(connection)))
+            .await?
+        {
             match row.try_get(row.len() - 2)? {
                 Some(id) => written.held.push(LeaseRow::new(id, row.try_get(row.len() - 1)?)),
                 None => written.successors.push(row),

@@ -80,7 +80,12 @@ impl Shared {
             None => (pool.clone(), Pooler::Transaction),
         };
         let polls = BatchedPoll {
-            group: group(&poll_pool, &StoreOptions { pooler, ..options.clone() }, new_id(), Purpose::Polls),
+            group: group(
+                &poll_pool,
+                &StoreOptions { pooler, ..options.clone() },
+                new_id(),
+                Purpose::Polls,
+            ),
             pool: poll_pool,
         };
         let listener = if options.listens() {
@@ -111,7 +116,12 @@ fn group(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose) 
 ///
 /// The pool limits the connections of each outbox ID, and of each [`Class`] of statements, so that
 /// none can take them all. Work that belongs to no outbox uses a new ID.
-fn borrow(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose) -> Connections<Session> {
+fn borrow(
+    pool: &Pool,
+    options: &StoreOptions,
+    outbox_id: u64,
+    purpose: Purpose,
+) -> Connections<Session> {
     let class = match purpose {
         Purpose::Claims => Class::Claim,
         Purpose::Settles => Class::Settle,
@@ -121,7 +131,8 @@ fn borrow(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose)
         Purpose::Vacuum => Class::Slow,
     };
     // Behind a pooler, each transaction has the settings instead of the session.
-    let settings = if options.pooler == Pooler::None { switch_sql(options, purpose) } else { "".into() };
+    let settings =
+        if options.pooler == Pooler::None { switch_sql(options, purpose) } else { "".into() };
     Connections::Shared(Borrower::new(
         pool,
         outbox_id,
@@ -142,16 +153,21 @@ impl SharedDatabase for Shared {
         self.poller.add(&member, sql.batched_poll.clone());
         // A vacuum can't run in a transaction, so it needs a direct connection.
         let unpooled = StoreOptions { pooler: Pooler::None, ..options.clone() };
-        let vacuum_group = self.direct.as_ref().map(|pool| group(pool, &unpooled, outbox_id, Purpose::Vacuum));
+        let vacuum_group =
+            self.direct.as_ref().map(|pool| group(pool, &unpooled, outbox_id, Purpose::Vacuum));
         let parts = Parts {
-            listener: self.listener.as_ref().map(|shared| shared.add(options, &sql, member.signal.clone())),
+            listener: self
+                .listener
+                .as_ref()
+                .map(|shared| shared.add(options, &sql, member.signal.clone())),
             vacuum: vacuum_group.map(|group| Vacuum::with_group(group, &sql)),
             signal: member.signal.clone(),
             member: Some(member),
             sql,
         };
-        let store =
-            Postgres::assemble(options, parts, |options, purpose| group(&self.pool, options, outbox_id, purpose));
+        let store = Postgres::assemble(options, parts, |options, purpose| {
+            group(&self.pool, options, outbox_id, purpose)
+        });
         Ok(Store::from_backend(Arc::new(store)))
     }
 
@@ -171,10 +187,15 @@ impl SharedDatabase for Shared {
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         let connections = self.startup_connections(options);
         let query = sqlx::raw_sql(include_str!("sql/connection/database_identity.sql"));
-        let row = connections.run(move |session| Box::pin(query.fetch_one(&mut session.connection))).await?;
+        let row = connections
+            .run(move |session| Box::pin(query.fetch_one(&mut session.connection)))
+            .await?;
         let database: String = row.try_get(0)?;
         let shard = options.shard.map(|shard| shard.id);
-        Ok(format!("postgres {:?}", (database, options.table.schema_or_default(), options.table.table(), shard)))
+        Ok(format!(
+            "postgres {:?}",
+            (database, options.table.schema_or_default(), options.table.table(), shard)
+        ))
     }
 
     async fn prepare_without_migration(
@@ -188,7 +209,9 @@ impl SharedDatabase for Shared {
         let span = Span::current();
         let checked = connections.run(move |Session { connection, .. }| {
             Box::pin(async move {
-                let version = version_if_up_to_date(&mut *connection, &options, prepare).instrument(span).await;
+                let version = version_if_up_to_date(&mut *connection, &options, prepare)
+                    .instrument(span)
+                    .await;
                 // sqlx only queues the rollback of a failed transaction, and this sends it.
                 connection.ping().await?;
                 Ok(version)
@@ -215,8 +238,8 @@ async fn version_if_up_to_date(
         let plan = comparison.plan()?;
         let names = Names::postgres(&options.table);
         let is_behind = plan.from < plan.to;
-        let needs_migration =
-            prepare == Prepare::Migrate && (is_behind || are_routines_outdated(&mut transaction, &names).await?);
+        let needs_migration = prepare == Prepare::Migrate
+            && (is_behind || are_routines_outdated(&mut transaction, &names).await?);
         Ok::<_, StoreError>(if needs_migration { None } else { Some((plan, comparison)) })
     }
     .await;
@@ -244,7 +267,11 @@ impl Probe for BatchedPoll {
     }
 
     /// Returns `Some` for each outbox that has work due within `horizon` from now.
-    async fn probe(&self, parts: &[Arc<str>], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
+    async fn probe(
+        &self,
+        parts: &[Arc<str>],
+        horizon: Duration,
+    ) -> Result<Vec<Option<i64>>, StoreError> {
         // The array has one boolean for each outbox, and a last one that says whether the server is
         // writable.
         let mut sql = String::from("select array[");
@@ -260,7 +287,8 @@ impl Probe for BatchedPoll {
                 let is_writable = found.pop();
                 match is_writable {
                     Some(true) => Ok(found),
-                    // This error also closes the idle connections, since the URL may lead to a new primary by now.
+                    // This error also closes the idle connections, since the URL may lead to a new
+                    // primary by now.
                     _ => Err(sqlx::Error::Io(std::io::Error::other(READ_ONLY))),
                 }
             })

@@ -27,7 +27,9 @@ use uuid::Uuid;
 use super::Statements;
 use super::driver::{PgConnector, listen_connector};
 use super::group::Group;
-use super::listener::{BACKOFF_MAX, BACKOFF_MIN, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT, Listener, RECHECK_DELAYS_MS};
+use super::listener::{
+    BACKOFF_MAX, BACKOFF_MIN, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT, Listener, RECHECK_DELAYS_MS,
+};
 use super::session::Session;
 use super::subscription::Subscription;
 use crate::connector::{Driver, server_name};
@@ -95,7 +97,12 @@ impl SharedListener {
     }
 
     /// Adds an outbox, and starts the task that keeps its registration up to date.
-    pub(super) fn add(&self, options: &StoreOptions, sql: &Statements, signal: Arc<Signal>) -> Listener {
+    pub(super) fn add(
+        &self,
+        options: &StoreOptions,
+        sql: &Statements,
+        signal: Arc<Signal>,
+    ) -> Listener {
         let registration = Registration {
             shared: self.shared.clone(),
             channel: options.table.channel(),
@@ -104,7 +111,9 @@ impl SharedListener {
             register: sql.register_idle_relay.clone(),
             unregister: sql.unregister_idle_relay.clone(),
         };
-        Listener::with_task(self.shared.listening.subscribe(), |idle| registration.keep_updated(idle))
+        Listener::with_task(self.shared.listening.subscribe(), |idle| {
+            registration.keep_updated(idle)
+        })
     }
 }
 
@@ -173,7 +182,11 @@ impl SharedState {
 
     /// Drops the channels of removed outboxes from the map, and listens on those that aren't
     /// `subscribed` yet.
-    async fn subscribe(&self, listener: &mut PgListener, subscribed: &mut HashSet<String>) -> Result<(), StoreError> {
+    async fn subscribe(
+        &self,
+        listener: &mut PgListener,
+        subscribed: &mut HashSet<String>,
+    ) -> Result<(), StoreError> {
         let new: Vec<String> = {
             let mut all = self.signals.lock();
             all.retain(|_, signals| {
@@ -202,7 +215,9 @@ impl SharedState {
     /// Returns how often each outbox renews its registration. The interval grows with their number.
     fn renewal_interval(&self) -> Duration {
         let outboxes = u32::try_from(self.signals.lock().len()).unwrap_or(u32::MAX);
-        RENEWAL_INTERVAL_PER_OUTBOX.saturating_mul(outboxes).clamp(HEARTBEAT_INTERVAL, RENEWAL_INTERVAL_MAX)
+        RENEWAL_INTERVAL_PER_OUTBOX
+            .saturating_mul(outboxes)
+            .clamp(HEARTBEAT_INTERVAL, RENEWAL_INTERVAL_MAX)
     }
 }
 
@@ -226,7 +241,12 @@ impl Registration {
             return;
         }
         // Have the listening task subscribe to this outbox's channel.
-        self.shared.signals.lock().entry(self.channel.clone()).or_default().push(Arc::downgrade(&self.signal));
+        self.shared
+            .signals
+            .lock()
+            .entry(self.channel.clone())
+            .or_default()
+            .push(Arc::downgrade(&self.signal));
         self.shared.channel_added.notify_one();
         let mut listening = self.shared.listening.subscribe();
         let mut was_busy = false;
@@ -242,7 +262,8 @@ impl Registration {
             drop(connections);
             let became_idle = was_busy && is_idle;
             was_busy = !is_idle;
-            // Write again when the relay becomes idle or busy, or when the registration needs renewing.
+            // Write again when the relay becomes idle or busy, or when the registration needs
+            // renewing.
             let until_renewal = async {
                 // A producer that saw no registration just now may still commit without notifying.
                 // So make the relay poll a few more times.
@@ -265,12 +286,22 @@ impl Registration {
     }
 
     /// Registers an idle relay for `valid_for`, or unregisters a busy one.
-    async fn write(&self, connections: &Group, is_idle: bool, valid_for: Duration) -> Result<(), StoreError> {
+    async fn write(
+        &self,
+        connections: &Group,
+        is_idle: bool,
+        valid_for: Duration,
+    ) -> Result<(), StoreError> {
         let query = if is_idle {
-            sqlx::query(AssertSqlSafe(self.register.clone())).bind(self.relay).bind(milliseconds(valid_for))
+            sqlx::query(AssertSqlSafe(self.register.clone()))
+                .bind(self.relay)
+                .bind(milliseconds(valid_for))
         } else {
             sqlx::query(AssertSqlSafe(self.unregister.clone())).bind(self.relay)
         };
-        connections.run(move |connection| Box::pin(query.persistent(false).execute(connection))).await.map(drop)
+        connections
+            .run(move |connection| Box::pin(query.persistent(false).execute(connection)))
+            .await
+            .map(drop)
     }
 }

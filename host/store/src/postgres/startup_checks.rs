@@ -28,16 +28,22 @@ pub(super) async fn run_and_log(connection: &mut PgConnection, options: &StoreOp
 }
 
 /// Runs all checks, and returns their findings.
-pub(super) async fn run(connection: &mut PgConnection, options: &StoreOptions) -> Result<Vec<Finding>, StoreError> {
+pub(super) async fn run(
+    connection: &mut PgConnection,
+    options: &StoreOptions,
+) -> Result<Vec<Finding>, StoreError> {
     let names = Names::postgres(&options.table);
     // Behind a pooler, only a transaction stays on one server connection.
     let mut transaction = connection.begin().await?;
     let hidden_rows = row_security(&mut transaction, &names).await?;
     let column_problems = adopt::column_problems(&mut transaction, &names).await?;
     // These are lost grants, keys and defaults, and disabled triggers.
-    let defects = repair::schema_defects(&mut transaction, &Names::postgres_schema(&options.table)).await?;
-    let current_schema: Option<String> =
-        sqlx::query_scalar("select current_schema()::text").persistent(false).fetch_one(&mut *transaction).await?;
+    let defects =
+        repair::schema_defects(&mut transaction, &Names::postgres_schema(&options.table)).await?;
+    let current_schema: Option<String> = sqlx::query_scalar("select current_schema()::text")
+        .persistent(false)
+        .fetch_one(&mut *transaction)
+        .await?;
     // The database may have Citus although the outbox isn't configured for it.
     let citus_finding = citus::doctor::examine(&mut transaction, options).await?;
     // On Supabase, the roles that serve browsers get access to every new table by default.
@@ -66,16 +72,25 @@ pub(super) async fn run(connection: &mut PgConnection, options: &StoreOptions) -
 }
 
 /// Reports tables whose updates fail because of how they are published for logical replication.
-async fn unpublished_columns(connection: &mut PgConnection, names: &Names) -> Result<Option<Finding>, StoreError> {
+async fn unpublished_columns(
+    connection: &mut PgConnection,
+    names: &Names,
+) -> Result<Option<Finding>, StoreError> {
     let sql = AssertSqlSafe(Statements::new(names).unpublished_columns.clone());
-    let tables: Vec<String> =
-        sqlx::query_scalar(sql).bind(table_names(names)).persistent(false).fetch_all(connection).await?;
+    let tables: Vec<String> = sqlx::query_scalar(sql)
+        .bind(table_names(names))
+        .persistent(false)
+        .fetch_all(connection)
+        .await?;
     let found = format!(
         "updates of {} fail, because \"replica identity full\" includes a generated column that a publication leaves out",
         tables.join(", ")
     );
-    let fixes = Vec::from_iter(tables.iter().map(|table| format!("alter table {table} replica identity default")));
-    Ok((!tables.is_empty()).then(|| Finding::fail("publication", found, format!("run: {}", fixes.join("; ")))))
+    let fixes = Vec::from_iter(
+        tables.iter().map(|table| format!("alter table {table} replica identity default")),
+    );
+    Ok((!tables.is_empty())
+        .then(|| Finding::fail("publication", found, format!("run: {}", fixes.join("; ")))))
 }
 
 fn table_names(names: &Names) -> Vec<String> {
@@ -84,8 +99,12 @@ fn table_names(names: &Names) -> Vec<String> {
 }
 
 fn ignored_url_parameters(url: &PostgresUrl) -> Option<Finding> {
-    let found = format!("outboxd ignores these parameters of the database URL: {}", url.unsupported.join(", "));
-    (!url.unsupported.is_empty()).then(|| Finding::warn("url", found, "check their spelling, or remove them"))
+    let found = format!(
+        "outboxd ignores these parameters of the database URL: {}",
+        url.unsupported.join(", ")
+    );
+    (!url.unsupported.is_empty())
+        .then(|| Finding::warn("url", found, "check their spelling, or remove them"))
 }
 
 const ROW_SECURITY: &str = "row security";
@@ -101,17 +120,24 @@ from_row! {
 }
 
 /// Checks whether row level security applies to the outbox's tables. Returns `None` if it doesn't.
-pub(super) async fn row_security(connection: &mut PgConnection, names: &Names) -> Result<Option<Finding>, StoreError> {
+pub(super) async fn row_security(
+    connection: &mut PgConnection,
+    names: &Names,
+) -> Result<Option<Finding>, StoreError> {
     let sql = AssertSqlSafe(Statements::new(names).row_security.clone());
-    let secured: Vec<SecuredTable> =
-        sqlx::query_as(sql).bind(table_names(names)).persistent(false).fetch_all(connection).await?;
+    let secured: Vec<SecuredTable> = sqlx::query_as(sql)
+        .bind(table_names(names))
+        .persistent(false)
+        .fetch_all(connection)
+        .await?;
     Ok(row_security_finding(&secured))
 }
 
 /// Fails if a table has no policy for this role, and otherwise warns that a policy may hide rows.
 fn row_security_finding(secured: &[SecuredTable]) -> Option<Finding> {
     let role = &secured.first()?.role;
-    let fully_hidden: Vec<&str> = secured.iter().filter(|table| !table.is_shown).map(|table| &*table.name).collect();
+    let fully_hidden: Vec<&str> =
+        secured.iter().filter(|table| !table.is_shown).map(|table| &*table.name).collect();
     if fully_hidden.is_empty() {
         let filtered: Vec<&str> = secured.iter().map(|table| &*table.name).collect();
         return Some(Finding::warn(
@@ -123,8 +149,10 @@ fn row_security_finding(secured: &[SecuredTable]) -> Option<Finding> {
             "make sure that a policy shows it all rows, with \"using (true)\"",
         ));
     }
-    let policies: Vec<String> =
-        fully_hidden.iter().map(|table| format!("create policy outboxd on {table} to {role} using (true)")).collect();
+    let policies: Vec<String> = fully_hidden
+        .iter()
+        .map(|table| format!("create policy outboxd on {table} to {role} using (true)"))
+        .collect();
     Some(Finding::fail(
         ROW_SECURITY,
         format!(
@@ -143,7 +171,8 @@ fn columns(column_problems: &[adopt::ColumnProblem], names: &Names) -> Finding {
         return Finding::ok(CHECK, "their types and defaults are as expected");
     }
     let found: Vec<&str> = column_problems.iter().map(|problem| problem.found.as_str()).collect();
-    let fixes: Vec<String> = column_problems.iter().map(|problem| names.render(&problem.fix).to_string()).collect();
+    let fixes: Vec<String> =
+        column_problems.iter().map(|problem| names.render(&problem.fix).to_string()).collect();
     Finding::warn(CHECK, found.join("; "), format!("run: {}", fixes.join("; ")))
 }
 
@@ -152,7 +181,10 @@ fn columns(column_problems: &[adopt::ColumnProblem], names: &Names) -> Finding {
 fn search_path(options: &StoreOptions, first_schema: Option<&str>) -> Finding {
     const CHECK: &str = "search path";
     match first_schema {
-        Some(first_schema) if options.table.schema().is_none() && first_schema != options.table.schema_or_default() => {
+        Some(first_schema)
+            if options.table.schema().is_none()
+                && first_schema != options.table.schema_or_default() =>
+        {
             Finding::warn(
                 CHECK,
                 format!(
@@ -160,7 +192,10 @@ fn search_path(options: &StoreOptions, first_schema: Option<&str>) -> Finding {
                     options.table.schema_or_default(),
                     options.table
                 ),
-                format!("write table = \"{first_schema}.{}\" if the outbox should be in that schema", options.table),
+                format!(
+                    "write table = \"{first_schema}.{}\" if the outbox should be in that schema",
+                    options.table
+                ),
             )
         }
         _ => Finding::ok(CHECK, "no conflict with the outbox's schema"),
@@ -170,14 +205,17 @@ fn search_path(options: &StoreOptions, first_schema: Option<&str>) -> Finding {
 /// Warns if the URL names a root certificate, but its `sslmode` doesn't verify the server.
 fn encryption(url: &str, mode: &PgSslMode) -> Finding {
     const CHECK: &str = "encryption";
-    let has_root_certificate =
-        ["sslrootcert=", "ssl-root-cert=", "ssl-ca="].iter().any(|parameter| url.contains(parameter));
+    let has_root_certificate = ["sslrootcert=", "ssl-root-cert=", "ssl-ca="]
+        .iter()
+        .any(|parameter| url.contains(parameter));
     match mode {
-        PgSslMode::Require | PgSslMode::Prefer | PgSslMode::Allow if has_root_certificate => Finding::warn(
-            CHECK,
-            "the URL names a root certificate, but its sslmode does not have the server's certificate verified",
-            "write sslmode=verify-full",
-        ),
+        PgSslMode::Require | PgSslMode::Prefer | PgSslMode::Allow if has_root_certificate => {
+            Finding::warn(
+                CHECK,
+                "the URL names a root certificate, but its sslmode does not have the server's certificate verified",
+                "write sslmode=verify-full",
+            )
+        }
         _ => Finding::ok(CHECK, "as set by the URL's sslmode"),
     }
 }
@@ -193,16 +231,24 @@ mod tests {
     #[test]
     fn row_security_fails_without_a_policy_for_the_role_and_warns_with_one() {
         assert_eq!(row_security_finding(&[]), None);
-        assert_eq!(row_security_finding(&[table("outbox", true)]).map(|finding| finding.verdict), Some(Verdict::Warn));
-        let both = row_security_finding(&[table("outbox", false), table("outbox_keys", true)]).unwrap();
+        assert_eq!(
+            row_security_finding(&[table("outbox", true)]).map(|finding| finding.verdict),
+            Some(Verdict::Warn)
+        );
+        let both =
+            row_security_finding(&[table("outbox", false), table("outbox_keys", true)]).unwrap();
         assert_eq!(both.verdict, Verdict::Fail);
         let advice = both.advice.unwrap();
-        assert!(advice.contains("create policy outboxd on outbox to relay using (true)"), "{advice}");
+        assert!(
+            advice.contains("create policy outboxd on outbox to relay using (true)"),
+            "{advice}"
+        );
     }
 
     #[test]
     fn an_unused_root_certificate_causes_a_warning() {
-        let verdict = |mode| encryption("postgres://db/shop?sslrootcert=/etc/ca.pem", &mode).verdict;
+        let verdict =
+            |mode| encryption("postgres://db/shop?sslrootcert=/etc/ca.pem", &mode).verdict;
 
         assert_eq!(verdict(PgSslMode::Require), Verdict::Warn);
         assert_eq!(verdict(PgSslMode::VerifyFull), Verdict::Ok);

@@ -9,8 +9,7 @@ use crate::StoreError;
 use crate::connections::DatabaseConnection as _;
 use crate::error::READ_ONLY;
 
-const TRANSACTION_POOLER_ERROR: &str =
-    "the URL leads to a pooler in transaction mode; set pooler = \"transaction\", and listen_database to a direct URL";
+const TRANSACTION_POOLER_ERROR: &str = "the URL leads to a pooler in transaction mode; set pooler = \"transaction\", and listen_database to a direct URL";
 
 /// A connection for LISTEN. sqlx's listener can only take its connection from a pool, so this has a
 /// pool with one connection. It never reconnects.
@@ -22,7 +21,11 @@ pub(super) struct Subscription {
 impl Subscription {
     /// Connects and listens on `channel`, for a relay with a single outbox. `name` becomes the
     /// connection's `application_name`.
-    pub(super) async fn open(connector: &PgConnector, name: &str, channel: &str) -> Result<Self, StoreError> {
+    pub(super) async fn open(
+        connector: &PgConnector,
+        name: &str,
+        channel: &str,
+    ) -> Result<Self, StoreError> {
         // No other outbox competes for the spare connection, so a private lock is enough.
         let mut subscription = Self::connect(connector, name, &Mutex::default()).await?;
         subscription.listener.listen(channel).await?;
@@ -71,7 +74,11 @@ async fn check_can_listen(
         return Ok(());
     }
     let _spare = spare_lock.lock().await;
-    if session.is_shared(options).await? { Err(StoreError::Broken(TRANSACTION_POOLER_ERROR.into())) } else { Ok(()) }
+    if session.is_shared(options).await? {
+        Err(StoreError::Broken(TRANSACTION_POOLER_ERROR.into()))
+    } else {
+        Ok(())
+    }
 }
 
 /// Closes the pool when it is dropped. Otherwise its connection would end without a termination

@@ -67,12 +67,17 @@ pub(super) struct Vacuum {
 }
 
 impl Vacuum {
-    /// Returns `None` if the only URL is that of a pooler in transaction mode. A vacuum can't run in a transaction, so it would
-    /// occupy one of the pooler's server connections without a timeout.
-    pub(super) fn new(options: &StoreOptions, sql: &Statements) -> Result<Option<Arc<Self>>, StoreError> {
+    /// Returns `None` if the only URL is that of a pooler in transaction mode. A vacuum can't run
+    /// in a transaction, so it would occupy one of the pooler's server connections without a
+    /// timeout.
+    pub(super) fn new(
+        options: &StoreOptions,
+        sql: &Statements,
+    ) -> Result<Option<Arc<Self>>, StoreError> {
         let Some(connector) = direct_connector(options)? else { return Ok(None) };
         let options = StoreOptions { pooler: Pooler::None, connections_max: 1, ..options.clone() };
-        let health = ConnectionHealth::for_server(options.connection_age_max, std::time::Instant::now());
+        let health =
+            ConnectionHealth::for_server(options.connection_age_max, std::time::Instant::now());
         Ok(Some(Self::with_group(Group::new(&options, connector, &health, Purpose::Vacuum), sql)))
     }
 
@@ -114,7 +119,8 @@ impl Vacuum {
             };
             sleep(cooldown).await;
             drop(permit);
-            // Check the count again, since rows that died meanwhile may be enough for another vacuum.
+            // Check the count again, since rows that died meanwhile may be enough for another
+            // vacuum.
             this.record_dead_rows(0);
         });
     }
@@ -142,7 +148,9 @@ impl Vacuum {
             self.threshold.store(threshold, Relaxed);
             let was_logged = self.logged_missing_privilege.swap(!may_vacuum, Relaxed);
             if !may_vacuum && !was_logged {
-                info!("vacuuming the outbox is left to autovacuum: this role may not vacuum the table");
+                info!(
+                    "vacuuming the outbox is left to autovacuum: this role may not vacuum the table"
+                );
             }
         }
         // If the table turned out to need more dead rows, keep counting. Otherwise start over with
@@ -196,14 +204,19 @@ mod tests {
 
                 let rows = (pages * rows_per_page) as f64;
                 let most = (live as f64 * times).max((live + DEAD_MIN) as f64);
-                assert!(rows <= most + 200.0, "{live} live rows, {rows_per_page} a page: room for {rows}");
+                assert!(
+                    rows <= most + 200.0,
+                    "{live} live rows, {rows_per_page} a page: room for {rows}"
+                );
             }
         }
     }
 
     #[test]
     fn a_dead_row_costs_at_most_half_a_page_visit_even_with_an_old_snapshot() {
-        for (live, snapshot) in [(0, Snapshot::Held), (300_000, Snapshot::Held), (300_000, Snapshot::None)] {
+        for (live, snapshot) in
+            [(0, Snapshot::Held), (300_000, Snapshot::Held), (300_000, Snapshot::None)]
+        {
             let (_, visited) = simulate(live, 10, 20_000_000, snapshot);
 
             assert!(visited > 0 && 2 * visited <= 20_000_000, "{visited} pages visited");

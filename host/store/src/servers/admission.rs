@@ -76,7 +76,8 @@ pub(crate) fn admits(slots: usize, active: &[Request], request: Request) -> bool
         }
     }
     if is_settle {
-        // Settles may use any free slot, but one database gets at most half, and one outbox a sixth.
+        // Settles may use any free slot, but one database gets at most half, and one outbox a
+        // sixth.
         let database_max = slots.div_ceil(2);
         let outbox_max = (slots / 6).max(1);
         return same_database < database_max && same_outbox < outbox_max;
@@ -91,7 +92,10 @@ pub(crate) fn admits(slots: usize, active: &[Request], request: Request) -> bool
     };
     let database_max = available - available / 4;
     let outbox_max = (available / 2).max(1);
-    competing < available && same_class < class_max && same_database < database_max && same_outbox < outbox_max
+    competing < available
+        && same_class < class_max
+        && same_database < database_max
+        && same_outbox < outbox_max
 }
 
 #[cfg(test)]
@@ -121,17 +125,22 @@ mod tests {
     #[test]
     fn a_settle_is_admitted_whatever_else_is_stuck() {
         for slots in 3..60 {
-            let others =
-                (0..100).flat_map(|id| CLASSES.into_iter().take(5).map(move |class| request_for(class, id, id)));
+            let others = (0..100).flat_map(|id| {
+                CLASSES.into_iter().take(5).map(move |class| request_for(class, id, id))
+            });
 
-            assert!(admits(slots, &fill_slots(slots, others), request_for(Class::Settle, 0, 0)), "{slots}");
+            assert!(
+                admits(slots, &fill_slots(slots, others), request_for(Class::Settle, 0, 0)),
+                "{slots}"
+            );
         }
     }
 
     #[test]
     fn one_stuck_outbox_leaves_room_for_another() {
         for slots in 3..60 {
-            let active = fill_slots(slots, CLASSES.into_iter().map(|class| request_for(class, 0, 0)));
+            let active =
+                fill_slots(slots, CLASSES.into_iter().map(|class| request_for(class, 0, 0)));
 
             assert!(admits(slots, &active, request_for(Class::Claim, 0, 1)), "{slots}");
             assert!(admits(slots, &active, request_for(Class::Settle, 0, 1)), "{slots}");
@@ -141,7 +150,8 @@ mod tests {
     #[test]
     fn the_claims_of_one_stuck_database_leave_room_for_another() {
         for slots in 9..60 {
-            let active = fill_slots(slots, (0..100).map(|outbox| request_for(Class::Claim, 0, outbox)));
+            let active =
+                fill_slots(slots, (0..100).map(|outbox| request_for(Class::Claim, 0, outbox)));
 
             assert!(admits(slots, &active, request_for(Class::Claim, 1, 100)), "{slots}");
         }
@@ -159,7 +169,8 @@ mod tests {
     #[test]
     fn any_number_of_unresponsive_databases_leaves_room_for_claims_and_new_databases() {
         for slots in 3..60 {
-            let active = fill_slots(slots, (0..100).map(|id| request_for(Class::Unresponsive, id, id)));
+            let active =
+                fill_slots(slots, (0..100).map(|id| request_for(Class::Unresponsive, id, id)));
 
             assert!(admits(slots, &active, request_for(Class::Claim, 100, 100)), "{slots}");
             assert!(admits(slots, &active, request_for(Class::Check, 100, 100)), "{slots}");

@@ -22,7 +22,8 @@ pub(crate) struct Budget {
     pub(crate) spare: tokio::sync::Mutex<()>,
     /// Limits the listening connections. A database that gets no permit is only polled.
     pub(crate) listeners: Semaphore,
-    /// Outboxes are opened and migrated a few at a time, so that a thousand new ones don't fill the queue.
+    /// Outboxes are opened and migrated a few at a time, so that a thousand new ones don't fill the
+    /// queue.
     pub(super) opens: Semaphore,
     pub(super) migrations: Semaphore,
     /// One health check of an unresponsive database at a time may keep its slot until it ends, even
@@ -151,8 +152,10 @@ mod tests {
     async fn a_settle_goes_before_older_requests_and_a_cancelled_one_holds_nothing() {
         let budget = Budget::new(4);
         let first = budget.acquire(request_for(Class::Claim, 1)).await;
-        let _others =
-            (budget.acquire(request_for(Class::Claim, 2)).await, budget.acquire(request_for(Class::Settle, 3)).await);
+        let _others = (
+            budget.acquire(request_for(Class::Claim, 2)).await,
+            budget.acquire(request_for(Class::Settle, 3)).await,
+        );
         assert!(budget.acquire(request_for(Class::Settle, 4)).now_or_never().is_none());
         let mut claim = Box::pin(budget.acquire(request_for(Class::Claim, 5)));
         let mut settle = Box::pin(budget.acquire(request_for(Class::Settle, 6)));

@@ -52,7 +52,8 @@ const OPEN_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 /// The settings of [`Servers`].
 #[derive(Clone, Copy, Debug)]
 pub struct ServerOptions {
-    /// The most connections to one PostgreSQL or MySQL server. At least [`SERVER_CONNECTIONS_MIN`]. Default 20.
+    /// The most connections to one PostgreSQL or MySQL server. At least [`SERVER_CONNECTIONS_MIN`].
+    /// Default 20.
     pub connections_max: usize,
     /// How often idle outboxes are polled. Default 1 s.
     pub poll_interval: Duration,
@@ -75,7 +76,8 @@ pub enum Prepare {
 
 /// The database servers of a process with many outboxes. Clones share everything.
 ///
-/// An outbox is closed by dropping its [`Store`], and a database's connections close with its last outbox.
+/// An outbox is closed by dropping its [`Store`], and a database's connections close with its last
+/// outbox.
 #[derive(Clone)]
 pub struct Servers(Arc<Registry>);
 
@@ -130,7 +132,8 @@ pub(crate) trait SharedDatabase: Send + Sync {
         &mut options.lock_timeout
     }
 
-    /// Returns a string that is the same for every URL and name that leads to this table, which need not exist yet.
+    /// Returns a string that is the same for every URL and name that leads to this table, which
+    /// need not exist yet.
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError>;
 
     /// Does what `prepare` asks for and returns the schema's version, or returns `None` if a
@@ -171,7 +174,11 @@ impl<T> WeakCache<T> {
         WeakCache(Mutex::default())
     }
 
-    fn get_or_create(&self, name: String, new: impl FnOnce() -> Result<T, StoreError>) -> Result<Arc<T>, StoreError> {
+    fn get_or_create(
+        &self,
+        name: String,
+        new: impl FnOnce() -> Result<T, StoreError>,
+    ) -> Result<Arc<T>, StoreError> {
         let mut all = self.0.lock();
         if let Some(found) = all.get(&name).and_then(Weak::upgrade) {
             return Ok(found);
@@ -206,14 +213,22 @@ impl Servers {
     /// Checks that the outbox's database responds within about `limit`, not counting the wait for a
     /// connection. Any number of calls may run at once. Calls for the same database share one
     /// check, and a check that hangs gives up its connection to the others.
-    pub async fn responds(&self, options: &StoreOptions, limit: Duration) -> Result<(), StoreError> {
+    pub async fn responds(
+        &self,
+        options: &StoreOptions,
+        limit: Duration,
+    ) -> Result<(), StoreError> {
         let entry = self.entry(options)?;
         entry.database.responds(limit).await
     }
 
     /// Connects, and reads the table's identity from the server. Fails if the same table is already
     /// open under another name.
-    pub async fn connect_as(&self, name: &str, options: &StoreOptions) -> Result<Store, StoreError> {
+    pub async fn connect_as(
+        &self,
+        name: &str,
+        options: &StoreOptions,
+    ) -> Result<Store, StoreError> {
         let entry = self.entry(options)?;
         entry.database.responds(options.client_timeout()).await?;
         // Only a few outboxes per server are opened at a time.
@@ -221,8 +236,8 @@ impl Servers {
         self.add_named_outbox(name, &entry, options).await
     }
 
-    /// Like [`Servers::connect_as`], and then checks or migrates the schema. Any number of calls may run at once, since
-    /// they queue per server.
+    /// Like [`Servers::connect_as`], and then checks or migrates the schema. Any number of calls
+    /// may run at once, since they queue per server.
     pub async fn open(
         &self,
         name: &str,
@@ -238,7 +253,11 @@ impl Servers {
     }
 
     /// Checks or migrates the schema of an outbox that is open.
-    pub async fn prepare(&self, options: &StoreOptions, prepare: Prepare) -> Result<Migrated, StoreError> {
+    pub async fn prepare(
+        &self,
+        options: &StoreOptions,
+        prepare: Prepare,
+    ) -> Result<Migrated, StoreError> {
         let entry = self.entry(options)?;
         let mut permit = entry.database.budget().opens.acquire().await;
         // Each try uses a short lock timeout, and goes to the back of the queue if that expires.
@@ -255,7 +274,8 @@ impl Servers {
                 // Try again after a lock timeout. SQLite reports that as `Unavailable`, so only the
                 // try's duration tells it from other errors.
                 Err(StoreError::Locked(_) | StoreError::Unavailable(_))
-                    if tried_at.elapsed() >= OPEN_LOCK_TIMEOUT && started.elapsed() < configured_timeout => {}
+                    if tried_at.elapsed() >= OPEN_LOCK_TIMEOUT
+                        && started.elapsed() < configured_timeout => {}
                 Err(error) => return Err(error),
             }
             drop(permit);
@@ -274,7 +294,8 @@ impl Servers {
         entry: &Arc<DatabaseEntry>,
         options: &StoreOptions,
     ) -> Result<(Store, Arc<Member>), StoreError> {
-        let addresses = entry.addresses.get_or_try_init(|| connect::addresses(options)).await?.clone();
+        let addresses =
+            entry.addresses.get_or_try_init(|| connect::addresses(options)).await?.clone();
         let member = Member::new(self.0.options.poll_interval, entry.clone());
         let store = entry.database.store(options, member.clone())?;
         Ok((Store { addresses, seen_addresses: entry.seen_addresses.clone(), ..store }, member))
@@ -288,8 +309,9 @@ impl Servers {
         options: &StoreOptions,
     ) -> Result<Store, StoreError> {
         let identity = entry.database.identity(options).await?;
-        // A restart or a failover changes identities, so a duplicate would no longer match the stored
-        // one. If this name was rejected before, read the identity of the other outbox again.
+        // A restart or a failover changes identities, so a duplicate would no longer match the
+        // stored one. If this name was rejected before, read the identity of the other outbox
+        // again.
         let other_with_same_table = self.0.duplicate_of.lock().get(name).cloned();
         if let Some(other) = other_with_same_table
             && other.is_open()
@@ -311,8 +333,15 @@ impl Servers {
         self.0.duplicate_of.lock().remove(name);
         let entry = Arc::downgrade(entry);
         let member = Arc::downgrade(&member);
-        by_identity
-            .insert(identity, Arc::new(NamedOutbox { name: name.to_owned(), options: options.clone(), entry, member }));
+        by_identity.insert(
+            identity,
+            Arc::new(NamedOutbox {
+                name: name.to_owned(),
+                options: options.clone(),
+                entry,
+                member,
+            }),
+        );
         Ok(store)
     }
 
@@ -320,8 +349,14 @@ impl Servers {
     /// entry, because one file may change without the other.
     fn entry(&self, options: &StoreOptions) -> Result<Arc<DatabaseEntry>, StoreError> {
         let Registry { options: ServerOptions { poll_interval, .. }, databases, .. } = &*self.0;
-        let location = (&options.url, &options.listen_url, &options.url_files, options.password_source.is_some());
-        let settings = (options.pooler, options.notify, options.sqlite_synchronous, options.statement_timeout);
+        let location = (
+            &options.url,
+            &options.listen_url,
+            &options.url_files,
+            options.password_source.is_some(),
+        );
+        let settings =
+            (options.pooler, options.notify, options.sqlite_synchronous, options.statement_timeout);
         databases.get_or_create(format!("{location:?} {settings:?}"), || {
             let database: Box<dyn SharedDatabase> = match connect::kind(&options.url)? {
                 DatabaseKind::Postgres => {
@@ -339,12 +374,18 @@ impl Servers {
                 )?),
                 DatabaseKind::Sqlite => {
                     // All files count as one server, which has no name.
-                    let files =
-                        self.0.sqlite.get_or_create(String::new(), || Ok(sqlite::Files::new(*poll_interval)))?;
+                    let files = self
+                        .0
+                        .sqlite
+                        .get_or_create(String::new(), || Ok(sqlite::Files::new(*poll_interval)))?;
                     Box::new(sqlite::Shared::new(options, files)?)
                 }
             };
-            Ok(DatabaseEntry { database, addresses: OnceCell::new(), seen_addresses: options.seen_addresses.clone() })
+            Ok(DatabaseEntry {
+                database,
+                addresses: OnceCell::new(),
+                seen_addresses: options.seen_addresses.clone(),
+            })
         })
     }
 
@@ -354,6 +395,8 @@ impl Servers {
         all: &WeakCache<ServerPool<C>>,
         url: &str,
     ) -> Result<Arc<ServerPool<C>>, StoreError> {
-        all.get_or_create(server_name::<D>(url)?, || Ok(ServerPool::new(self.0.options.connections_max)))
+        all.get_or_create(server_name::<D>(url)?, || {
+            Ok(ServerPool::new(self.0.options.connections_max))
+        })
     }
 }

@@ -21,8 +21,8 @@ use tracing::debug;
 use crate::wake::Signal;
 use crate::{StoreError, Wake};
 
-/// The most outboxes in one statement. PostgreSQL locks about 15 tables and indexes for each while it plans, and by
-/// default has room for 6,400 locks in all.
+/// The most outboxes in one statement. PostgreSQL locks about 15 tables and indexes for each while
+/// it plans, and by default has room for 6,400 locks in all.
 const BATCH_SIZE: usize = 50;
 
 /// How long an outbox that made a batch fail is excluded, and has to poll by itself.
@@ -51,7 +51,11 @@ pub(crate) trait Probe: Send + Sync + 'static {
     /// and `None` for the others. A mark is any number that changes when there is new work, so an
     /// unchanged mark may stand for the same work. With no parts, this only checks that the
     /// database is writable.
-    async fn probe(&self, parts: &[Self::Part], horizon: Duration) -> Result<Vec<Option<i64>>, StoreError>;
+    async fn probe(
+        &self,
+        parts: &[Self::Part],
+        horizon: Duration,
+    ) -> Result<Vec<Option<i64>>, StoreError>;
 }
 
 /// An outbox that shares a poll.
@@ -78,7 +82,8 @@ impl PollState {
     /// Returns whether a mark should wake the outbox. A new mark always does. Work that remains,
     /// such as a topic without a plugin, wakes it at most twice per poll interval.
     fn should_wake(&mut self, mark: i64, now: Instant, poll_interval: Duration) -> bool {
-        let should_wake = self.last_wake.is_none_or(|(last, at)| last != mark || now - at >= poll_interval / 2);
+        let should_wake =
+            self.last_wake.is_none_or(|(last, at)| last != mark || now - at >= poll_interval / 2);
         if should_wake {
             self.last_wake = Some((mark, now));
         }
@@ -88,12 +93,17 @@ impl PollState {
 
 impl Member {
     pub(super) fn new(poll_interval: Duration, database: Arc<dyn Send + Sync>) -> Arc<Self> {
-        Arc::new(Member { signal: Arc::default(), poll_interval, state: Mutex::default(), _database: database })
+        Arc::new(Member {
+            signal: Arc::default(),
+            poll_interval,
+            state: Mutex::default(),
+            _database: database,
+        })
     }
 
     /// Implements [`crate::delivery::DeliveryStore::wait_for_work`]. The outbox joins the shared
-    /// poll, unless it is excluded. An excluded outbox has to poll by itself, so it waits for at most
-    /// one poll interval.
+    /// poll, unless it is excluded. An excluded outbox has to poll by itself, so it waits for at
+    /// most one poll interval.
     pub(crate) async fn wait(&self, at_most: Duration) -> Wake {
         let is_polled = {
             let mut state = self.state.lock();
@@ -123,7 +133,8 @@ impl Member {
     /// Takes the outbox out of the shared poll, and wakes it so that it polls by itself. It rejoins
     /// with its first wait after `duration`.
     fn exclude(&self, duration: Duration) {
-        *self.state.lock() = PollState { excluded_until: Some(Instant::now() + duration), ..PollState::default() };
+        *self.state.lock() =
+            PollState { excluded_until: Some(Instant::now() + duration), ..PollState::default() };
         self.signal.nudge();
     }
 }
@@ -163,7 +174,8 @@ async fn poll_forever<P: Probe>(probe: P, members: Arc<Members<P::Part>>, poll_i
         let count = members.lock().len();
         let interval = probe.interval(count).min(poll_interval);
         let batch_starts = (0..count).step_by(BATCH_SIZE);
-        let has_outboxes = batch_starts.clone().any(|first| !batch(&members, first).members.is_empty());
+        let has_outboxes =
+            batch_starts.clone().any(|first| !batch(&members, first).members.is_empty());
         if has_outboxes {
             probe.wait_before_round().await;
         }

@@ -29,7 +29,8 @@ use crate::connection_health::{ConnectionHealth, ConnectionTimes};
 use crate::connections::{DatabaseConnection, Opener, close_after_error, rotate};
 use crate::job::{Job, Output};
 
-/// After a statement that took this long, the next one of its outbox and purpose is in [`Class::Slow`].
+/// After a statement that took this long, the next one of its outbox and purpose is in
+/// [`Class::Slow`].
 const SLOW: Duration = Duration::from_millis(500);
 
 /// How long the error of a failed connection attempt is cached. Otherwise every outbox of a
@@ -142,7 +143,11 @@ impl<C: DatabaseConnection> DatabasePool<C> {
 
     /// Waits for a slot for a connection that the caller opens and closes itself.
     pub(crate) async fn reserve_slot(&self, class: Class) -> Slot {
-        let slot = self.server.budget.acquire(Request { class, database: self.id, outbox: new_id() }).await;
+        let slot = self
+            .server
+            .budget
+            .acquire(Request { class, database: self.id, outbox: new_id() })
+            .await;
         self.server.make_room();
         slot
     }
@@ -185,8 +190,10 @@ impl<C: DatabaseConnection> DatabasePool<C> {
             let threshold = if pooled.last_ran_poll { slots } else { slots / 2 };
             open_count > threshold
         };
-        let same_settings = idle.iter().rposition(|pooled| is_ours(pooled) && *pooled.settings == *settings);
-        let without_settings = || idle.iter().rposition(|pooled| is_ours(pooled) && pooled.settings.is_empty());
+        let same_settings =
+            idle.iter().rposition(|pooled| is_ours(pooled) && *pooled.settings == *settings);
+        let without_settings =
+            || idle.iter().rposition(|pooled| is_ours(pooled) && pooled.settings.is_empty());
         let switchable = || idle.iter().rposition(|pooled| is_ours(pooled) && may_switch(pooled));
         let index = same_settings.or_else(without_settings).or_else(switchable)?;
         Some(idle.remove(index))
@@ -195,7 +202,9 @@ impl<C: DatabaseConnection> DatabasePool<C> {
     /// Opens a connection. The caller holds a slot.
     async fn connect(&self, deadline: Instant) -> Result<Pooled<C>, StoreError> {
         let connect_failure = self.connect_failure.lock().clone();
-        if let Some((_, error)) = connect_failure.filter(|(at, _)| at.elapsed() < FAILURE_CACHED_FOR) {
+        if let Some((_, error)) =
+            connect_failure.filter(|(at, _)| at.elapsed() < FAILURE_CACHED_FOR)
+        {
             return Err(error);
         }
         self.server.make_room();
@@ -229,7 +238,8 @@ impl<C: DatabaseConnection> DatabasePool<C> {
     /// Opens a new connection. If that succeeds, the old ones expire.
     async fn rotate(self: Arc<Self>) {
         let _slot = self.reserve_slot(Class::Claim).await;
-        let add_to_pool = |connection, opened_at| self.put_back(self.new_pooled(connection, opened_at));
+        let add_to_pool =
+            |connection, opened_at| self.put_back(self.new_pooled(connection, opened_at));
         rotate(&self.open, &self.health, self.client_timeout, add_to_pool).await;
     }
 }
@@ -338,13 +348,19 @@ impl<C: DatabaseConnection> Borrower<C> {
         }
     }
 
-    /// Runs `work` while the caller holds a slot. `checked` is the connection that has just passed a
-    /// health check, if one was needed.
-    async fn run_in_slot(&self, work: Job<C>, checked: Option<Pooled<C>>, now: Instant) -> Result<Output, StoreError> {
+    /// Runs `work` while the caller holds a slot. `checked` is the connection that has just passed
+    /// a health check, if one was needed.
+    async fn run_in_slot(
+        &self,
+        work: Job<C>,
+        checked: Option<Pooled<C>>,
+        now: Instant,
+    ) -> Result<Output, StoreError> {
         let pool = &self.pool;
         let mut pooled = match checked.or_else(|| pool.take_idle(&self.settings, now)) {
             Some(idle) => {
-                // If the connections have reached their maximum age, replace them in the background.
+                // If the connections have reached their maximum age, replace them in the
+                // background.
                 if pool.health.starts_rotation(now) {
                     tokio::spawn(pool.clone().rotate());
                 }
@@ -373,7 +389,8 @@ impl<C: DatabaseConnection> Borrower<C> {
                 Err(error.into())
             }
             Err(_timeout) => {
-                // The database may hang. Counting that makes later statements wait for a health check.
+                // The database may hang. Counting that makes later statements wait for a health
+                // check.
                 pool.record_miss(now);
                 Err(StoreError::timed_out(self.client_timeout))
             }

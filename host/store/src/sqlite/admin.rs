@@ -22,7 +22,9 @@ use crate::refusals::RefusalLog;
 use crate::row::SummaryRow;
 use crate::statement::CommonStatements;
 use crate::text::Text;
-use crate::{Finished, MessageFilter, Period, RecipientSearch, Requeue, Scanned, Search, StoreError, Tally};
+use crate::{
+    Finished, MessageFilter, Period, RecipientSearch, Requeue, Scanned, Search, StoreError, Tally,
+};
 
 /// The limit at which count_backlog.sql stops counting.
 const LARGE_BACKLOG: i64 = 10_000;
@@ -43,7 +45,11 @@ impl Database for Sqlite {
         (&self.undeletable, &self.refusals)
     }
 
-    async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
+    async fn rows_for<T: AnyRow>(
+        &self,
+        reader: Reader,
+        query: Query,
+    ) -> Result<Vec<T>, StoreError> {
         self.fetch(reader, bind_parameters(query)).await
     }
 
@@ -86,11 +92,25 @@ impl Database for Sqlite {
                 backlog.iter().all(|(count,)| *count < LARGE_BACKLOG)
             }
         };
-        let list = if has_few_matches { &self.sql.list_undelivered } else { &self.sql.list_messages };
-        self.rows(query!(list, state.map(State::as_str), topic.as_deref(), reason.as_deref(), after, limit)).await
+        let list =
+            if has_few_matches { &self.sql.list_undelivered } else { &self.sql.list_messages };
+        self.rows(query!(
+            list,
+            state.map(State::as_str),
+            topic.as_deref(),
+            reason.as_deref(),
+            after,
+            limit
+        ))
+        .await
     }
 
-    async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
+    async fn discard_ids(
+        &self,
+        ids: &[MessageId],
+        states: &[State],
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         let sql = self.sql.clone();
         let states = Vec::from_iter(states.iter().map(State::to_string));
         let discard = bind_parameters(query!(sql.discard, ids, states, limit));
@@ -98,10 +118,12 @@ impl Database for Sqlite {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 let rows = discard.fetch_all(&mut *transaction).await?;
-                let ids: Vec<String> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+                let ids: Vec<String> =
+                    rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
                 // Free the key slots that the discarded messages had. The empty slice names no
                 // topic to read due messages from, so only the updates are applied.
-                let updates = ids.iter().map(|id| (id.clone(), KeyUpdate::discarded(id.clone()))).collect();
+                let updates =
+                    ids.iter().map(|id| (id.clone(), KeyUpdate::discarded(id.clone()))).collect();
                 arrange_keys(
                     &mut transaction,
                     &sql,
@@ -118,8 +140,15 @@ impl Database for Sqlite {
         discarded.await
     }
 
-    async fn purge_batch(&self, state: Finished, age: Duration, limit: i64, skip: i64) -> Result<u64, StoreError> {
-        let purge = if state == Finished::Dead { &self.sql.purge_dead } else { &self.sql.purge_delivered };
+    async fn purge_batch(
+        &self,
+        state: Finished,
+        age: Duration,
+        limit: i64,
+        skip: i64,
+    ) -> Result<u64, StoreError> {
+        let purge =
+            if state == Finished::Dead { &self.sql.purge_dead } else { &self.sql.purge_delivered };
         self.execute(query!(purge, age, limit, skip)).await
     }
 
@@ -142,12 +171,14 @@ impl Database for Sqlite {
     ) -> Result<Scanned, StoreError> {
         // If every delivered match has one of these keys, the optional index of keys can find them.
         let delivered_keys = recipients.delivered_keys(search);
-        let uses_key_index = !delivered_keys.is_empty() && crate::OutboxAdmin::finds_keys(self).await?;
+        let uses_key_index =
+            !delivered_keys.is_empty() && crate::OutboxAdmin::finds_keys(self).await?;
         // A wide search includes delivered messages of any age, and so covers most of the table.
         let scans_all_states = search.is_wide() && !uses_key_index;
         let has_time_range = search.time_ms != Search::ALWAYS;
         // A text search makes some replacements in each message first. They are parameter 17.
-        let (sql, replacements) = search.statement(&self.sql.scan, |index| format!("?17 ->> {index}"));
+        let (sql, replacements) =
+            search.statement(&self.sql.scan, |index| format!("?17 ->> {index}"));
         // The comment at the top of `scan.sql` lists the parameters in order.
         let query = bind_parameters(query!(sql, window, limit))
             .bind(scans_all_states)
@@ -171,7 +202,9 @@ impl Database for Sqlite {
             .bind(json!(recipients.patterns()).to_string())
             .bind(json!(recipients.endpoints).to_string());
         let rows: Vec<(Text, i64, bool)> = self.fetch(Reader::Operator, query).await?;
-        let rows = rows.into_iter().filter_map(|(id, position, matches)| Some((id.0.parse().ok()?, position, matches)));
+        let rows = rows
+            .into_iter()
+            .filter_map(|(id, position, matches)| Some((id.0.parse().ok()?, position, matches)));
         Ok(read_scan(rows, window, limit))
     }
 
@@ -179,19 +212,25 @@ impl Database for Sqlite {
         match self.rows::<(i64,)>(query!(self.sql.truncate_wal)).await?[..] {
             // The first column is 0 unless another connection blocked the checkpoint.
             [(0,)] => Ok(()),
-            _ => Err(StoreError::Locked("a transaction is still open; erase again when it has ended".into())),
+            _ => Err(StoreError::Locked(
+                "a transaction is still open; erase again when it has ended".into(),
+            )),
         }
     }
 
     async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
         let periods = json!(Period::ALL.map(|period| [period.slot_ms(), period.slots()]));
-        self.execute(query!(self.sql.add_rollups, periods.to_string(), json!(tallies).to_string())).await.map(drop)
+        self.execute(query!(self.sql.add_rollups, periods.to_string(), json!(tallies).to_string()))
+            .await
+            .map(drop)
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         let ids: Vec<MessageId> = messages.iter().map(|message| message.id).collect();
         // A replay must not continue from an old checkpoint. An older schema has no checkpoints.
-        ignore_missing_checkpoint_column(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
+        ignore_missing_checkpoint_column(
+            self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await,
+        )?;
         self.execute(query!(self.sql.requeue, requeue_json(messages))).await
     }
 }
@@ -202,12 +241,23 @@ impl Sqlite {
         reader: Reader,
         query: BoundQuery,
     ) -> Result<Vec<T>, StoreError> {
-        Ok(self.fetch_raw(reader, query).await?.iter().map(T::from_row).collect::<Result<_, _>>()?)
+        Ok(self
+            .fetch_raw(reader, query)
+            .await?
+            .iter()
+            .map(T::from_row)
+            .collect::<Result<_, _>>()?)
     }
 
-    async fn fetch_raw(&self, reader: Reader, query: BoundQuery) -> Result<Vec<SqliteRow>, StoreError> {
+    async fn fetch_raw(
+        &self,
+        reader: Reader,
+        query: BoundQuery,
+    ) -> Result<Vec<SqliteRow>, StoreError> {
         match reader {
-            Reader::Operator => self.read_for_admin(move |connection| Box::pin(query.fetch_all(connection))).await,
+            Reader::Operator => {
+                self.read_for_admin(move |connection| Box::pin(query.fetch_all(connection))).await
+            }
             _ => self.read(move |connection| Box::pin(query.fetch_all(connection))).await,
         }
     }
@@ -224,7 +274,8 @@ impl Sqlite {
         let written = self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
-                let first = bind_parameters(first).execute(&mut *transaction).await?.rows_affected();
+                let first =
+                    bind_parameters(first).execute(&mut *transaction).await?.rows_affected();
                 let then = if should_continue(first) {
                     bind_parameters(then).execute(&mut *transaction).await?.rows_affected()
                 } else {
@@ -239,11 +290,14 @@ impl Sqlite {
 }
 
 fn bind_parameters(Query { sql, parameters }: Query) -> BoundQuery {
-    parameters.into_iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, parameter| match parameter {
+    parameters.into_iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, parameter| match parameter
+    {
         Parameter::Text(text) => query.bind(text),
         Parameter::Number(number) => query.bind(number),
         Parameter::Id(id) => query.bind(id.map(|id| id.to_string())),
         Parameter::Texts(texts) => query.bind(json!(texts).to_string()),
-        Parameter::Ids(ids) => query.bind(json!(Vec::from_iter(ids.iter().map(ToString::to_string))).to_string()),
+        Parameter::Ids(ids) => {
+            query.bind(json!(Vec::from_iter(ids.iter().map(ToString::to_string))).to_string())
+        }
     })
 }

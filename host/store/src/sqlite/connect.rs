@@ -5,7 +5,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use sqlx::ConnectOptions;
-use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqliteSynchronous as Synchronous};
+use sqlx::sqlite::{
+    SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqliteSynchronous as Synchronous,
+};
 
 use super::Statements;
 use super::file::{DatabaseFile, refuse_network_share};
@@ -75,7 +77,12 @@ impl Sqlite {
         // little about the others.
         let connections_max = 1;
         let connections_for = |_: Class| {
-            Connections::new(opener(&connect), ConnectionHealth::for_file(), connections_max, options.client_timeout())
+            Connections::new(
+                opener(&connect),
+                ConnectionHealth::for_file(),
+                connections_max,
+                options.client_timeout(),
+            )
         };
         Self::assemble(options, connect.get_filename(), None, connections_for)
     }
@@ -94,7 +101,9 @@ impl Sqlite {
         let watches_wal = options.notify == Notify::Listen && member.is_none();
         let watch = watches_wal.then(|| WalWatch::new(path, signal.clone()));
         Ok(Sqlite {
-            sql: Arc::new(Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?)),
+            sql: Arc::new(Statements::new(
+                &Names::sqlite(&options.table).map_err(StoreError::Broken)?,
+            )),
             writes: connections_for(Class::Settle),
             file: DatabaseFile::new(path),
             reads: connections_for(Class::Claim),
@@ -169,7 +178,9 @@ pub(super) fn opener(connect: &SqliteConnectOptions) -> Opener<SqliteConnection>
 /// undo the latest commits, but corrupts nothing.
 pub(crate) fn connect_options(options: &StoreOptions) -> Result<SqliteConnectOptions, StoreError> {
     if options.url.contains(":memory:") || options.url.contains("mode=memory") {
-        return Err(StoreError::Broken("an SQLite database in memory is lost with its connection; name a file".into()));
+        return Err(StoreError::Broken(
+            "an SQLite database in memory is lost with its connection; name a file".into(),
+        ));
     }
     let connect = SqliteConnectOptions::from_str(&options.url)
         .map_err(|error| StoreError::Broken(format!("the database URL is not valid: {error}")))?;
@@ -201,12 +212,16 @@ mod tests {
     async fn the_synchronous_option_sets_the_pragma() {
         let folder = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}?mode=rwc", folder.path().join("outbox.db").display());
-        for (sqlite_synchronous, pragma) in [(SqliteSynchronous::Full, 2), (SqliteSynchronous::Normal, 1)] {
-            let options = StoreOptions { url: url.clone(), sqlite_synchronous, ..StoreOptions::default() };
+        for (sqlite_synchronous, pragma) in
+            [(SqliteSynchronous::Full, 2), (SqliteSynchronous::Normal, 1)]
+        {
+            let options =
+                StoreOptions { url: url.clone(), sqlite_synchronous, ..StoreOptions::default() };
 
             let mut connection = connect_options(&options).unwrap().connect().await.unwrap();
 
-            let actual: i64 = sqlx::query_scalar("pragma synchronous").fetch_one(&mut connection).await.unwrap();
+            let actual: i64 =
+                sqlx::query_scalar("pragma synchronous").fetch_one(&mut connection).await.unwrap();
             assert_eq!(actual, pragma, "{sqlite_synchronous:?}");
         }
     }

@@ -20,7 +20,13 @@ const WAL_MAX: u64 = 64 << 20;
 pub(crate) async fn examine(options: &StoreOptions) -> Vec<Finding> {
     let file = match connect_options(options) {
         Ok(connect) => connect.get_filename().to_path_buf(),
-        Err(error) => return vec![Finding::fail("database", error.to_string(), "name a file on a local disk")],
+        Err(error) => {
+            return vec![Finding::fail(
+                "database",
+                error.to_string(),
+                "name a file on a local disk",
+            )];
+        }
     };
     // A relay's options would set the journal mode, which is one of the things to check.
     let connect = SqliteConnectOptions::new().filename(&file);
@@ -33,7 +39,11 @@ pub(crate) async fn examine(options: &StoreOptions) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     if let Err(error) = run_checks(&mut connection, options, &file, &mut findings).await {
-        findings.push(Finding::fail("database", error.to_string(), "the remaining checks were skipped"));
+        findings.push(Finding::fail(
+            "database",
+            error.to_string(),
+            "the remaining checks were skipped",
+        ));
     }
     // The findings are complete, so an error while closing is ignored.
     let _ = connection.close().await;
@@ -51,7 +61,9 @@ async fn run_checks(
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
     let sent_at = SystemTime::now();
     let (version, journal, now_ms): (String, String, i64) =
-        sqlx::query_as(AssertSqlSafe(sql.doctor_server.clone())).fetch_one(&mut *connection).await?;
+        sqlx::query_as(AssertSqlSafe(sql.doctor_server.clone()))
+            .fetch_one(&mut *connection)
+            .await?;
     findings.push(Finding::ok("database", format!("SQLite {version}, {}", file.display())));
     findings.push(clock(now_ms, sent_at, SystemTime::now()));
     findings.push(match journal.as_str() {

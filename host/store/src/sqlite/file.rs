@@ -31,14 +31,20 @@ impl DatabaseFile {
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         // A file that never existed is not an error here, since SQLite reports that when it opens
         // it.
-        let found = fs::metadata(&self.path).ok().map(|file| Identity { device: file.dev(), inode: file.ino() });
+        let found = fs::metadata(&self.path)
+            .ok()
+            .map(|file| Identity { device: file.dev(), inode: file.ino() });
         let mut seen = self.seen.lock();
         let before = std::mem::replace(&mut *seen, found);
         match (before, found) {
-            (Some(_), None) => Err(StoreError::Unavailable(format!("the database file {:?} was removed", self.path))),
-            (Some(before), Some(now)) if before != now => {
-                Err(StoreError::Unavailable(format!("the database file {:?} was replaced by another", self.path)))
-            }
+            (Some(_), None) => Err(StoreError::Unavailable(format!(
+                "the database file {:?} was removed",
+                self.path
+            ))),
+            (Some(before), Some(now)) if before != now => Err(StoreError::Unavailable(format!(
+                "the database file {:?} was replaced by another",
+                self.path
+            ))),
             _ => Ok(()),
         }
     }
@@ -48,7 +54,8 @@ impl DatabaseFile {
 pub(crate) fn resolve_links(path: &Path) -> PathBuf {
     // If the file is missing, resolve its folder instead.
     let in_folder = || {
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let folder =
+            path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         Some(fs::canonicalize(folder).ok()?.join(path.file_name()?))
     };
     fs::canonicalize(path).ok().or_else(in_folder).unwrap_or_else(|| path.to_owned())

@@ -17,12 +17,13 @@ use sqlx::{AssertSqlSafe, SqliteConnection};
 
 use super::Statements;
 use crate::key_slots::{
-    ArrangeMode, KeyChange, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max, window_size,
+    ArrangeMode, KeyChange, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts,
+    per_key_max, window_size,
 };
 use crate::key_updates::KeyUpdate;
 
-/// Applies results to their keys, gives free slots to waiting messages, and holds the other due ones. Returns the
-/// changed keys. It must run before a finished message is updated or deleted.
+/// Applies results to their keys, gives free slots to waiting messages, and holds the other due
+/// ones. Returns the changed keys. It must run before a finished message is updated or deleted.
 ///
 /// `mode` says why this runs: the relay is `Idle` or `Busy`, or slots were just freed. `pick` says
 /// whether retries count as due, and `starts` has the position from which each topic's queue is
@@ -68,7 +69,8 @@ pub(super) async fn arrange_keys(
         let (oldest, newest) = if key.is_circuit_open() { (0, 1) } else { (per_key_max(lanes), 0) };
         // `place` identifies the key's row.
         let read = sqlx::query_as(AssertSqlSafe(sql.held_first_attempts.clone())).bind(&key.place);
-        let held: Vec<(String, Option<i64>)> = read.bind(oldest).bind(newest).fetch_all(&mut *connection).await?;
+        let held: Vec<(String, Option<i64>)> =
+            read.bind(oldest).bind(newest).fetch_all(&mut *connection).await?;
         rows.extend(held.into_iter().map(|(id, seq)| key.with_first_attempt(id, seq)));
     }
     let changes = arrange(rows, lanes, mode, pick, &updates);
@@ -84,7 +86,10 @@ pub(super) async fn arrange_keys(
         (&sql.write_key_slots, json!(changes)),
         (&sql.delete_keys, json!(changes)),
     ] {
-        sqlx::query(AssertSqlSafe(statement.clone())).bind(parameter.to_string()).execute(&mut *connection).await?;
+        sqlx::query(AssertSqlSafe(statement.clone()))
+            .bind(parameter.to_string())
+            .execute(&mut *connection)
+            .await?;
     }
     Ok(changes)
 }

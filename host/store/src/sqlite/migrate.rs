@@ -18,10 +18,26 @@ use crate::{StoreError, StoreOptions};
 
 /// `works_with` is the oldest schema version whose binaries still work after the migration.
 pub(super) const MIGRATIONS: &[Migration] = &[
-    Migration { version: 1, works_with: 1, text: include_str!("../../../../migrations/sqlite/0001_outbox.sql") },
-    Migration { version: 2, works_with: 1, text: include_str!("../../../../migrations/sqlite/0002_keys.sql") },
-    Migration { version: 3, works_with: 1, text: include_str!("../../../../migrations/sqlite/0003_key_limits.sql") },
-    Migration { version: 4, works_with: 1, text: include_str!("../../../../migrations/sqlite/0004_producers.sql") },
+    Migration {
+        version: 1,
+        works_with: 1,
+        text: include_str!("../../../../migrations/sqlite/0001_outbox.sql"),
+    },
+    Migration {
+        version: 2,
+        works_with: 1,
+        text: include_str!("../../../../migrations/sqlite/0002_keys.sql"),
+    },
+    Migration {
+        version: 3,
+        works_with: 1,
+        text: include_str!("../../../../migrations/sqlite/0003_key_limits.sql"),
+    },
+    Migration {
+        version: 4,
+        works_with: 1,
+        text: include_str!("../../../../migrations/sqlite/0004_producers.sql"),
+    },
     Migration {
         version: 5,
         works_with: 1,
@@ -32,8 +48,16 @@ pub(super) const MIGRATIONS: &[Migration] = &[
         works_with: 1,
         text: include_str!("../../../../migrations/sqlite/0006_producers_and_schedules.sql"),
     },
-    Migration { version: 7, works_with: 1, text: include_str!("../../../../migrations/sqlite/0007_endpoints.sql") },
-    Migration { version: 8, works_with: 1, text: include_str!("../../../../migrations/sqlite/0008_limits.sql") },
+    Migration {
+        version: 7,
+        works_with: 1,
+        text: include_str!("../../../../migrations/sqlite/0007_endpoints.sql"),
+    },
+    Migration {
+        version: 8,
+        works_with: 1,
+        text: include_str!("../../../../migrations/sqlite/0008_limits.sql"),
+    },
 ];
 
 /// The objects that hold no data, such as triggers. They are replaced without a new schema
@@ -60,7 +84,10 @@ pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreErr
 
 /// Runs the migrations that are missing. In the returned plan, `from` is 0 if there was no outbox
 /// yet.
-async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Result<Migrated, StoreError> {
+async fn apply(
+    connection: &mut SqliteConnection,
+    options: &StoreOptions,
+) -> Result<Migrated, StoreError> {
     let table = &options.table;
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
@@ -73,8 +100,8 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
     if plan.from == plan.to {
         // The version is current, but the triggers may be of an older revision. The
         // trigger `on_endpoint_call` states the installed revision in a comment.
-        let query =
-            sqlx::query_scalar(AssertSqlSafe(sql.routines_outdated.clone())).bind(table.derived("on_endpoint_call"));
+        let query = sqlx::query_scalar(AssertSqlSafe(sql.routines_outdated.clone()))
+            .bind(table.derived("on_endpoint_call"));
         let is_outdated: bool = query.bind(REVISION).fetch_one(&mut *transaction).await?;
         if !is_outdated {
             comparison.log();
@@ -128,7 +155,11 @@ pub(super) async fn record_versions(
     versions: RangeInclusive<i64>,
     is_new: bool,
 ) -> Result<(), StoreError> {
-    execute(connection, version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
+    execute(
+        connection,
+        version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new),
+    )
+    .await
 }
 
 /// Builds the index of endpoint deliveries, and enables the features that older binaries lack.
@@ -136,7 +167,9 @@ pub(super) async fn record_versions(
 pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
     let mut connection = connect_options(options)?.connect().await?;
-    sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone())).execute(&mut connection).await?;
+    sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone()))
+        .execute(&mut connection)
+        .await?;
     sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
     let _ = connection.close().await;
     Ok(())
@@ -174,12 +207,15 @@ const OWN_TABLES: RequiredColumns = &[
 ];
 
 /// Tables that later versions add. They are checked only before a migration.
-const LATER_TABLES: RequiredColumns = &[("endpoints", &["previous_secret_expires_at"]), ("limits", &["relay_shares"])];
+const LATER_TABLES: RequiredColumns =
+    &[("endpoints", &["previous_secret_expires_at"]), ("limits", &["relay_shares"])];
 
 /// The columns that an existing outbox table must already have. SQLite can't add constraints later,
 /// so an application's table without them is never adopted.
-const OUTBOX_TABLE: RequiredColumns =
-    &[("", &["id", "topic", "payload", "key", "headers", "dedup_key", "state", "attempts", "available_at"])];
+const OUTBOX_TABLE: RequiredColumns = &[(
+    "",
+    &["id", "topic", "payload", "key", "headers", "dedup_key", "state", "attempts", "available_at"],
+)];
 
 /// Fails if one of `tables` exists but lacks a required column, and is therefore an application's
 /// table.
@@ -188,11 +224,14 @@ async fn reject_foreign_tables(
     table: &TableName,
     tables: RequiredColumns,
 ) -> Result<(), StoreError> {
-    let columns = Statements::new(&Names::sqlite(table).map_err(StoreError::Broken)?).table_columns.clone();
+    let columns =
+        Statements::new(&Names::sqlite(table).map_err(StoreError::Broken)?).table_columns.clone();
     for (suffix, needed) in tables {
         let name = if suffix.is_empty() { table.table().to_owned() } else { table.derived(suffix) };
-        let existing: Vec<String> =
-            sqlx::query_scalar(AssertSqlSafe(columns.clone())).bind(&name).fetch_all(&mut *connection).await?;
+        let existing: Vec<String> = sqlx::query_scalar(AssertSqlSafe(columns.clone()))
+            .bind(&name)
+            .fetch_all(&mut *connection)
+            .await?;
         let table_exists = !existing.is_empty();
         let has = |needed: &str| existing.iter().any(|column| column.eq_ignore_ascii_case(needed));
         if table_exists && let Some(missing) = needed.iter().find(|needed| !has(needed)) {
@@ -205,7 +244,8 @@ async fn reject_foreign_tables(
 /// Fails if this version of SQLite can lose data. It may be old, since a build can link the
 /// system's library.
 async fn check_library(connection: &mut SqliteConnection) -> Result<(), StoreError> {
-    let (version,): (String,) = sqlx::query_as("select sqlite_version()").fetch_one(connection).await?;
+    let (version,): (String,) =
+        sqlx::query_as("select sqlite_version()").fetch_one(connection).await?;
     let mut parts = version.split('.').map(|part| part.parse().unwrap_or(0));
     let mut next_part = || parts.next().unwrap_or(0);
     let major_minor_patch = (next_part(), next_part(), next_part());
@@ -243,9 +283,12 @@ pub(super) async fn read_schema_version(
 pub(crate) fn print(table: &TableName) -> Result<String, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
-    let migrations = crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
-    let indexes =
-        [include_str!("sql/schema/create_endpoint_index.sql"), include_str!("sql/schema/create_key_index.sql")];
+    let migrations =
+        crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
+    let indexes = [
+        include_str!("sql/schema/create_endpoint_index.sql"),
+        include_str!("sql/schema/create_key_index.sql"),
+    ];
     let indexes = indexes.map(|index| names.render(index.trim_end())).join(";\n\n");
     Ok(format!("{migrations}\n{}\n{indexes};\n", names.render(REPEATABLE)))
 }

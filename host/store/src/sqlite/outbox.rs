@@ -1,5 +1,5 @@
-//! Implements [`DeliveryStore`] and [`ClaimOperations`] for SQLite. These are the operations that a relay
-//! uses to poll, claim, renew and settle.
+//! Implements [`DeliveryStore`] and [`ClaimOperations`] for SQLite. These are the operations that a
+//! relay uses to poll, claim, renew and settle.
 //!
 //! A *lane* is one topic's part of a claim, and `starts` has the position from which each topic is
 //! read. A *successor* is the next message of an ordered key, which a settle may claim.
@@ -23,13 +23,17 @@ use super::key_slots::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::database::{Database, query};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+};
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_slots::{ArrangeMode, frees_slot, lanes_with_freed_slots, slots_max, window_size};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
-use crate::row::{ClaimRow, LeaseRow, fence, finish_claims, lease_statuses, milliseconds, sorted_by_id};
+use crate::row::{
+    ClaimRow, LeaseRow, fence, finish_claims, lease_statuses, milliseconds, sorted_by_id,
+};
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -47,23 +51,34 @@ impl DeliveryStore for Sqlite {
         let pairs = json!(pairs).to_string();
         let lease_ms = milliseconds(lease);
         let rows: Vec<LeaseRow<String>> = self
-            .write(move |connection| Box::pin(sqlx::query_as(sql).bind(pairs).bind(lease_ms).fetch_all(connection)))
+            .write(move |connection| {
+                Box::pin(sqlx::query_as(sql).bind(pairs).bind(lease_ms).fetch_all(connection))
+            })
             .await?;
         lease_statuses(held.iter().copied(), rows)
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
-        let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id)).bind(checkpoint.to_column());
+        let query = query
+            .bind(held.id.to_string())
+            .bind(lease_text(held.lease_id))
+            .bind(checkpoint.to_column());
         // Write one checkpoint at a time, so that a settle waits behind at most one of them.
         let _guard = self.checkpoint_lock.lock().await;
-        Ok(lease_status(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected()))
+        Ok(lease_status(
+            self.write(move |connection| Box::pin(query.execute(connection)))
+                .await?
+                .rows_affected(),
+        ))
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
         let query = sqlx::query_scalar(AssertSqlSafe(self.sql.load_checkpoint.clone()));
         let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id));
-        self.read(move |connection| Box::pin(query.fetch_optional(connection))).await.map(loaded_checkpoint)
+        self.read(move |connection| Box::pin(query.fetch_optional(connection)))
+            .await
+            .map(loaded_checkpoint)
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
@@ -87,7 +102,8 @@ impl DeliveryStore for Sqlite {
         // `signal` wakes the relay, and `watch` watches the database's WAL file for writes.
         let Some(watch) = &self.watch else { return self.signal.wait(at_most).await };
         watch.ensure_started();
-        // A commit becomes visible some time after its write to the WAL, so look again soon after one.
+        // A commit becomes visible some time after its write to the WAL, so look again soon after
+        // one.
         let recheck_after = watch.next_recheck().unwrap_or(at_most);
         self.signal.wait(at_most.min(recheck_after)).await
     }
@@ -106,14 +122,18 @@ impl DeliveryStore for Sqlite {
     /// milliseconds for which it has been due.
     async fn live_topics(&self, _: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         let sql = AssertSqlSafe(self.sql.due_topics.clone());
-        let rows: Vec<(Vec<u8>, i64)> =
-            self.read(move |connection| Box::pin(sqlx::query_as(sql).fetch_all(connection))).await?;
-        // No plugin can handle an invalid topic, so its messages are dead-lettered instead of listed.
+        let rows: Vec<(Vec<u8>, i64)> = self
+            .read(move |connection| Box::pin(sqlx::query_as(sql).fetch_all(connection)))
+            .await?;
+        // No plugin can handle an invalid topic, so its messages are dead-lettered instead of
+        // listed.
         let dead_letter = |topic: Vec<u8>| {
             let query = sqlx::query(AssertSqlSafe(self.sql.dead_letter_invalid_topic.clone()))
                 .bind(topic)
                 .bind(invalid_topics::ERROR);
-            self.write(move |connection| Box::pin(async move { Ok(query.execute(connection).await?.rows_affected()) }))
+            self.write(move |connection| {
+                Box::pin(async move { Ok(query.execute(connection).await?.rows_affected()) })
+            })
         };
         Ok(without_invalid(rows, &self.refusals, dead_letter).await)
     }
@@ -121,7 +141,9 @@ impl DeliveryStore for Sqlite {
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         // If the lease is unusually long, record that in the database before the first claim. A
         // producer's cancel by key would otherwise miss messages with such a lease.
-        self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await }).await?;
+        self.long_lease
+            .announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await })
+            .await?;
         claim(self, lanes, terms).await
     }
 
@@ -141,7 +163,8 @@ impl DeliveryStore for Sqlite {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
-        let deletes_all = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
+        let deletes_all =
+            settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
         let frees_key_slots = settlements.iter().any(frees_slot);
         // The fast path, for messages that only need to be deleted.
         if deletes_all && !frees_key_slots && !effects.publishes() {
@@ -154,20 +177,23 @@ impl DeliveryStore for Sqlite {
         }
         let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
         let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
-        let (held, successor_rows) =
-            match self.write_changes(&changes, statements.clone(), &freed_lanes, &effects, successors).await {
-                // If the database rejects deleting a message, retry and keep it as delivered. A settle
-                // that claims successors just fails, since the relay then repeats it without them.
-                Err(StoreError::Refused(error)) if successors.is_none() => {
-                    let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
-                    let written = self.write_changes(&changes, statements, &freed_lanes, &effects, None).await?;
-                    self.refusals.log("a delivered message cannot be deleted and is kept", &error);
-                    written
-                }
-                // If the results publish messages, a permanent error such as a missing table becomes
-                // `Refused`. The relay then isolates those results, and writes the others.
-                written => written.map_err(|error| effects.refusal(error))?,
-            };
+        let (held, successor_rows) = match self
+            .write_changes(&changes, statements.clone(), &freed_lanes, &effects, successors)
+            .await
+        {
+            // If the database rejects deleting a message, retry and keep it as delivered. A settle
+            // that claims successors just fails, since the relay then repeats it without them.
+            Err(StoreError::Refused(error)) if successors.is_none() => {
+                let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
+                let written =
+                    self.write_changes(&changes, statements, &freed_lanes, &effects, None).await?;
+                self.refusals.log("a delivered message cannot be deleted and is kept", &error);
+                written
+            }
+            // If the results publish messages, a permanent error such as a missing table becomes
+            // `Refused`. The relay then isolates those results, and writes the others.
+            written => written.map_err(|error| effects.refusal(error))?,
+        };
         let settled = Settled {
             statuses: lease_statuses(settlements.iter().map(fence), held)?,
             successors: self.read_claims(successor_rows, &freed_lanes),
@@ -179,18 +205,29 @@ impl DeliveryStore for Sqlite {
         Ok(settled)
     }
 
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(
+        &self,
+        released: &[Settlement],
+        notes: &Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::for_release(released, notes)?;
         // A release passes on no key slots, has no effects, and claims no successors.
-        let (held, _) =
-            self.write_changes(&changes, vec![self.sql.release.clone()], &[], &Effects::default(), None).await?;
+        let (held, _) = self
+            .write_changes(&changes, vec![self.sql.release.clone()], &[], &Effects::default(), None)
+            .await?;
         lease_statuses(released.iter().map(fence), held)
     }
 
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
-        let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone())).bind(page.topic.to_owned());
+    async fn waiting(
+        &self,
+        kind: Waiting,
+        page: SleeperPage<'_>,
+    ) -> Result<WaitingPage, StoreError> {
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone()))
+            .bind(page.topic.to_owned());
         let query = query.bind(page.start().due_us).bind(page.start().id.to_string());
-        let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
+        let query =
+            query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
         let rows = self.read(move |connection| Box::pin(query.fetch_all(connection))).await?;
         kind.page(rows, page.limit)
     }
@@ -199,7 +236,8 @@ impl DeliveryStore for Sqlite {
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let due_us: HashMap<String, i64> =
             messages.iter().map(|message| (message.id.to_string(), message.due_us)).collect();
-        let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone())).bind(json!(due_us).to_string());
+        let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone()))
+            .bind(json!(due_us).to_string());
         Ok(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 }
@@ -230,7 +268,13 @@ impl ClaimOperations for Sqlite {
 
     /// Gives the free slots of keys to waiting messages, and puts the other due messages in the
     /// state `held`. Returns the number of changed keys.
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
+    async fn arrange(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        starts: &Starts,
+    ) -> Result<u64, StoreError> {
         let sql = self.sql.clone();
         let lanes = lanes.to_vec();
         let starts = starts.clone();
@@ -238,8 +282,15 @@ impl ClaimOperations for Sqlite {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 let no_key_updates = HashMap::new();
-                let changed =
-                    arrange_keys(&mut transaction, &sql, &lanes, mode, (pick, &starts), no_key_updates).await?;
+                let changed = arrange_keys(
+                    &mut transaction,
+                    &sql,
+                    &lanes,
+                    mode,
+                    (pick, &starts),
+                    no_key_updates,
+                )
+                .await?;
                 transaction.commit().await?;
                 Ok(changed.len() as u64)
             })
@@ -250,14 +301,22 @@ impl ClaimOperations for Sqlite {
     /// A claim by key reads only a *window* of a topic's due messages. This finds where one starts:
     /// a number of messages after `start`, or before the end, as `edge` says. Returns `None` if too
     /// few messages are due.
-    async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
+    async fn window_start(
+        &self,
+        topic: &str,
+        start: Position,
+        edge: Edge,
+    ) -> Result<Option<Position>, StoreError> {
         let (direction, offset) = edge.order();
         let (due_ms, id) = start_columns(start);
-        let query = sqlx::query_as(AssertSqlSafe(self.sql.window_start.with([("direction", direction.into())])));
+        let query = sqlx::query_as(AssertSqlSafe(
+            self.sql.window_start.with([("direction", direction.into())]),
+        ));
         let query = query.bind(topic.to_owned()).bind(due_ms).bind(id).bind(offset);
         let found: Option<(i64, String)> =
             self.read(move |connection| Box::pin(query.fetch_optional(connection))).await?;
-        Ok(found.and_then(|(due_us, id)| Some(Position { due_us, id: MessageId(id.parse().ok()?) })))
+        Ok(found
+            .and_then(|(due_us, id)| Some(Position { due_us, id: MessageId(id.parse().ok()?) })))
     }
 
     fn state(&self) -> &ClaimState {
@@ -269,9 +328,14 @@ impl Sqlite {
     /// Decodes claimed rows. A row that can't be decoded is logged and skipped, because failing the
     /// claim would let the other messages' leases expire.
     fn read_claims(&self, rows: Vec<ClaimRow>, lanes: &[Lane]) -> Vec<ClaimedMessage> {
-        let decode_row =
-            |row: ClaimRow| row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
-        finish_claims(rows.into_iter().filter_map(decode_row).collect(), lanes, self.payload_max as u64)
+        let decode_row = |row: ClaimRow| {
+            row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok()
+        };
+        finish_claims(
+            rows.into_iter().filter_map(decode_row).collect(),
+            lanes,
+            self.payload_max as u64,
+        )
     }
 
     /// Claims with `sql`, which is `claim_by_key.sql` if the lanes are ordered or limited by key,
@@ -291,7 +355,8 @@ impl Sqlite {
         let lease_ms = milliseconds(terms.lease);
         let payload_max = self.payload_max;
         self.write(move |connection| {
-            let query = sqlx::query_as(sql).bind(lanes).bind(slots_max).bind(lease_ms).bind(payload_max);
+            let query =
+                sqlx::query_as(sql).bind(lanes).bind(slots_max).bind(lease_ms).bind(payload_max);
             let query = query.bind(i64::from(terms.lapses_max));
             // `claim_by_key.sql` has two more parameters: how many due messages it reads per lane,
             // and how many failures in a row open a key's circuit breaker.
@@ -315,7 +380,8 @@ impl Sqlite {
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
-                let deleted = sqlx::query(sql).bind(leases).execute(&mut *transaction).await?.rows_affected();
+                let deleted =
+                    sqlx::query(sql).bind(leases).execute(&mut *transaction).await?.rows_affected();
                 if deleted == count {
                     transaction.commit().await?;
                 } else {
@@ -339,8 +405,9 @@ impl Sqlite {
         successors: Option<&Successors>,
     ) -> Result<(Vec<LeaseRow<String>>, Vec<ClaimRow>), StoreError> {
         let updates = changes.iter().filter(|change| change.updates_key());
-        let mut updates: HashMap<String, KeyUpdate<String>> =
-            updates.map(|change| (change.id.to_string(), KeyUpdate::of(change.id.to_string(), change))).collect();
+        let mut updates: HashMap<String, KeyUpdate<String>> = updates
+            .map(|change| (change.id.to_string(), KeyUpdate::of(change.id.to_string(), change)))
+            .collect();
         let changes = changes_json(changes);
         let sql = self.sql.clone();
         let freed_lanes = freed_lanes.to_vec();
@@ -351,13 +418,18 @@ impl Sqlite {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 // Find out which leases are held, before the statements end them.
-                let query = sqlx::query_as(AssertSqlSafe(sql.still_leased.clone())).bind(changes.clone());
+                let query =
+                    sqlx::query_as(AssertSqlSafe(sql.still_leased.clone())).bind(changes.clone());
                 let held: Vec<LeaseRow<String>> = query.fetch_all(&mut *transaction).await?;
                 for (statement, rows) in effects {
-                    sqlx::query(AssertSqlSafe(statement)).bind(rows).execute(&mut *transaction).await?;
+                    sqlx::query(AssertSqlSafe(statement))
+                        .bind(rows)
+                        .execute(&mut *transaction)
+                        .await?;
                 }
                 // Update the keys, but only for messages whose lease is held.
-                let held_with_key: HashSet<&str> = held.iter().filter_map(LeaseRow::id_of_keyed).collect();
+                let held_with_key: HashSet<&str> =
+                    held.iter().filter_map(LeaseRow::id_of_keyed).collect();
                 updates.retain(|id, _| held_with_key.contains(&**id));
                 let mut given_a_slot = Vec::new();
                 if !updates.is_empty() {
@@ -375,7 +447,10 @@ impl Sqlite {
                 }
                 // Write the messages' new states.
                 for statement in statements {
-                    sqlx::query(AssertSqlSafe(statement)).bind(changes.clone()).execute(&mut *transaction).await?;
+                    sqlx::query(AssertSqlSafe(statement))
+                        .bind(changes.clone())
+                        .execute(&mut *transaction)
+                        .await?;
                 }
                 // Claim the successors among the messages that were just given a slot.
                 let mut successor_rows = Vec::new();

@@ -22,21 +22,27 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
     // The repeatable files have objects without data, which are replaced without a new version.
-    let repeatable =
-        [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
-    let mut objects = objects::read([versions_table].into_iter().chain(migrations).chain(repeatable));
+    let repeatable = [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")]
+        .map(|text| (REPEATABLE_VERSION, text));
+    let mut objects =
+        objects::read([versions_table].into_iter().chain(migrations).chain(repeatable));
     // Primary keys need no check, since SQLite can neither drop nor add one.
     objects.retain(|object| object.kind != Kind::PrimaryKey);
     objects
 });
 
 /// Reads SQLite's catalog, and returns the schema's version and its missing or damaged objects.
-pub(super) async fn compare(connection: &mut SqliteConnection, table: &TableName) -> Result<Comparison, StoreError> {
+pub(super) async fn compare(
+    connection: &mut SqliteConnection,
+    table: &TableName,
+) -> Result<Comparison, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let recorded = read_schema_version(connection, table, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone()));
-    let found =
-        catalog.bind(json!(Comparison::names_to_look_up(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
+    let found = catalog
+        .bind(json!(Comparison::names_to_look_up(&OBJECTS, table)).to_string())
+        .fetch_all(connection)
+        .await?;
     // Unlike MySQL, SQLite hides no table from its catalog.
     let is_visible = |_table: &str| true;
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &found, &is_visible))

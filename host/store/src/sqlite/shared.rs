@@ -37,8 +37,12 @@ const INTERVAL_PER_OUTBOX: Duration = Duration::from_millis(1);
 
 /// The times after a write at which the outbox is woken again. A commit only becomes visible after
 /// its sync, which changes neither the size nor the time of a file.
-const RECHECK_AFTER: [Duration; 4] =
-    [Duration::from_millis(20), Duration::from_millis(150), Duration::from_secs(1), Duration::from_secs(6)];
+const RECHECK_AFTER: [Duration; 4] = [
+    Duration::from_millis(20),
+    Duration::from_millis(150),
+    Duration::from_secs(1),
+    Duration::from_secs(6),
+];
 
 /// The connections and the poll of all files.
 pub(crate) struct Files {
@@ -48,7 +52,10 @@ pub(crate) struct Files {
 
 impl Files {
     pub(crate) fn new(poll_interval: Duration) -> Self {
-        Files { pool: Arc::new(ServerPool::for_files(CONNECTIONS_MAX)), poller: Poller::start(FilePoll, poll_interval) }
+        Files {
+            pool: Arc::new(ServerPool::for_files(CONNECTIONS_MAX)),
+            poller: Poller::start(FilePoll, poll_interval),
+        }
     }
 }
 
@@ -82,9 +89,21 @@ impl SharedDatabase for Shared {
         // Each class of statement, such as claims or settles, borrows at most one connection from
         // the file's pool. The empty string means that it needs no session settings.
         let connections_for = |class| {
-            Connections::Shared(Borrower::new(&self.pool, outbox_id, class, "".into(), 1, options.client_timeout()))
+            Connections::Shared(Borrower::new(
+                &self.pool,
+                outbox_id,
+                class,
+                "".into(),
+                1,
+                options.client_timeout(),
+            ))
         };
-        Ok(Store::from_backend(Arc::new(Sqlite::assemble(options, &self.path, Some(member), connections_for)?)))
+        Ok(Store::from_backend(Arc::new(Sqlite::assemble(
+            options,
+            &self.path,
+            Some(member),
+            connections_for,
+        )?)))
     }
 
     /// Returns the limit on open connections.
@@ -104,7 +123,10 @@ impl SharedDatabase for Shared {
 
     /// Returns a string that is the same for every path that leads to this table.
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
-        Ok(format!("sqlite {:?}", (resolve_links(&self.path), options.table.table().to_ascii_lowercase())))
+        Ok(format!(
+            "sqlite {:?}",
+            (resolve_links(&self.path), options.table.table().to_ascii_lowercase())
+        ))
     }
 }
 
@@ -148,7 +170,8 @@ impl FileChanges {
             self.changed_at = now;
             self.rechecks = 0;
         } else {
-            let passed = RECHECK_AFTER.iter().filter(|after| self.changed_at + **after <= now).count();
+            let passed =
+                RECHECK_AFTER.iter().filter(|after| self.changed_at + **after <= now).count();
             let is_recheck_due = passed != self.rechecks;
             if !is_recheck_due {
                 return None;
@@ -168,13 +191,21 @@ impl Probe for FilePoll {
     type Part = Arc<Mutex<FileChanges>>;
 
     fn interval(&self, outboxes: usize) -> Duration {
-        INTERVAL_PER_OUTBOX.saturating_mul(u32::try_from(outboxes).unwrap_or(u32::MAX)).max(INTERVAL_MIN)
+        INTERVAL_PER_OUTBOX
+            .saturating_mul(u32::try_from(outboxes).unwrap_or(u32::MAX))
+            .max(INTERVAL_MIN)
     }
 
     /// Checks each outbox's files, and returns a new mark for the outboxes that should be woken.
-    async fn probe(&self, parts: &[Self::Part], _horizon: Duration) -> Result<Vec<Option<i64>>, StoreError> {
+    async fn probe(
+        &self,
+        parts: &[Self::Part],
+        _horizon: Duration,
+    ) -> Result<Vec<Option<i64>>, StoreError> {
         let parts = parts.to_vec();
-        let check_all = move || parts.iter().map(|changes| changes.lock().check(Instant::now())).collect::<Vec<_>>();
+        let check_all = move || {
+            parts.iter().map(|changes| changes.lock().check(Instant::now())).collect::<Vec<_>>()
+        };
         spawn_blocking(check_all).await.map_err(StoreError::aborted)
     }
 }

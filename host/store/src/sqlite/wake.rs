@@ -13,8 +13,9 @@ use tracing::{info, warn};
 use super::file::wal_path;
 use crate::wake::Signal;
 
-/// The delays between rechecks after a write. The kernel reports the write immediately, but the commit is only visible
-/// after the sync and the index update, which produce no event. A busy disk can take seconds to sync.
+/// The delays between rechecks after a write. The kernel reports the write immediately, but the
+/// commit is only visible after the sync and the index update, which produce no event. A busy disk
+/// can take seconds to sync.
 const RECHECK_DELAYS: [Duration; 5] = [
     Duration::from_millis(5),
     Duration::from_millis(30),
@@ -23,7 +24,8 @@ const RECHECK_DELAYS: [Duration; 5] = [
     Duration::from_secs(5),
 ];
 
-/// Raises the signal when any process writes to the WAL file, using file system events instead of polling.
+/// Raises the signal when any process writes to the WAL file, using file system events instead of
+/// polling.
 ///
 /// The relay's own writes raise it too, and each costs one query that finds nothing.
 pub(crate) struct WalWatch {
@@ -38,7 +40,9 @@ pub(crate) struct WalWatch {
 enum State {
     NotStarted,
     Failed,
-    Watching(#[allow(dead_code, reason = "it watches for as long as it is held")] RecommendedWatcher),
+    Watching(
+        #[allow(dead_code, reason = "it watches for as long as it is held")] RecommendedWatcher,
+    ),
 }
 
 impl WalWatch {
@@ -49,7 +53,13 @@ impl WalWatch {
             _ => PathBuf::from("."),
         };
         let wal = wal_path.file_name().unwrap_or_default().to_os_string();
-        let watch = WalWatch { folder, wal, signal, rechecks: Arc::default(), state: Mutex::new(State::NotStarted) };
+        let watch = WalWatch {
+            folder,
+            wal,
+            signal,
+            rechecks: Arc::default(),
+            state: Mutex::new(State::NotStarted),
+        };
         watch.ensure_started();
         watch
     }
@@ -78,11 +88,13 @@ impl WalWatch {
         }
     }
 
-    /// Returns the delay until the next recheck, or `None` if the last write is too old for its commit to still appear.
+    /// Returns the delay until the next recheck, or `None` if the last write is too old for its
+    /// commit to still appear.
     pub(crate) fn next_recheck(&self) -> Option<Duration> {
         // Count this recheck, unless all delays are used up.
         let increment = |done| (done < RECHECK_DELAYS.len()).then_some(done + 1);
-        let done_before = self.rechecks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok()?;
+        let done_before =
+            self.rechecks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok()?;
         Some(RECHECK_DELAYS[done_before])
     }
 
@@ -91,13 +103,16 @@ impl WalWatch {
         let wal = self.wal.clone();
         let signal = self.signal.clone();
         let rechecks = self.rechecks.clone();
-        let mut watcher = notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
-            let Ok(event) = event else { return };
-            if is_write(&event.kind) && event.paths.iter().any(|path| path.file_name() == Some(&wal)) {
-                rechecks.store(0, Ordering::Relaxed);
-                signal.raise();
-            }
-        })?;
+        let mut watcher =
+            notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
+                let Ok(event) = event else { return };
+                if is_write(&event.kind)
+                    && event.paths.iter().any(|path| path.file_name() == Some(&wal))
+                {
+                    rechecks.store(0, Ordering::Relaxed);
+                    signal.raise();
+                }
+            })?;
         watcher.watch(&self.folder, RecursiveMode::NonRecursive)?;
         Ok(watcher)
     }

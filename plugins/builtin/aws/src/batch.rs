@@ -40,7 +40,8 @@ pub fn deliver<'a>(
     if requests.len() > REQUESTS_MAX {
         return Err(cancel("the batch needs too many requests"));
     }
-    let mut outcomes: Outcomes = entries.iter().map(|entry| entry.as_ref().map(|_| ()).map_err(Clone::clone)).collect();
+    let mut outcomes: Outcomes =
+        entries.iter().map(|entry| entry.as_ref().map(|_| ()).map_err(Clone::clone)).collect();
     // After one request got no response, the remaining ones fail without being sent. They would
     // only wait for their timeouts.
     let mut no_response: Option<Failure> = None;
@@ -52,14 +53,25 @@ pub fn deliver<'a>(
             None => send(&entries),
         };
         let results = match response {
-            Ok(Ok(receipts)) => receipts.iter().map(|receipt| receipt.as_ref().map_err(failure).copied()).collect(),
+            Ok(Ok(receipts)) => {
+                receipts.iter().map(|receipt| receipt.as_ref().map_err(failure).copied()).collect()
+            }
             // One message may have spoiled the whole request. Let the host split the batch if
             // nothing has been sent yet. Otherwise, resend these messages one by one.
-            Ok(Err(refusal)) if entries.len() > 1 && matches!(refusal.cause, Cause::Message | Cause::Parameter) => {
+            Ok(Err(refusal))
+                if entries.len() > 1
+                    && matches!(refusal.cause, Cause::Message | Cause::Parameter) =>
+            {
                 if is_first_request {
                     return Err(cancel(refusal.reason));
                 }
-                requests.extend(positions.into_iter().zip(entries).rev().map(|(at, entry)| (vec![at], vec![entry])));
+                requests.extend(
+                    positions
+                        .into_iter()
+                        .zip(entries)
+                        .rev()
+                        .map(|(at, entry)| (vec![at], vec![entry])),
+                );
                 continue;
             }
             Ok(Err(refusal)) => vec![Err(failure(&refusal)); entries.len()],
@@ -99,10 +111,14 @@ fn split_into_requests<'e, 'a>(entries: &'e [Result<Entry<'a>, Failure>]) -> Vec
     for (at, entry) in entries.iter().enumerate() {
         let Ok(entry) = entry else { continue };
         let has_room = |others: &[&Entry<'_>]| {
-            let bytes = others.iter().fold(entry.message.bytes, |bytes, other| bytes + other.message.bytes);
+            let bytes =
+                others.iter().fold(entry.message.bytes, |bytes, other| bytes + other.message.bytes);
             others.len() < ENTRIES_MAX && bytes <= REQUEST_BYTES_MAX
         };
-        match requests.iter_mut().rfind(|(_, others)| others[0].target.address == entry.target.address) {
+        match requests
+            .iter_mut()
+            .rfind(|(_, others)| others[0].target.address == entry.target.address)
+        {
             Some((positions, others)) if has_room(others) => {
                 positions.push(at);
                 others.push(entry);
@@ -122,7 +138,8 @@ mod tests {
     use crate::settings::tests::pairs;
 
     fn entry<'a>(topic: &str, payload: &'a str) -> Result<Entry<'a>, Failure> {
-        let settings = Settings::parse(pairs(&[("topic_arn", "arn:aws:sns:eu-west-1:1:{topic}")])).unwrap();
+        let settings =
+            Settings::parse(pairs(&[("topic_arn", "arn:aws:sns:eu-west-1:1:{topic}")])).unwrap();
         let fields = Fields { id: "m-1", topic, key: None, headers: &[], outbox: || None };
         let message = Outgoing::new(&fields, payload.as_bytes(), &settings, false, None).unwrap();
         Ok(Entry { target: settings.target(&fields).unwrap(), message })
@@ -144,7 +161,13 @@ mod tests {
     fn a_request_has_one_target_and_at_most_ten_messages_or_256_kib() {
         let large = "x".repeat(128 << 10);
         let many: Vec<_> = (0..11).map(|_| entry("a", "{}")).collect();
-        let mixed = [entry("a", &large), entry("b", "{}"), Err(cancel("")), entry("a", &large), entry("a", "{}")];
+        let mixed = [
+            entry("a", &large),
+            entry("b", "{}"),
+            Err(cancel("")),
+            entry("a", &large),
+            entry("a", "{}"),
+        ];
 
         assert_eq!(positions(&many), [(0..10).collect(), vec![10]]);
         assert_eq!(positions(&mixed), [vec![0], vec![1], vec![3, 4]]);
@@ -152,24 +175,40 @@ mod tests {
 
     #[test]
     fn a_rejected_request_fails_only_the_message_that_caused_it() {
-        let later = [entry("a", "{}"), entry("b", "{}"), entry("b", "bad"), Err(cancel("invalid")), entry("b", "{}")];
+        let later = [
+            entry("a", "{}"),
+            entry("b", "{}"),
+            entry("b", "bad"),
+            Err(cancel("invalid")),
+            entry("b", "{}"),
+        ];
 
         let outcomes = deliver(&later, reject_bad_body).unwrap();
 
-        assert!(matches!(outcomes[..], [Ok(()), Ok(()), Err(Failure::Cancel(_)), Err(Failure::Cancel(_)), Ok(())]));
-        assert!(matches!(deliver(&later[1..], reject_bad_body), Err(Failure::Cancel(_))), "the host splits it");
+        assert!(matches!(
+            outcomes[..],
+            [Ok(()), Ok(()), Err(Failure::Cancel(_)), Err(Failure::Cancel(_)), Ok(())]
+        ));
+        assert!(
+            matches!(deliver(&later[1..], reject_bad_body), Err(Failure::Cancel(_))),
+            "the host splits it"
+        );
     }
 
     #[test]
     fn no_request_follows_one_without_a_response() {
         let mut count = 0;
 
-        let outcomes = deliver(&[entry("a", "{}"), entry("b", "{}"), entry("c", "{}")], |entries| {
-            count += 1;
-            if count == 1 { reject_bad_body(entries) } else { Err(retry("no response", None)) }
-        });
+        let outcomes =
+            deliver(&[entry("a", "{}"), entry("b", "{}"), entry("c", "{}")], |entries| {
+                count += 1;
+                if count == 1 { reject_bad_body(entries) } else { Err(retry("no response", None)) }
+            });
 
-        assert!(matches!(outcomes.unwrap()[..], [Ok(()), Err(Failure::Retry(_)), Err(Failure::Retry(_))]));
+        assert!(matches!(
+            outcomes.unwrap()[..],
+            [Ok(()), Err(Failure::Retry(_)), Err(Failure::Retry(_))]
+        ));
         assert_eq!(count, 2);
     }
 

@@ -23,7 +23,8 @@ const ATTRIBUTES_MAX: usize = 10;
 /// The longest `MessageGroupId`. A longer key is hashed.
 const GROUP_BYTES_MAX: usize = 128;
 
-const CHOOSE_HEADERS: &str = "set `headers = \"none\"` and choose attributes by \"attribute.NAME\" in [settings]";
+const CHOOSE_HEADERS: &str =
+    "set `headers = \"none\"` and choose attributes by \"attribute.NAME\" in [settings]";
 
 #[derive(Debug)]
 pub struct Outgoing<'a> {
@@ -52,12 +53,14 @@ impl<'a> Outgoing<'a> {
             Some(_) if payload.is_empty() => "\n".into(),
             // A body can contain only the characters of XML.
             Some(_) => STANDARD.encode(payload).into(),
-            None => str::from_utf8(payload).map_err(|error| format!("the payload is not text: {error}"))?.into(),
+            None => str::from_utf8(payload)
+                .map_err(|error| format!("the payload is not text: {error}"))?
+                .into(),
         };
         let attributes = attributes(message, settings, traceparent)?;
-        let bytes = attributes
-            .iter()
-            .fold(body.len(), |bytes, (name, value)| bytes + name.len() + "String".len() + value.len());
+        let bytes = attributes.iter().fold(body.len(), |bytes, (name, value)| {
+            bytes + name.len() + "String".len() + value.len()
+        });
         if bytes > MESSAGE_BYTES_MAX {
             return Err(format!(
                 "the message has {bytes} bytes with its attributes, and AWS takes {MESSAGE_BYTES_MAX}; publish a reference to the data"
@@ -112,14 +115,19 @@ fn attributes(
     attributes.retain(|_, value| !value.is_empty());
     for (name, value) in &attributes {
         check_attribute_name(name).map_err(|why| format!("the header {why}; {CHOOSE_HEADERS}"))?;
-        let is_allowed = |char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..);
+        let is_allowed =
+            |char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..);
         if let Some(char) = value.chars().find(|char| !is_allowed(*char)) {
-            return Err(format!("attribute {name:?} contains {char:?}, and AWS accepts only the characters of XML"));
+            return Err(format!(
+                "attribute {name:?} contains {char:?}, and AWS accepts only the characters of XML"
+            ));
         }
     }
     let count = attributes.len();
     if count > ATTRIBUTES_MAX {
-        return Err(format!("the message has {count} attributes, and AWS takes {ATTRIBUTES_MAX}; {CHOOSE_HEADERS}"));
+        return Err(format!(
+            "the message has {count} attributes, and AWS takes {ATTRIBUTES_MAX}; {CHOOSE_HEADERS}"
+        ));
     }
     // The trace context is added only if there is room, so that tracing never dead-letters a
     // message.
@@ -130,9 +138,12 @@ fn attributes(
 }
 
 pub fn check_attribute_name(name: &str) -> Result<(), String> {
-    let is_word =
-        |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
-    let is_reserved = ["aws.", "amazon."].iter().any(|prefix| name.to_ascii_lowercase().starts_with(prefix));
+    let is_word = |word: &str| {
+        !word.is_empty()
+            && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+    };
+    let is_reserved =
+        ["aws.", "amazon."].iter().any(|prefix| name.to_ascii_lowercase().starts_with(prefix));
     if name.len() > 256 || is_reserved || !name.split('.').all(is_word) {
         return Err(format!(
             "{name:?} is not a valid name for an attribute (up to 256 letters, digits, \"_\", \"-\" and inner dots; not \"aws.…\" or \"amazon.…\")"
@@ -144,7 +155,8 @@ pub fn check_attribute_name(name: &str) -> Result<(), String> {
 /// Returns the key if it is a valid `MessageGroupId`, and its hash otherwise. A collision is
 /// harmless: the two keys would only be ordered together.
 fn group_id(key: String) -> String {
-    let fits = (1..=GROUP_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
+    let fits = (1..=GROUP_BYTES_MAX).contains(&key.len())
+        && key.bytes().all(|byte| byte.is_ascii_graphic());
     if fits { key } else { md5(&key) }
 }
 
@@ -157,9 +169,14 @@ mod tests {
     use super::*;
     use crate::settings::tests::{TOPIC, pairs};
 
-    const ORDER: Fields = Fields { id: "m-1", topic: "orders", key: None, headers: &[], outbox: || None };
+    const ORDER: Fields =
+        Fields { id: "m-1", topic: "orders", key: None, headers: &[], outbox: || None };
 
-    fn sent(message: &Fields<'_>, settings: &[(&str, &str)], is_fifo: bool) -> Result<Outgoing<'static>, String> {
+    fn sent(
+        message: &Fields<'_>,
+        settings: &[(&str, &str)],
+        is_fifo: bool,
+    ) -> Result<Outgoing<'static>, String> {
         let settings = Settings::parse(pairs(&[&[TOPIC], settings].concat()))?;
         Outgoing::new(message, b"{}", &settings, is_fifo, Some("00-trace".into()))
     }
@@ -180,54 +197,89 @@ mod tests {
         let with_key = |key| sent(&Fields { key: Some(key), ..ORDER }, &[], false);
 
         assert!(with_key("é\t🎉").is_ok());
-        assert!(["a\u{1}", "\u{fffe}"].into_iter().all(|key| with_key(key).unwrap_err().contains("outboxd-key")));
+        assert!(
+            ["a\u{1}", "\u{fffe}"]
+                .into_iter()
+                .all(|key| with_key(key).unwrap_err().contains("outboxd-key"))
+        );
     }
 
     #[test]
     fn a_standard_queue_gets_a_group_only_if_the_settings_name_one() {
         assert_eq!(sent(&ORDER, &[], false).unwrap().ids, []);
-        assert_eq!(sent(&ORDER, &[("group", "{topic}")], false).unwrap().ids, [("MessageGroupId", "orders".into())]);
+        assert_eq!(
+            sent(&ORDER, &[("group", "{topic}")], false).unwrap().ids,
+            [("MessageGroupId", "orders".into())]
+        );
     }
 
     #[test]
     fn traceparent_is_dropped_at_the_attribute_limit_and_headers_can_be_left_out() {
         let headers: Vec<_> = (0..9).map(|n| (format!("h{n}"), "v".into())).collect();
-        let with = |count: usize, settings| sent(&Fields { headers: &headers[..count], ..ORDER }, settings, false);
+        let with = |count: usize, settings| {
+            sent(&Fields { headers: &headers[..count], ..ORDER }, settings, false)
+        };
 
         assert!(!with(8, &[]).unwrap().attributes.contains_key("traceparent"));
         assert!(with(9, &[]).unwrap_err().starts_with("the message has 11 attributes"));
-        let chosen = with(9, &[("headers", "none"), ("attribute.a", "{header.h8}")]).unwrap().attributes;
-        assert_eq!(Vec::from_iter(chosen.keys()), ["a", "outboxd-id", "outboxd-topic", "traceparent"]);
+        let chosen =
+            with(9, &[("headers", "none"), ("attribute.a", "{header.h8}")]).unwrap().attributes;
+        assert_eq!(
+            Vec::from_iter(chosen.keys()),
+            ["a", "outboxd-id", "outboxd-topic", "traceparent"]
+        );
     }
 
     #[test]
     fn a_number_replaces_the_header_of_its_name_and_must_be_numeric() {
         let with = |total| {
             let headers = pairs(&[("total", total)]);
-            sent(&Fields { headers: &headers, ..ORDER }, &[("number.total", "{header.total}")], false)
+            sent(
+                &Fields { headers: &headers, ..ORDER },
+                &[("number.total", "{header.total}")],
+                false,
+            )
         };
 
         let numeric = with("12.50").unwrap();
 
-        assert_eq!((numeric.data_type("total"), &*numeric.attributes["total"]), ("Number", "12.50"));
+        assert_eq!(
+            (numeric.data_type("total"), &*numeric.attributes["total"]),
+            ("Number", "12.50")
+        );
         assert_eq!(numeric.data_type("outboxd-id"), "String");
-        assert!(with("12,50").unwrap_err().starts_with("attribute \"total\": \"12,50\" is not a number"));
+        assert!(
+            with("12,50")
+                .unwrap_err()
+                .starts_with("attribute \"total\": \"12,50\" is not a number")
+        );
     }
 
     #[test]
     fn a_header_cannot_override_the_id_or_key_and_an_invalid_name_is_rejected() {
-        let with =
-            |headers| sent(&Fields { headers: &pairs(headers), ..ORDER }, &[], false).map(|sent| sent.attributes);
+        let with = |headers| {
+            sent(&Fields { headers: &pairs(headers), ..ORDER }, &[], false)
+                .map(|sent| sent.attributes)
+        };
 
-        assert_eq!(with(&[("outboxd-id", "other"), ("outboxd-key", "other"), ("empty", "")]), with(&[]));
-        assert!(with(&[("a b", "v")]).unwrap_err().starts_with("the header \"a b\" is not a valid name"));
+        assert_eq!(
+            with(&[("outboxd-id", "other"), ("outboxd-key", "other"), ("empty", "")]),
+            with(&[])
+        );
+        assert!(
+            with(&[("a b", "v")])
+                .unwrap_err()
+                .starts_with("the header \"a b\" is not a valid name")
+        );
     }
 
     #[test]
     fn a_binary_payload_is_sent_in_base64_with_its_content_type() {
         let settings = Settings::parse(pairs(&[TOPIC, ("headers", "none")])).unwrap();
         let headers = pairs(&[(CONTENT_TYPE_HEADER, "application/x-protobuf")]);
-        let of = |payload| Outgoing::new(&Fields { headers: &headers, ..ORDER }, payload, &settings, false, None);
+        let of = |payload| {
+            Outgoing::new(&Fields { headers: &headers, ..ORDER }, payload, &settings, false, None)
+        };
 
         let sent = of(&b"\x08\xff\x96"[..]).unwrap();
 

@@ -37,7 +37,9 @@ impl Settings {
         let mut addresses = vec![];
         for (name, value) in entries {
             if value.contains("{{") {
-                return Err(format!("setting `{name}` takes no {{{{secret:NAME}}}}; keys are named without braces"));
+                return Err(format!(
+                    "setting `{name}` takes no {{{{secret:NAME}}}}; keys are named without braces"
+                ));
             }
             match name.as_str() {
                 "queue_url" => addresses.push((Service::Sqs, name, value)),
@@ -53,11 +55,18 @@ impl Settings {
                 _ => settings.attributes.push(attribute("attribute.", &name, &value)?),
             }
         }
-        if let Some((name, _)) = settings.attributes.iter().find(|(name, _)| settings.is_number(name)) {
-            return Err(format!("settings `attribute.{name}` and `number.{name}` name one attribute; remove one"));
+        if let Some((name, _)) =
+            settings.attributes.iter().find(|(name, _)| settings.is_number(name))
+        {
+            return Err(format!(
+                "settings `attribute.{name}` and `number.{name}` name one attribute; remove one"
+            ));
         }
         let [(service, name, address)] = &addresses[..] else {
-            return Err("[settings] of the manifest need either `queue_url` for SQS or `topic_arn` for SNS".into());
+            return Err(
+                "[settings] of the manifest need either `queue_url` for SQS or `topic_arn` for SNS"
+                    .into(),
+            );
         };
         settings.address = Template::setting(name, address)?;
         settings.service = *service;
@@ -91,7 +100,9 @@ fn sends_headers(value: &str) -> Result<bool, String> {
 fn number(setting: &str, value: &str) -> Result<(String, Template), String> {
     let (name, template) = attribute("number.", setting, value)?;
     if matches!(name.as_str(), "outboxd-id" | "outboxd-topic" | "outboxd-key" | "traceparent") {
-        return Err(format!("setting `{setting}`: the plugin sets {name:?} itself; choose another name"));
+        return Err(format!(
+            "setting `{setting}`: the plugin sets {name:?} itself; choose another name"
+        ));
     }
     // A wrong fixed value must not dead-letter every message.
     if !value.contains('{') {
@@ -101,7 +112,9 @@ fn number(setting: &str, value: &str) -> Result<(String, Template), String> {
 }
 
 fn attribute(prefix: &str, setting: &str, value: &str) -> Result<(String, Template), String> {
-    let name = setting.strip_prefix(prefix).ok_or_else(|| format!("unknown setting {setting:?}; known: {KNOWN}"))?;
+    let name = setting
+        .strip_prefix(prefix)
+        .ok_or_else(|| format!("unknown setting {setting:?}; known: {KNOWN}"))?;
     check_attribute_name(name).map_err(|why| format!("setting `{setting}`: {why}"))?;
     Ok((name.into(), Template::setting(setting, value)?))
 }
@@ -141,7 +154,13 @@ pub mod tests {
 
     #[test]
     fn a_placeholder_value_is_percent_encoded_in_an_address() {
-        let message = Fields { id: "m-1", topic: "orders", key: Some("a:b/c"), headers: &[], outbox: || None };
+        let message = Fields {
+            id: "m-1",
+            topic: "orders",
+            key: Some("a:b/c"),
+            headers: &[],
+            outbox: || None,
+        };
 
         let target = Settings::parse(pairs(&[TOPIC])).unwrap().target(&message).unwrap();
 

@@ -35,14 +35,19 @@ impl Form {
     }
 
     fn add(&mut self, prefix: &str, parameter: &str, value: &str) {
-        let value = percent_encoded(value, |byte| byte.is_ascii_alphanumeric() || b"-._~ ".contains(&byte));
+        let value =
+            percent_encoded(value, |byte| byte.is_ascii_alphanumeric() || b"-._~ ".contains(&byte));
         self.0.extend(["&", prefix, parameter, "=", &value.replace(' ', "+")]);
     }
 
     fn add_message(&mut self, prefix: &str, message: &Outgoing<'_>) {
         for (number, (name, value)) in (1..).zip(&message.attributes) {
             let data_type = message.data_type(name);
-            for (part, text) in [("Name", name.as_str()), ("Value.DataType", data_type), ("Value.StringValue", value)] {
+            for (part, text) in [
+                ("Name", name.as_str()),
+                ("Value.DataType", data_type),
+                ("Value.StringValue", value),
+            ] {
                 self.add(prefix, &format!("MessageAttributes.entry.{number}.{part}"), text);
             }
         }
@@ -60,7 +65,11 @@ impl Form {
 /// Checks the response to `Publish`. A status of 200 is not enough: it must contain a `MessageId`.
 pub fn receipt(response: &Answer) -> Result<(), Refusal> {
     let text = response.text();
-    if response.status == 200 && has_id(&text) { Ok(()) } else { Err(Refusal::of(response.status, &text)) }
+    if response.status == 200 && has_id(&text) {
+        Ok(())
+    } else {
+        Err(Refusal::of(response.status, &text))
+    }
 }
 
 /// Checks the response to `PublishBatch`, which lists the entries in any order. An entry that it
@@ -103,7 +112,10 @@ mod tests {
 
         let receipts = receipts(&response, 4).ok().unwrap();
 
-        let causes: Vec<_> = receipts.into_iter().map(|receipt| receipt.err().map(|refusal| refusal.cause)).collect();
+        let causes: Vec<_> = receipts
+            .into_iter()
+            .map(|receipt| receipt.err().map(|refusal| refusal.cause))
+            .collect();
         assert_eq!(causes, [Some(Cause::Other), None, Some(Cause::Throttling), Some(Cause::Other)]);
     }
 }

@@ -18,13 +18,19 @@ pub fn batch_request(post: Request, queue_url: &str, messages: &[&Outgoing<'_>])
         entry["Id"] = at.to_string().into();
         entry
     });
-    action(post, "SendMessageBatch", queue_url, Value::from_iter([("Entries", Value::from_iter(entries))]))
+    action(
+        post,
+        "SendMessageBatch",
+        queue_url,
+        Value::from_iter([("Entries", Value::from_iter(entries))]),
+    )
 }
 
 fn parameters(message: &Outgoing<'_>) -> Value {
     let mut parameters = json!({ "MessageBody": message.body });
     for (name, value) in &message.attributes {
-        parameters["MessageAttributes"][name] = json!({ "DataType": message.data_type(name), "StringValue": value });
+        parameters["MessageAttributes"][name] =
+            json!({ "DataType": message.data_type(name), "StringValue": value });
     }
     for (parameter, id) in &message.ids {
         parameters[parameter] = json!(id);
@@ -61,7 +67,9 @@ pub fn receipts(response: &Answer, sent: &[&Outgoing<'_>]) -> Receipts {
         let find = |list: &str| lists[list].as_array()?.iter().find(|entry| entry["Id"] == id);
         match (find("Failed"), find("Successful")) {
             (Some(error), _) => Err(Refusal::of(200, &error.to_string())),
-            (None, Some(receipt)) if receipt["MessageId"].is_string() => compare_checksum(receipt, &message.body),
+            (None, Some(receipt)) if receipt["MessageId"].is_string() => {
+                compare_checksum(receipt, &message.body)
+            }
             _ => Err(Refusal::of(200, "the response does not confirm this message")),
         }
     });
@@ -100,7 +108,10 @@ mod tests {
 
         let receipts = receipts(&response, &[&message; 4]).ok().unwrap();
 
-        let causes: Vec<_> = receipts.into_iter().map(|receipt| receipt.err().map(|refusal| refusal.cause)).collect();
+        let causes: Vec<_> = receipts
+            .into_iter()
+            .map(|receipt| receipt.err().map(|refusal| refusal.cause))
+            .collect();
         assert_eq!(causes, [Some(Cause::Other), Some(Cause::Message), None, Some(Cause::Other)]);
     }
 }

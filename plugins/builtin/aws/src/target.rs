@@ -42,7 +42,9 @@ impl Target {
         let region = region
             .or(implied_region)
             .ok_or_else(|| format!("{address:?} names no region; add the setting `region`"))?;
-        if region.is_empty() || !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+        if region.is_empty()
+            || !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+        {
             return Err(format!("{region:?} is not a valid region; write it as in \"eu-west-1\""));
         }
         let endpoint = endpoint.map_or(implied_endpoint, str::to_owned);
@@ -56,8 +58,11 @@ impl Target {
 
 /// Returns the endpoint, and the region if the host name contains one.
 fn parse_queue_url(url: &str) -> Result<(String, Option<&str>), String> {
-    let [scheme @ ("https:" | "http:"), "", host, _, ..] = url.split('/').collect::<Vec<_>>()[..] else {
-        return Err(format!("{url:?} is not a queue URL; write https://sqs.REGION.amazonaws.com/ACCOUNT/NAME"));
+    let [scheme @ ("https:" | "http:"), "", host, _, ..] = url.split('/').collect::<Vec<_>>()[..]
+    else {
+        return Err(format!(
+            "{url:?} is not a queue URL; write https://sqs.REGION.amazonaws.com/ACCOUNT/NAME"
+        ));
     };
     let region = host.split('.').skip_while(|label| !matches!(*label, "sqs" | "sqs-fips")).nth(1);
     Ok((format!("{scheme}//{host}/"), region))
@@ -83,16 +88,31 @@ mod tests {
     #[test]
     fn an_address_implies_endpoint_and_region() {
         for (service, address, host, region) in [
-            (Service::Sqs, "https://sqs.eu-west-1.amazonaws.com/1/q", "sqs.eu-west-1.amazonaws.com", "eu-west-1"),
+            (
+                Service::Sqs,
+                "https://sqs.eu-west-1.amazonaws.com/1/q",
+                "sqs.eu-west-1.amazonaws.com",
+                "eu-west-1",
+            ),
             (
                 Service::Sqs,
                 "https://v.sqs.us-east-2.vpce.amazonaws.com/1/q",
                 "v.sqs.us-east-2.vpce.amazonaws.com",
                 "us-east-2",
             ),
-            (Service::Sns, "arn:aws-eusc:sns:eusc-de-east-1:1:t", "sns.eusc-de-east-1.amazonaws.eu", "eusc-de-east-1"),
+            (
+                Service::Sns,
+                "arn:aws-eusc:sns:eusc-de-east-1:1:t",
+                "sns.eusc-de-east-1.amazonaws.eu",
+                "eusc-de-east-1",
+            ),
             (Service::Sns, "arn:aws:sns:eu-west-1:1:t", "sns.eu-west-1.amazonaws.com", "eu-west-1"),
-            (Service::Sns, "arn:aws-cn:sns:cn-north-1:1:t", "sns.cn-north-1.amazonaws.com.cn", "cn-north-1"),
+            (
+                Service::Sns,
+                "arn:aws-cn:sns:cn-north-1:1:t",
+                "sns.cn-north-1.amazonaws.com.cn",
+                "cn-north-1",
+            ),
         ] {
             let target = Target::new(service, address, None, None).unwrap();
 

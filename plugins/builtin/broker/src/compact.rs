@@ -1,4 +1,5 @@
-//! Removes the white space between the tokens of JSON. Numbers, strings and the order of members stay as they are.
+//! Removes the white space between the tokens of JSON. Numbers, strings and the order of members
+//! stay as they are.
 
 pub fn compact(json: &[u8]) -> Vec<u8> {
     let mut compact = Vec::with_capacity(json.len());
@@ -23,6 +24,9 @@ mod tests {
 
     #[test]
     fn spaces_in_strings_stay() {
-        assert_eq!(compact(br#" {"z": [1.50, "a\", b: \\"], "a b": {}}"#), br#"{"z":[1.50,"a\", b: \\"],"a b":{}}"#);
+        assert_eq!(
+            compact(br#" {"z": [1.50, "a\", b: \\"], "a b": {}}"#),
+            br#"{"z":[1.50,"a\", b: \\"],"a b":{}}"#
+        );
     }
 }

@@ -19,8 +19,9 @@ impl Data {
         let base_type = declared.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         // `application/cloudevents…` is ignored, or receivers would mistake an event in binary mode
         // for one in structured mode.
-        let is_specific =
-            !(base_type.is_empty() || base_type.ends_with("json") || base_type.starts_with("application/cloudevents"));
+        let is_specific = !(base_type.is_empty()
+            || base_type.ends_with("json")
+            || base_type.starts_with("application/cloudevents"));
         if (!is_specific || base_type.starts_with("text/")) && is_json(payload) {
             Data::Json
         } else {
@@ -28,7 +29,8 @@ impl Data {
         }
     }
 
-    /// The data of a payload that was published as binary. It is never embedded as JSON, whatever its type.
+    /// The data of a payload that was published as binary. It is never embedded as JSON, whatever
+    /// its type.
     pub fn binary(content_type: &str) -> Data {
         let is_event = content_type.to_ascii_lowercase().starts_with("application/cloudevents");
         Data::Bytes(if is_event { "application/octet-stream" } else { content_type }.into())

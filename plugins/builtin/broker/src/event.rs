@@ -21,9 +21,15 @@ pub struct Event {
 }
 
 impl Event {
-    pub fn of(message: &Fields<'_>, created_at_ms: u64, data: Data, settings: &Settings) -> Result<Event, String> {
+    pub fn of(
+        message: &Fields<'_>,
+        created_at_ms: u64,
+        data: Data,
+        settings: &Settings,
+    ) -> Result<Event, String> {
         let source = settings.source.as_ref().map(|source| source.url(message)).transpose()?;
-        let event_type = settings.event_type.as_ref().map(|event_type| event_type.text(message)).transpose()?;
+        let event_type =
+            settings.event_type.as_ref().map(|event_type| event_type.text(message)).transpose()?;
         let mut attributes = vec![
             ("specversion", "1.0".into()),
             ("id", message.id.into()),
@@ -35,7 +41,9 @@ impl Event {
         if let Some(subject) = &settings.subject {
             attributes.push(("subject", subject.text(message)?));
         }
-        attributes.extend(message.key.filter(|key| !key.is_empty()).map(|key| ("partitionkey", key.into())));
+        attributes.extend(
+            message.key.filter(|key| !key.is_empty()).map(|key| ("partitionkey", key.into())),
+        );
         Ok(Event { attributes, data })
     }
 
@@ -43,11 +51,15 @@ impl Event {
     pub fn headers(self, protocol: Protocol) -> impl Iterator<Item = (String, String)> {
         let is_plain_in_nats = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'%');
         self.attributes.into_iter().flat_map(move |(name, value)| match protocol {
-            Protocol::Nats => vec![(format!("ce-{name}"), percent_encoded(&value, is_plain_in_nats))],
+            Protocol::Nats => {
+                vec![(format!("ce-{name}"), percent_encoded(&value, is_plain_in_nats))]
+            }
             _ if name == "datacontenttype" => vec![("content-type".into(), value)],
             // Both names are sent: that of the AMQP 1.0 binding, and that of Knative's RabbitMQ
             // binding, which the CloudEvents SDKs use.
-            Protocol::Amqp => vec![(format!("cloudEvents_{name}"), value.clone()), (format!("ce-{name}"), value)],
+            Protocol::Amqp => {
+                vec![(format!("cloudEvents_{name}"), value.clone()), (format!("ce-{name}"), value)]
+            }
             Protocol::Kafka | Protocol::Redis => vec![(format!("ce_{name}"), value)],
         })
     }
@@ -59,9 +71,14 @@ impl Event {
         let members: String = self.attributes.iter().map(member).collect();
         match self.data {
             Data::Json => [b"{", members.as_bytes(), b"\"data\":", payload, b"}"].concat(),
-            Data::Bytes(_) => {
-                [b"{", members.as_bytes(), b"\"data_base64\":\"", STANDARD.encode(payload).as_bytes(), b"\"}"].concat()
-            }
+            Data::Bytes(_) => [
+                b"{",
+                members.as_bytes(),
+                b"\"data_base64\":\"",
+                STANDARD.encode(payload).as_bytes(),
+                b"\"}",
+            ]
+            .concat(),
         }
     }
 }

@@ -19,7 +19,8 @@ pub struct KafkaSettings {
 }
 
 impl KafkaSettings {
-    /// Adds one of [`NAMES`]. A fixed value is checked here, so that a wrong setting does not dead-letter every message.
+    /// Adds one of [`NAMES`]. A fixed value is checked here, so that a wrong setting does not
+    /// dead-letter every message.
     pub fn add(&mut self, name: String, value: String) -> Result<(), String> {
         let (is_valid, expected) = match name.as_str() {
             "partition" | "timestamp_ms" if value.contains('{') => {
@@ -27,11 +28,18 @@ impl KafkaSettings {
                 self.templates.push((name, template));
                 return Ok(());
             }
-            "partition" => (value.parse::<i32>().is_ok_and(|number| number >= 0), "a whole number from 0"),
+            "partition" => {
+                (value.parse::<i32>().is_ok_and(|number| number >= 0), "a whole number from 0")
+            }
             "timestamp_ms" => (false, "a placeholder such as \"{header.time}\""),
-            "key_converter" => (matches!(&*value, "string" | "json" | "hex"), "\"string\", \"json\" or \"hex\""),
+            "key_converter" => {
+                (matches!(&*value, "string" | "json" | "hex"), "\"string\", \"json\" or \"hex\"")
+            }
             "value_converter" => (matches!(&*value, "string" | "json"), "\"string\" or \"json\""),
-            _ => (is_string_schema(&value), r#"the schema of a string, such as {"type":"string","optional":false}"#),
+            _ => (
+                is_string_schema(&value),
+                r#"the schema of a string, such as {"type":"string","optional":false}"#,
+            ),
         };
         if !is_valid {
             return Err(format!("setting `{name}` is {value:?}; it must be {expected}"));
@@ -41,7 +49,9 @@ impl KafkaSettings {
     }
 
     pub fn check(&self) -> Result<(), String> {
-        for (schema, converter) in [("key_schema", "key_converter"), ("value_schema", "value_converter")] {
+        for (schema, converter) in
+            [("key_schema", "key_converter"), ("value_schema", "value_converter")]
+        {
             if self.fixed.contains_key(schema) && !self.is_json(converter) {
                 return Err(format!("setting `{schema}` requires {converter} = \"json\""));
             }
@@ -62,8 +72,13 @@ impl KafkaSettings {
     /// header is left out and Kafka's default applies, as with a null column in Debezium.
     pub fn headers(&self, message: &Fields<'_>) -> impl Iterator<Item = (String, String)> {
         let fixed = self.fixed.iter().map(|(name, value)| (name, value.clone()));
-        let filled = self.templates.iter().filter_map(|(name, template)| Some((name, template.text(message).ok()?)));
-        fixed.chain(filled).map(|(name, value)| (format!("{HEADER_PREFIX}{}", name.replace('_', "-")), value))
+        let filled = self
+            .templates
+            .iter()
+            .filter_map(|(name, template)| Some((name, template.text(message).ok()?)));
+        fixed
+            .chain(filled)
+            .map(|(name, value)| (format!("{HEADER_PREFIX}{}", name.replace('_', "-")), value))
     }
 }
 

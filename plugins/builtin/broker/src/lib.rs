@@ -21,7 +21,10 @@ outboxd_plugin::batch_handler!(deliver_all, single = deliver);
 
 fn deliver(message: &Message) -> Result<(), Failure> {
     let (settings, protocol) = configuration()?;
-    broker::send(&settings.broker, &outgoing(message, &settings, protocol, context::traceparent()).map_err(cancel)?)
+    broker::send(
+        &settings.broker,
+        &outgoing(message, &settings, protocol, context::traceparent()).map_err(cancel)?,
+    )
 }
 
 fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
@@ -29,7 +32,9 @@ fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
     let mut valid = Vec::with_capacity(messages.len());
     let mut outcomes = Outcomes::with_capacity(messages.len());
     for message in messages {
-        let prepared = outgoing(message, &settings, protocol, message.traceparent().map(Into::into)).map_err(cancel);
+        let prepared =
+            outgoing(message, &settings, protocol, message.traceparent().map(Into::into))
+                .map_err(cancel);
         match prepared {
             Ok(prepared) => {
                 valid.push(Outgoing { id: Some(message.id.clone()), ..prepared });

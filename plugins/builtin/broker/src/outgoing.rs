@@ -19,12 +19,16 @@ pub fn outgoing(
     traceparent: Option<String>,
 ) -> Result<Outgoing, String> {
     let Message { id, topic, key, headers, payload, .. } = message;
-    let fields = Fields { id, topic, key: key.as_deref(), headers, outbox: outboxd_plugin::outbox_name };
-    let filled = |template: &Option<Template>| template.as_ref().map(|template| template.text(&fields)).transpose();
+    let fields =
+        Fields { id, topic, key: key.as_deref(), headers, outbox: outboxd_plugin::outbox_name };
+    let filled = |template: &Option<Template>| {
+        template.as_ref().map(|template| template.text(&fields)).transpose()
+    };
     let destination = filled(&settings.destination)?.unwrap_or_else(|| topic.clone());
     // Only an empty `key` setting removes the key. A message's own empty key is still a key, which
     // Kafka maps to one partition.
-    let key = filled(&settings.key)?.map_or_else(|| key.clone(), |key| (!key.is_empty()).then_some(key));
+    let key =
+        filled(&settings.key)?.map_or_else(|| key.clone(), |key| (!key.is_empty()).then_some(key));
 
     let mut headers = headers.clone();
     if let Some(content_type) = fields.content_type()? {
@@ -33,9 +37,13 @@ pub fn outgoing(
     }
     // Only the manifest may set Kafka options and RabbitMQ properties, so a producer's headers with
     // those names get a prefix. An expiration from a producer would let RabbitMQ drop the message.
-    let is_reserved =
-        |name: &str| name.starts_with(kafka::HEADER_PREFIX) || (protocol == Protocol::Amqp && is_property(name));
-    headers.iter_mut().filter(|(name, _)| is_reserved(name)).for_each(|(name, _)| name.insert_str(0, "header-"));
+    let is_reserved = |name: &str| {
+        name.starts_with(kafka::HEADER_PREFIX) || (protocol == Protocol::Amqp && is_property(name))
+    };
+    headers
+        .iter_mut()
+        .filter(|(name, _)| is_reserved(name))
+        .for_each(|(name, _)| name.insert_str(0, "header-"));
     headers.extend(settings.kafka.headers(&fields));
     set_headers(&mut headers, traceparent.map(|parent| ("traceparent".into(), parent)));
     for (name, value) in settings.headers.iter().chain(&settings.properties) {
@@ -44,7 +52,10 @@ pub fn outgoing(
 
     if protocol == Protocol::Redis {
         // Redis stores the key in a field named `key`, so such a header would be mistaken for it.
-        headers.iter_mut().filter(|(name, _)| name == "key").for_each(|(name, _)| *name = "header-key".into());
+        headers
+            .iter_mut()
+            .filter(|(name, _)| name == "key")
+            .for_each(|(name, _)| *name = "header-key".into());
     }
 
     let declared = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("content-type"));
@@ -54,8 +65,13 @@ pub fn outgoing(
         declared => Data::of(payload, declared),
     };
     let event = || Event::of(&fields, message.created_at_ms, data(), settings);
-    let is_tombstone = settings.tombstones && !message.is_binary() && is_null(payload, declared.as_deref());
-    let payload = if settings.compact_json && data() == Data::Json { compact(payload) } else { payload.clone() };
+    let is_tombstone =
+        settings.tombstones && !message.is_binary() && is_null(payload, declared.as_deref());
+    let payload = if settings.compact_json && data() == Data::Json {
+        compact(payload)
+    } else {
+        payload.clone()
+    };
     let body = match settings.format {
         Format::Raw => payload,
         Format::Binary => {
@@ -76,11 +92,15 @@ pub fn outgoing(
 /// Returns whether the payload stands for null. SQL's null in an adopted table arrives as an empty
 /// payload, but in a format such as Protobuf an empty payload is a valid message.
 fn is_null(payload: &[u8], content_type: Option<&str>) -> bool {
-    payload.trim_ascii() == b"null" || (payload.is_empty() && Data::of(b"null", content_type) == Data::Json)
+    payload.trim_ascii() == b"null"
+        || (payload.is_empty() && Data::of(b"null", content_type) == Data::Json)
 }
 
 /// Adds headers, and removes existing ones with the same names.
-fn set_headers(headers: &mut Vec<(String, String)>, new: impl IntoIterator<Item = (String, String)>) {
+fn set_headers(
+    headers: &mut Vec<(String, String)>,
+    new: impl IntoIterator<Item = (String, String)>,
+) {
     for header in new {
         remove_header(headers, &header.0);
         headers.push(header);
@@ -116,7 +136,11 @@ mod tests {
     }
 
     fn values<'a>(sent: &'a Outgoing, name: &str) -> Vec<&'a str> {
-        sent.headers.iter().filter(|(known, _)| known == name).map(|(_, value)| value.as_str()).collect()
+        sent.headers
+            .iter()
+            .filter(|(known, _)| known == name)
+            .map(|(_, value)| value.as_str())
+            .collect()
     }
 
     #[test]
@@ -129,11 +153,15 @@ mod tests {
 
     #[test]
     fn destination_key_and_headers_come_from_templates() {
-        let settings = [("destination", "shop/{topic}"), ("key", "{key}:{id}"), ("header.TENANT", "of {key}")];
+        let settings =
+            [("destination", "shop/{topic}"), ("key", "{key}:{id}"), ("header.TENANT", "of {key}")];
 
         let filled = sent(&order(), &settings, Protocol::Amqp);
 
-        assert_eq!((&*filled.destination, filled.key.as_deref()), ("shop/orders.created", Some("c-7:m-1")));
+        assert_eq!(
+            (&*filled.destination, filled.key.as_deref()),
+            ("shop/orders.created", Some("c-7:m-1"))
+        );
         assert_eq!(filled.headers, pairs(&[("TENANT", "of c-7")]));
         assert_eq!(sent(&order(), &[("key", "")], Protocol::Kafka).key, None);
     }
@@ -145,9 +173,19 @@ mod tests {
 
         let sent = sent(&message, &settings, Protocol::Amqp);
 
-        let expected = [("header-amqp:expiration", "0"), ("amqp:type", "orders.created"), ("content-type", "a/b")];
+        let expected = [
+            ("header-amqp:expiration", "0"),
+            ("amqp:type", "orders.created"),
+            ("content-type", "a/b"),
+        ];
         assert_eq!(sent.headers, pairs(&expected));
-        assert!(with_a_broker(&settings).unwrap().check_protocol(Protocol::Nats).unwrap_err().contains("for RabbitMQ"));
+        assert!(
+            with_a_broker(&settings)
+                .unwrap()
+                .check_protocol(Protocol::Nats)
+                .unwrap_err()
+                .contains("for RabbitMQ")
+        );
     }
 
     #[test]
@@ -163,7 +201,13 @@ mod tests {
     fn the_attempts_trace_context_replaces_the_producers() {
         let message = Message { headers: pairs(&[("traceparent", "producer")]), ..order() };
 
-        let sent = outgoing(&message, &with_a_broker(&[]).unwrap(), Protocol::Kafka, Some("attempt".into())).unwrap();
+        let sent = outgoing(
+            &message,
+            &with_a_broker(&[]).unwrap(),
+            Protocol::Kafka,
+            Some("attempt".into()),
+        )
+        .unwrap();
 
         assert_eq!(values(&sent, "traceparent"), ["attempt"]);
     }
@@ -189,10 +233,19 @@ mod tests {
         ] {
             let sent = sent(&order(), &[BINARY, ("subject", "{header.tenant}")], protocol);
 
-            let attributes = ["specversion", "id", "source", "type", "time", "subject", "partitionkey"];
+            let attributes =
+                ["specversion", "id", "source", "type", "time", "subject", "partitionkey"];
             assert_eq!(
                 attributes.map(|name| values(&sent, &format!("{prefix}{name}"))).concat(),
-                ["1.0", "m-1", "/outboxd", "orders.created", "1970-01-01T00:00:01.500Z", subject, "c-7"]
+                [
+                    "1.0",
+                    "m-1",
+                    "/outboxd",
+                    "orders.created",
+                    "1970-01-01T00:00:01.500Z",
+                    subject,
+                    "c-7"
+                ]
             );
             assert_eq!(values(&sent, content_type), ["application/json"]);
             let count = if protocol == Protocol::Amqp { 16 } else { 9 };
@@ -211,7 +264,10 @@ mod tests {
         assert_eq!(values(&binary, "content-type"), ["application/x-protobuf"]);
         assert_eq!(binary.body, Some(message.payload));
         let event: serde_json::Value = serde_json::from_slice(&structured.body.unwrap()).unwrap();
-        assert_eq!([&event["datacontenttype"], &event["data_base64"]], ["application/x-protobuf", "CP+W"]);
+        assert_eq!(
+            [&event["datacontenttype"], &event["data_base64"]],
+            ["application/x-protobuf", "CP+W"]
+        );
         assert_eq!(event.get("data"), None);
     }
 
@@ -226,7 +282,8 @@ mod tests {
 
     #[test]
     fn a_producers_header_changes_neither_an_attribute_nor_the_mode() {
-        let headers = pairs(&[("ce-id", "other"), ("Content-Type", "application/cloudevents+json")]);
+        let headers =
+            pairs(&[("ce-id", "other"), ("Content-Type", "application/cloudevents+json")]);
 
         let sent = sent(&Message { headers, ..order() }, &[BINARY], Protocol::Nats);
 
@@ -235,13 +292,19 @@ mod tests {
 
     #[test]
     fn a_structured_event_holds_the_payload_byte_for_byte() {
-        let settings = [("format", "cloudevents-structured"), ("source", "/shop/{key}"), ("type", "{header.tenant}")];
+        let settings = [
+            ("format", "cloudevents-structured"),
+            ("source", "/shop/{key}"),
+            ("type", "{header.tenant}"),
+        ];
         let expected = concat!(
             r#"{"specversion":"1.0","id":"m-1","source":"/shop/c-7","type":"a \"é\" 1%","#,
             r#""time":"1970-01-01T00:00:01.500Z","datacontenttype":"application/json","partitionkey":"c-7","#,
             r#""data":{"total": 12.50,  "id": 7}}"#,
         );
-        for (protocol, header) in [(Protocol::Kafka, "content-type"), (Protocol::Nats, "Content-Type")] {
+        for (protocol, header) in
+            [(Protocol::Kafka, "content-type"), (Protocol::Nats, "Content-Type")]
+        {
             let sent = sent(&order(), &settings, protocol);
 
             assert_eq!(values(&sent, header), ["application/cloudevents+json; charset=UTF-8"]);
@@ -258,7 +321,10 @@ mod tests {
         let binary = sent(&message, &[BINARY], Protocol::Nats);
         let structured = sent(&message, &[("format", "cloudevents-structured")], Protocol::Kafka);
 
-        assert_eq!((raw.headers, raw.body), (pairs(&[("content-type", "text/plain")]), Some("null".into())));
+        assert_eq!(
+            (raw.headers, raw.body),
+            (pairs(&[("content-type", "text/plain")]), Some("null".into()))
+        );
         assert_eq!(values(&binary, "ce-datacontenttype"), ["text/plain"]);
         let event: serde_json::Value = serde_json::from_slice(&structured.body.unwrap()).unwrap();
         assert_eq!([&event["datacontenttype"], &event["data_base64"]], ["text/plain", "bnVsbA=="]);
@@ -267,7 +333,10 @@ mod tests {
     #[test]
     fn an_empty_payload_is_a_tombstone_unless_it_has_a_binary_type() {
         let empty = Message { payload: vec![], ..order() };
-        let protobuf = Message { headers: pairs(&[("content-type", "application/x-protobuf")]), ..empty.clone() };
+        let protobuf = Message {
+            headers: pairs(&[("content-type", "application/x-protobuf")]),
+            ..empty.clone()
+        };
 
         assert_eq!(sent(&empty, &[("tombstones", "true")], Protocol::Kafka).body, None);
         assert_eq!(sent(&protobuf, &[("tombstones", "true")], Protocol::Kafka).body, Some(vec![]));
@@ -280,8 +349,15 @@ mod tests {
 
         let sent = sent(&message, &settings, Protocol::Kafka);
 
-        let expected = [("header-outboxd:kafka-partition", "1"), ("outboxd:kafka-key-converter", "json")];
+        let expected =
+            [("header-outboxd:kafka-partition", "1"), ("outboxd:kafka-key-converter", "json")];
         assert_eq!(sent.headers, pairs(&expected));
-        assert!(with_a_broker(&settings).unwrap().check_protocol(Protocol::Nats).unwrap_err().contains("for Kafka"));
+        assert!(
+            with_a_broker(&settings)
+                .unwrap()
+                .check_protocol(Protocol::Nats)
+                .unwrap_err()
+                .contains("for Kafka")
+        );
     }
 }

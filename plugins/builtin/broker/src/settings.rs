@@ -6,8 +6,7 @@ use outboxd_plugin::broker::Protocol;
 use crate::kafka::{self, KafkaSettings};
 use crate::properties::header_of;
 
-const KNOWN: &str =
-    "broker, destination, key, header.NAME, property.NAME, format, source, type, subject, tombstones, compact_json";
+const KNOWN: &str = "broker, destination, key, header.NAME, property.NAME, format, source, type, subject, tombstones, compact_json";
 
 /// The form of a message on the broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,9 +70,14 @@ impl Settings {
                     settings.properties.push((header, template(&name, &value)?));
                 }
                 _ => match name.strip_prefix("header.").filter(|header| !header.is_empty()) {
-                    Some(header) => settings.headers.push((header.into(), template(&name, &value)?)),
+                    Some(header) => {
+                        settings.headers.push((header.into(), template(&name, &value)?))
+                    }
                     None => {
-                        return Err(format!("unknown setting {name:?}; known: {KNOWN}, {}", kafka::NAMES.join(", ")));
+                        return Err(format!(
+                            "unknown setting {name:?}; known: {KNOWN}, {}",
+                            kafka::NAMES.join(", ")
+                        ));
                     }
                 },
             }
@@ -86,24 +90,39 @@ impl Settings {
     /// Rejects settings that belong to another protocol than the broker's.
     pub fn check_protocol(&self, protocol: Protocol) -> Result<(), String> {
         if let Some(name) = self.kafka.first_name().filter(|_| protocol != Protocol::Kafka) {
-            return Err(format!("setting `{name}` is for Kafka; for broker {:?}, leave it out", self.broker));
+            return Err(format!(
+                "setting `{name}` is for Kafka; for broker {:?}, leave it out",
+                self.broker
+            ));
         }
         if protocol == Protocol::Amqp || self.properties.is_empty() {
             return Ok(());
         }
-        Err(format!("settings `property.NAME` are for RabbitMQ; for broker {:?}, use `header.NAME`", self.broker))
+        Err(format!(
+            "settings `property.NAME` are for RabbitMQ; for broker {:?}, use `header.NAME`",
+            self.broker
+        ))
     }
 
     fn check(&self) -> Result<(), &'static str> {
-        let has_attributes = self.source.is_some() || self.event_type.is_some() || self.subject.is_some();
+        let has_attributes =
+            self.source.is_some() || self.event_type.is_some() || self.subject.is_some();
         if self.broker.is_empty() {
-            Err("setting `broker` is missing: name a broker of outboxd.toml, in [settings] of the manifest")
+            Err(
+                "setting `broker` is missing: name a broker of outboxd.toml, in [settings] of the manifest",
+            )
         } else if self.format == Format::Raw && has_attributes {
-            Err("settings `source`, `type` and `subject` are for CloudEvents: set `format`, or leave them out")
+            Err(
+                "settings `source`, `type` and `subject` are for CloudEvents: set `format`, or leave them out",
+            )
         } else if self.format == Format::Structured && self.tombstones {
-            Err("setting `tombstones` needs another `format`: a structured CloudEvent always has a body")
+            Err(
+                "setting `tombstones` needs another `format`: a structured CloudEvent always has a body",
+            )
         } else if self.format != Format::Raw && self.kafka.is_json("value_converter") {
-            Err("setting `value_converter` would make a CloudEvent unreadable: leave it or `format` out")
+            Err(
+                "setting `value_converter` would make a CloudEvent unreadable: leave it or `format` out",
+            )
         } else {
             Ok(())
         }
@@ -112,7 +131,9 @@ impl Settings {
 
 fn template(name: &str, value: &str) -> Result<Template, String> {
     if value.contains("{{secret:") {
-        return Err(format!("setting `{name}` names a secret, which is filled in for HTTP only: leave it out"));
+        return Err(format!(
+            "setting `{name}` names a secret, which is filled in for HTTP only: leave it out"
+        ));
     }
     Template::setting(name, value)
 }
@@ -136,7 +157,9 @@ fn format(value: &str) -> Result<Format, String> {
 }
 
 fn boolean(name: &str, value: &str) -> Result<bool, String> {
-    value.parse().map_err(|_| format!("setting `{name}` is {value:?}; it can be \"true\" or \"false\""))
+    value
+        .parse()
+        .map_err(|_| format!("setting `{name}` is {value:?}; it can be \"true\" or \"false\""))
 }
 
 #[cfg(test)]
@@ -167,7 +190,10 @@ pub mod tests {
             (&[("partition", "-1")], "a whole number from 0"),
             (&[("timestamp_ms", "now")], "a placeholder"),
             (&[("value_converter", "avro")], "\"string\" or \"json\""),
-            (&[("value_converter", "json"), ("value_schema", r#"{"type":"struct"}"#)], "the schema of a string"),
+            (
+                &[("value_converter", "json"), ("value_schema", r#"{"type":"struct"}"#)],
+                "the schema of a string",
+            ),
             (&[("value_converter", "json"), ("format", "cloudevents-binary")], "unreadable"),
             (&[("key_schema", r#"{"type":"string"}"#)], "requires key_converter"),
             (&[("source", "/shop")], "set `format`"),

@@ -14,7 +14,8 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 pub fn line(key: Option<&str>, headers: &[(String, String)], payload: &[u8]) -> String {
     let is_binary = headers.iter().any(|(name, _)| name == CONTENT_TYPE_HEADER);
     // An escape such as `\xff` has four characters.
-    let excerpt = &payload[..payload.len().min(if is_binary { PAYLOAD_BYTES_MAX / 4 } else { PAYLOAD_BYTES_MAX })];
+    let excerpt = &payload
+        [..payload.len().min(if is_binary { PAYLOAD_BYTES_MAX / 4 } else { PAYLOAD_BYTES_MAX })];
     let mut line = if is_binary {
         format!("b\"{}\"", excerpt.escape_ascii())
     } else {
@@ -43,7 +44,10 @@ mod tests {
         let headers = [("tenant".to_owned(), "e\nu".to_owned())];
 
         assert_eq!(line(None, &[], br#"{"hello": "world"}"#), r#"{"hello": "world"}"#);
-        assert_eq!(line(Some("7"), &headers, b"{\n\"a\": 1}"), r#"{ "a": 1} key="7" header.tenant="e\nu""#);
+        assert_eq!(
+            line(Some("7"), &headers, b"{\n\"a\": 1}"),
+            r#"{ "a": 1} key="7" header.tenant="e\nu""#
+        );
     }
 
     #[test]
@@ -65,7 +69,10 @@ mod tests {
     fn a_binary_payload_is_escaped() {
         let headers = [(CONTENT_TYPE_HEADER.to_owned(), "a/b".to_owned())];
 
-        assert_eq!(line(None, &headers, b"\0\x1b[2J\xff"), r#"b"\x00\x1b[2J\xff" header.outboxd-content-type="a/b""#);
+        assert_eq!(
+            line(None, &headers, b"\0\x1b[2J\xff"),
+            r#"b"\x00\x1b[2J\xff" header.outboxd-content-type="a/b""#
+        );
         assert!(line(None, &headers, &[0xff; 100_000]).len() < 4 << 10);
     }
 }

@@ -52,18 +52,31 @@ mod tests {
     fn redirects_are_read_with_and_without_a_host() {
         let moved = |address: &str| Some(Redirect { address: address.into(), once: false });
 
-        assert_eq!(Redirect::parse("MOVED 3999 10.0.0.7:6381", "redis.internal:6379"), moved("10.0.0.7:6381"));
-        assert_eq!(Redirect::parse("MOVED 3999 :6381", "redis.internal:6379"), moved("redis.internal:6381"));
-        assert_eq!(Redirect::parse("MOVED 3999 fd00::7:6381", "redis.internal:6379"), moved("[fd00::7]:6381"));
+        assert_eq!(
+            Redirect::parse("MOVED 3999 10.0.0.7:6381", "redis.internal:6379"),
+            moved("10.0.0.7:6381")
+        );
+        assert_eq!(
+            Redirect::parse("MOVED 3999 :6381", "redis.internal:6379"),
+            moved("redis.internal:6381")
+        );
+        assert_eq!(
+            Redirect::parse("MOVED 3999 fd00::7:6381", "redis.internal:6379"),
+            moved("[fd00::7]:6381")
+        );
         let ask = Redirect { address: "b.internal:6379".into(), once: true };
         assert_eq!(Redirect::parse("ASK 3999 b.internal:6379", "redis.internal:6379"), Some(ask));
     }
 
     #[test]
     fn other_errors_are_not_redirects() {
-        for error in
-            ["", "MOVED", "MOVED 3999", "MOVED 3999 nowhere", "READONLY You can't write against a read only replica."]
-        {
+        for error in [
+            "",
+            "MOVED",
+            "MOVED 3999",
+            "MOVED 3999 nowhere",
+            "READONLY You can't write against a read only replica.",
+        ] {
             assert_eq!(Redirect::parse(error, "redis.internal:6379"), None, "{error}");
         }
     }
@@ -71,9 +84,14 @@ mod tests {
     #[test]
     fn the_dedup_key_has_the_streams_hash_tag() {
         assert_eq!(dedup_key("events", "7"), "{events}:outboxd:7");
-        assert_eq!(tagged_dedup_key("events{eu}.{x}", "7").unwrap(), "{eu}:events{eu}.{x}:outboxd:7");
+        assert_eq!(
+            tagged_dedup_key("events{eu}.{x}", "7").unwrap(),
+            "{eu}:events{eu}.{x}:outboxd:7"
+        );
         assert!(
-            ["events", "events{}", "events{eu", "}events{"].iter().all(|name| tagged_dedup_key(name, "7").is_none())
+            ["events", "events{}", "events{eu", "}events{"]
+                .iter()
+                .all(|name| tagged_dedup_key(name, "7").is_none())
         );
     }
 }

@@ -23,7 +23,8 @@ local entry = redis.call('xadd', KEYS[1], 'MAXLEN', '~', ARGV[2], '*', unpack(AR
 redis.call('set', KEYS[2], '', 'EX', ARGV[1])
 return entry";
 
-/// The largest `length` and `remember_seconds`. Redis rejects an expiry whose milliseconds do not fit into 64 bits.
+/// The largest `length` and `remember_seconds`. Redis rejects an expiry whose milliseconds do not
+/// fit into 64 bits.
 const COUNT_MAX: u64 = 1_000_000_000_000_000;
 
 /// How many redirects one message follows while a cluster is being resharded.
@@ -40,7 +41,8 @@ thread_local! {
 }
 
 pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(), Failure> {
-    let limits = [positive_setting("remember_seconds", "86400")?, positive_setting("length", "1000000")?];
+    let limits =
+        [positive_setting("remember_seconds", "86400")?, positive_setting("length", "1000000")?];
     let mut nodes: Vec<String> = addresses.split_whitespace().map(str::to_owned).collect();
     // A node that never responds uses up a whole attempt, so each attempt starts with the next
     // node.
@@ -48,7 +50,8 @@ pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(),
     nodes.rotate_left(first);
     let last_node = STREAM_NODES.with_borrow_mut(|stream_nodes| stream_nodes.remove(&stream));
     let mut nodes = last_node.into_iter().chain(nodes);
-    let mut node = Redirect { address: nodes.next().ok_or_else(|| wrong_address(addresses))?, once: false };
+    let mut node =
+        Redirect { address: nodes.next().ok_or_else(|| wrong_address(addresses))?, once: false };
     let mut id_key = dedup_key(&stream, &message.id);
     for _ in 0..=REDIRECTS_MAX {
         let error = match execute_on(&node, &add_command(message, &stream, &id_key, &limits)) {
@@ -58,7 +61,10 @@ pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(),
             }
             Ok(Reply::Text(text)) => {
                 return Err(retry(
-                    format!("{} replied {text:.100}, which is not the ID of an entry", node.address),
+                    format!(
+                        "{} replied {text:.100}, which is not the ID of an entry",
+                        node.address
+                    ),
                     None,
                 ));
             }
@@ -70,8 +76,8 @@ pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(),
         };
         if let Some(redirect) = Redirect::parse(&error, &node.address) {
             node = redirect;
-        } else if let Some(tagged) =
-            tagged_dedup_key(&stream, &message.id).filter(|tagged| error.starts_with("CROSSSLOT") && *tagged != id_key)
+        } else if let Some(tagged) = tagged_dedup_key(&stream, &message.id)
+            .filter(|tagged| error.starts_with("CROSSSLOT") && *tagged != id_key)
         {
             id_key = tagged;
         } else {
@@ -80,15 +86,22 @@ pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(),
             return Err(retry(format!("Redis responded: {error}"), None));
         }
     }
-    Err(retry(format!("the cluster keeps redirecting {stream}, most recently to {}", node.address), None))
+    Err(retry(
+        format!("the cluster keeps redirecting {stream}, most recently to {}", node.address),
+        None,
+    ))
 }
 
-/// Reads a setting that is a positive number. With a `length` of 0 Redis would acknowledge each entry and delete it at once.
+/// Reads a setting that is a positive number. With a `length` of 0 Redis would acknowledge each
+/// entry and delete it at once.
 fn positive_setting(name: &str, default: &str) -> Result<String, Failure> {
     let value = optional_setting(name).unwrap_or_else(|| default.into());
     match value.parse::<u64>() {
         Ok(number @ 1..) => Ok(number.min(COUNT_MAX).to_string()),
-        _ => Err(retry(format!("setting `{name}` is {value:?}; use a whole number of 1 or more"), None)),
+        _ => Err(retry(
+            format!("setting `{name}` is {value:?}; use a whole number of 1 or more"),
+            None,
+        )),
     }
 }
 
@@ -97,16 +110,24 @@ fn positive_setting(name: &str, default: &str) -> Result<String, Failure> {
 fn is_stored(reply: &Reply) -> bool {
     let Reply::Text(text) = reply else { return false };
     let is_number = |part: &str| part.parse::<u64>().is_ok();
-    text == "duplicate" || text.split_once('-').is_some_and(|(ms, sequence)| is_number(ms) && is_number(sequence))
+    text == "duplicate"
+        || text.split_once('-').is_some_and(|(ms, sequence)| is_number(ms) && is_number(sequence))
 }
 
 /// Builds the command that adds the message to the stream, unless `id_key` exists.
-fn add_command(message: &Message, stream: &str, id_key: &str, [seconds, length]: &[String; 2]) -> Vec<Vec<u8>> {
+fn add_command(
+    message: &Message,
+    stream: &str,
+    id_key: &str,
+    [seconds, length]: &[String; 2],
+) -> Vec<Vec<u8>> {
     let fields = fields(message);
-    let mut command = vec!["EVAL", ADD_ONCE, "2", stream, id_key, seconds, length, "id", &message.id];
+    let mut command =
+        vec!["EVAL", ADD_ONCE, "2", stream, id_key, seconds, length, "id", &message.id];
     command.extend(fields.iter().flat_map(|(name, value)| [name.as_str(), value]));
     command.push("payload");
-    let mut command: Vec<Vec<u8>> = command.into_iter().map(|part| part.as_bytes().to_vec()).collect();
+    let mut command: Vec<Vec<u8>> =
+        command.into_iter().map(|part| part.as_bytes().to_vec()).collect();
     command.push(message.payload.clone());
     command
 }
@@ -124,19 +145,22 @@ fn remember_node(stream: String, node: Redirect) {
 fn execute_on(node: &Redirect, command: &[Vec<u8>]) -> Result<Reply, Failure> {
     let command: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
     let idle = IDLE_CONNECTIONS.with_borrow_mut(|connections| connections.remove(&node.address));
-    let reused = idle.and_then(|mut idle| send(&mut idle, node, &command).ok().map(|reply| (idle, reply)));
+    let reused =
+        idle.and_then(|mut idle| send(&mut idle, node, &command).ok().map(|reply| (idle, reply)));
     let (connection, reply) = match reused {
         Some(reused) => reused,
         None => {
             let mut connection = open(&node.address)?;
-            let reply = send(&mut connection, node, &command).map_err(|error| no_response(&node.address, &error))?;
+            let reply = send(&mut connection, node, &command)
+                .map_err(|error| no_response(&node.address, &error))?;
             (connection, reply)
         }
     };
     // After an error, the connection is dropped. The primary may have become a replica, and the
     // next message must find the right node again.
     if is_stored(&reply) {
-        IDLE_CONNECTIONS.with_borrow_mut(|connections| connections.insert(node.address.clone(), connection));
+        IDLE_CONNECTIONS
+            .with_borrow_mut(|connections| connections.insert(node.address.clone(), connection));
     }
     Ok(reply)
 }
@@ -154,9 +178,10 @@ fn open(address: &str) -> Result<Connection, Failure> {
     let mut connection = log_in(address)?;
     match connection.execute(&[b"HELLO"]) {
         // A cluster's replica redirects to its primary.
-        Ok(Reply::Text(hello)) if hello.contains("mode standalone role replica") => {
-            Err(retry(format!("Redis at {address} is a replica; set `address` to the primary"), None))
-        }
+        Ok(Reply::Text(hello)) if hello.contains("mode standalone role replica") => Err(retry(
+            format!("Redis at {address} is a replica; set `address` to the primary"),
+            None,
+        )),
         Ok(_) => Ok(connection),
         // Some proxies close the connection after a command that they do not know.
         Err(_) => log_in(address),
@@ -168,7 +193,9 @@ fn log_in(address: &str) -> Result<Connection, Failure> {
     if let Some(password) = optional_setting("password") {
         let user = optional_setting("user").unwrap_or_else(|| "default".into());
         let auth = [b"AUTH", user.as_bytes(), password.as_bytes()];
-        if let Reply::Error(why) = connection.execute(&auth).map_err(|error| no_response(address, &error))? {
+        if let Reply::Error(why) =
+            connection.execute(&auth).map_err(|error| no_response(address, &error))?
+        {
             return Err(retry(format!("Redis does not let {user} in: {why}"), None));
         }
     }
@@ -186,5 +213,10 @@ fn no_response(address: &str, error: &io::Error) -> Failure {
 }
 
 fn wrong_address(addresses: &str) -> Failure {
-    retry(format!("setting `address` is {addresses:?}: it has to be host:port, or several separated by spaces"), None)
+    retry(
+        format!(
+            "setting `address` is {addresses:?}: it has to be host:port, or several separated by spaces"
+        ),
+        None,
+    )
 }

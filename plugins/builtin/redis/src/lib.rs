@@ -53,6 +53,8 @@ fn fields(message: &Message) -> Vec<(String, String)> {
     let mut fields = vec![("topic".into(), message.topic.clone())];
     fields.extend(message.key.clone().map(|key| ("key".into(), key)));
     fields.push(("created_at_ms".into(), message.created_at_ms.to_string()));
-    fields.extend(message.is_binary().then(|| ("content_type".into(), message.content_type().into())));
+    fields.extend(
+        message.is_binary().then(|| ("content_type".into(), message.content_type().into())),
+    );
     fields
 }

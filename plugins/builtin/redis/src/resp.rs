@@ -54,7 +54,10 @@ impl<S: Read + Write> Connection<S> {
         loop {
             remaining -= 1;
             match line.strip_prefix('*') {
-                Some(length) => remaining += usize::from(length.parse::<u8>().map_err(|_| invalid_reply(&line))?),
+                Some(length) => {
+                    remaining +=
+                        usize::from(length.parse::<u8>().map_err(|_| invalid_reply(&line))?)
+                }
                 None => {
                     let (Reply::Text(item) | Reply::Error(item)) = self.read_item(line)?;
                     items.push(item);
@@ -68,7 +71,8 @@ impl<S: Read + Write> Connection<S> {
     }
 
     fn read_item(&mut self, line: String) -> io::Result<Reply> {
-        let (kind, rest) = line.split_at_checked(1).ok_or_else(|| invalid_reply("an empty line"))?;
+        let (kind, rest) =
+            line.split_at_checked(1).ok_or_else(|| invalid_reply("an empty line"))?;
         match kind {
             "+" | ":" => Ok(Reply::Text(rest.into())),
             "-" => Ok(Reply::Error(rest.into())),
@@ -93,9 +97,11 @@ impl<S: Read + Write> Connection<S> {
 
     fn read_string(&mut self, length: i64) -> io::Result<String> {
         let length = usize::try_from(length).ok().filter(|length| *length <= REPLY_BYTES_MAX);
-        let mut bytes = vec![0; length.ok_or_else(|| invalid_reply("a string of an impossible length"))? + 2];
+        let mut bytes =
+            vec![0; length.ok_or_else(|| invalid_reply("a string of an impossible length"))? + 2];
         self.stream.read_exact(&mut bytes)?;
-        let text = bytes.strip_suffix(b"\r\n").ok_or_else(|| invalid_reply("a string without its end"))?;
+        let text =
+            bytes.strip_suffix(b"\r\n").ok_or_else(|| invalid_reply("a string without its end"))?;
         Ok(String::from_utf8_lossy(text).into_owned())
     }
 }
@@ -132,7 +138,9 @@ mod tests {
     }
 
     fn peer(input: &[u8]) -> Connection<Peer> {
-        Connection { stream: BufReader::new(Peer { input: io::Cursor::new(input.into()), output: vec![] }) }
+        Connection {
+            stream: BufReader::new(Peer { input: io::Cursor::new(input.into()), output: vec![] }),
+        }
     }
 
     #[test]
@@ -141,12 +149,16 @@ mod tests {
 
         connection.execute(&[b"SET", b"k", b"a\r\nb"]).unwrap();
 
-        assert_eq!(connection.stream.get_ref().output, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\na\r\nb\r\n");
+        assert_eq!(
+            connection.stream.get_ref().output,
+            b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\na\r\nb\r\n"
+        );
     }
 
     #[test]
     fn consecutive_replies_of_each_kind_are_read() {
-        let mut connection = peer(b"+OK\r\n:7\r\n$5\r\na\r\nbc\r\n$-1\r\n$0\r\n\r\n-ERR no such thing\r\n+OK\r\n");
+        let mut connection =
+            peer(b"+OK\r\n:7\r\n$5\r\na\r\nbc\r\n$-1\r\n$0\r\n\r\n-ERR no such thing\r\n+OK\r\n");
         let text = |text: &str| Reply::Text(text.into());
 
         for expected in [
@@ -160,7 +172,10 @@ mod tests {
         ] {
             assert_eq!(connection.execute(&[b"PING"]).unwrap(), expected);
         }
-        assert_eq!(connection.execute(&[b"PING"]).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        assert_eq!(
+            connection.execute(&[b"PING"]).unwrap_err().kind(),
+            io::ErrorKind::UnexpectedEof
+        );
     }
 
     #[test]
@@ -174,10 +189,21 @@ mod tests {
     #[test]
     fn a_malformed_reply_is_an_error() {
         let long = [b'+'; REPLY_BYTES_MAX + 10];
-        for input in
-            [&b"HTTP/1.1 400\r\n"[..], b"\r\n", b"+OK", b"$x\r\n", b"$-2\r\n", b"$99999999\r\n", b"$3\r\nabcde", &long]
-        {
-            assert!(peer(input).execute(&[b"PING"]).is_err(), "{:?}", String::from_utf8_lossy(input));
+        for input in [
+            &b"HTTP/1.1 400\r\n"[..],
+            b"\r\n",
+            b"+OK",
+            b"$x\r\n",
+            b"$-2\r\n",
+            b"$99999999\r\n",
+            b"$3\r\nabcde",
+            &long,
+        ] {
+            assert!(
+                peer(input).execute(&[b"PING"]).is_err(),
+                "{:?}",
+                String::from_utf8_lossy(input)
+            );
         }
     }
 }

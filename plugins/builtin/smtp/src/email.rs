@@ -24,10 +24,14 @@ pub fn outgoing(message: &Message, settings: &Settings) -> Result<Outgoing, Stri
         fields.insert(name, raw(text.into()));
     }
     if let Some(path) = &settings.attachments {
-        fields.insert("attachments", value_at(message, path).map_or_else(|| raw(Value::Null), RawValue::to_owned));
+        fields.insert(
+            "attachments",
+            value_at(message, path).map_or_else(|| raw(Value::Null), RawValue::to_owned),
+        );
     }
     add_from_payload(&mut fields, &message.payload)?;
-    let headers = settings.headers.iter().map(|(name, value)| Ok((name.clone(), value.text(message)?)));
+    let headers =
+        settings.headers.iter().map(|(name, value)| Ok((name.clone(), value.text(message)?)));
     Ok(Outgoing {
         destination: settings.from.address.text(message)?,
         key: None,
@@ -40,19 +44,27 @@ pub fn outgoing(message: &Message, settings: &Settings) -> Result<Outgoing, Stri
 /// Fills in the email's remaining fields from the payload. If the settings have `to`, they define
 /// all recipients, and if they have `text` or `html`, all content. So a payload that happens to
 /// have a field `bcc` or `html` adds nothing.
-fn add_from_payload(fields: &mut BTreeMap<&str, Box<RawValue>>, payload: &[u8]) -> Result<(), String> {
+fn add_from_payload(
+    fields: &mut BTreeMap<&str, Box<RawValue>>,
+    payload: &[u8],
+) -> Result<(), String> {
     let has_recipients = fields.contains_key("to");
     let has_content = fields.contains_key("text") || fields.contains_key("html");
-    let payload: Object<'_> = match serde_json::from_slice(payload) {
-        Ok(payload) => payload,
-        Err(_) if has_recipients && has_content => return Ok(()),
-        Err(_) => return Err(r#"the payload must be a JSON object with "to", "subject" and "text" or "html""#.into()),
-    };
+    let payload: Object<'_> =
+        match serde_json::from_slice(payload) {
+            Ok(payload) => payload,
+            Err(_) if has_recipients && has_content => return Ok(()),
+            Err(_) => return Err(
+                r#"the payload must be a JSON object with "to", "subject" and "text" or "html""#
+                    .into(),
+            ),
+        };
     let recipients = ["to", "cc", "bcc", "reply_to"].into_iter().filter(|_| !has_recipients);
     let content = ["text", "html", "attachments"].into_iter().filter(|_| !has_content);
     for name in recipients.chain(content).chain(["subject"]) {
-        let spelled_otherwise =
-            || payload.iter().find(|(given, _)| is_spelling_of(given, name)).map(|(_, value)| value);
+        let spelled_otherwise = || {
+            payload.iter().find(|(given, _)| is_spelling_of(given, name)).map(|(_, value)| value)
+        };
         if let Some(value) = payload.get(name).or_else(spelled_otherwise) {
             fields.entry(name).or_insert_with(|| (*value).to_owned());
         }
@@ -60,7 +72,8 @@ fn add_from_payload(fields: &mut BTreeMap<&str, Box<RawValue>>, payload: &[u8]) 
     Ok(())
 }
 
-/// Accepts `replyTo`, `ReplyTo` and `reply-to` for `reply_to`, as other languages' serializers write it.
+/// Accepts `replyTo`, `ReplyTo` and `reply-to` for `reply_to`, as other languages' serializers
+/// write it.
 fn is_spelling_of(given: &str, name: &str) -> bool {
     given.replace(['_', '-'], "").eq_ignore_ascii_case(&name.replace('_', ""))
 }
@@ -69,9 +82,11 @@ fn is_spelling_of(given: &str, name: &str) -> bool {
 /// Returns none if the settings have `to`, `text` or `html`: the payload is then an ordinary event,
 /// not an email.
 pub fn ignored_fields(message: &Message, settings: &[(String, String)]) -> Vec<String> {
-    const FIELDS: [&str; 8] = ["to", "cc", "bcc", "reply_to", "subject", "text", "html", "attachments"];
+    const FIELDS: [&str; 8] =
+        ["to", "cc", "bcc", "reply_to", "subject", "text", "html", "attachments"];
     let is_event = settings.iter().any(|(name, _)| ["to", "text", "html"].contains(&name.as_str()));
-    let payload: Object<'_> = serde_json::from_slice(&message.payload).ok().filter(|_| !is_event).unwrap_or_default();
+    let payload: Object<'_> =
+        serde_json::from_slice(&message.payload).ok().filter(|_| !is_event).unwrap_or_default();
     let is_used = |given: &str| {
         FIELDS.iter().any(|name| is_spelling_of(given, name))
             || settings.iter().any(|(_, value)| value.contains(&format!("{{payload.{given}")))
@@ -89,7 +104,8 @@ mod tests {
 
     fn email(settings: &[(&str, &str)], payload: &str) -> Result<Value, String> {
         let entries = [("broker", "mail"), ("from", "shop@a.test")].iter().chain(settings);
-        let settings = Settings::parse(entries.map(|(name, value)| (name.to_string(), value.to_string())))?;
+        let settings =
+            Settings::parse(entries.map(|(name, value)| (name.to_string(), value.to_string())))?;
         Ok(serde_json::from_slice(&outgoing(&message(payload), &settings)?.body.unwrap()).unwrap())
     }
 
@@ -103,9 +119,14 @@ mod tests {
     #[test]
     fn a_field_is_used_in_any_spelling_or_else_reported() {
         let payload = r#"{"To": "a@a.test", "replyTo": "b@a.test", "order": 7, "tags": []}"#;
-        let ignored = |name: &str, value: &str| ignored_fields(&message(payload), &[(name.into(), value.into())]);
+        let ignored = |name: &str, value: &str| {
+            ignored_fields(&message(payload), &[(name.into(), value.into())])
+        };
 
-        assert_eq!(email(&[], payload).unwrap(), json!({"from_name": "", "to": "a@a.test", "reply_to": "b@a.test"}));
+        assert_eq!(
+            email(&[], payload).unwrap(),
+            json!({"from_name": "", "to": "a@a.test", "reply_to": "b@a.test"})
+        );
         assert_eq!(ignored("subject", "Order {payload.order}"), ["tags"]);
         assert_eq!(ignored("text", "Hello"), [""; 0]);
     }
@@ -115,10 +136,16 @@ mod tests {
         let payload = r#"{"to": "a@a.test", "bcc": "b@a.test", "subject": "S", "html": "H", "from": "x@a.test"}"#;
 
         let open = email(&[("bcc", "")], payload).unwrap();
-        let fixed = email(&[("to", r#""Doe, J" <j@a.test>, k@a.test"#), ("text", "{topic}")], payload).unwrap();
+        let fixed =
+            email(&[("to", r#""Doe, J" <j@a.test>, k@a.test"#), ("text", "{topic}")], payload)
+                .unwrap();
 
-        assert_eq!(open, json!({"from_name": "", "to": "a@a.test", "bcc": [], "subject": "S", "html": "H"}));
-        let to = json!([{"name": "Doe, J", "address": "j@a.test"}, {"name": "", "address": "k@a.test"}]);
+        assert_eq!(
+            open,
+            json!({"from_name": "", "to": "a@a.test", "bcc": [], "subject": "S", "html": "H"})
+        );
+        let to =
+            json!([{"name": "Doe, J", "address": "j@a.test"}, {"name": "", "address": "k@a.test"}]);
         assert_eq!(fixed, json!({"from_name": "", "to": to, "subject": "S", "text": "orders"}));
     }
 
@@ -143,7 +170,9 @@ mod tests {
             ("text", "{{secret:KEY}}", "for HTTP only"),
             ("attachments", "a.pdf", "{payload.files}"),
         ] {
-            let error = email(&[(name, value)], r#"{"order": null, "list": ["a@a.test", "b@a.test"]}"#).unwrap_err();
+            let error =
+                email(&[(name, value)], r#"{"order": null, "list": ["a@a.test", "b@a.test"]}"#)
+                    .unwrap_err();
 
             assert!(error.contains(expected), "{error}");
         }

@@ -1,5 +1,5 @@
-//! Sends each message as an email through an SMTP server of the relay. Only this file calls the host, so `cargo test` runs
-//! the others on any machine.
+//! Sends each message as an email through an SMTP server of the relay. Only this file calls the
+//! host, so `cargo test` runs the others on any machine.
 
 mod email;
 mod settings;
@@ -20,11 +20,17 @@ fn deliver(message: &Message) -> Result<(), Failure> {
     // The plugin interface has no `Protocol` for SMTP, so a broker that has one is not an SMTP
     // server.
     if broker::protocol_of(name).is_some() {
-        let advice = format!(r#"give it an smtp:// URL; in a test case, add "brokers": {{{name:?}: "smtp"}}"#);
+        let advice = format!(
+            r#"give it an smtp:// URL; in a test case, add "brokers": {{{name:?}: "smtp"}}"#
+        );
         return Err(retry(format!("broker {name:?} is not an SMTP server: {advice}"), None));
     }
     if !ignored.is_empty() {
-        logging::log(logging::Level::Warn, "", &format!("an email has no fields {ignored:?}, so they were left out"));
+        logging::log(
+            logging::Level::Warn,
+            "",
+            &format!("an email has no fields {ignored:?}, so they were left out"),
+        );
     }
     broker::send(name, &email::outgoing(message, &settings).map_err(cancel)?)
 }

@@ -2,7 +2,8 @@
 
 use crate::template::Template;
 
-const KNOWN: &str = "broker, from, to, cc, bcc, reply_to, subject, text, html, attachments, header.NAME";
+const KNOWN: &str =
+    "broker, from, to, cc, bcc, reply_to, subject, text, html, attachments, header.NAME";
 
 #[derive(Debug)]
 pub struct Settings {
@@ -18,7 +19,8 @@ pub struct Settings {
     pub headers: Vec<(String, Template)>,
 }
 
-/// `Name <address>`. It is split before values are filled in, so that a name cannot change the address.
+/// `Name <address>`. It is split before values are filled in, so that a name cannot change the
+/// address.
 #[derive(Debug)]
 pub struct Mailbox {
     pub name: Template,
@@ -26,7 +28,8 @@ pub struct Mailbox {
 }
 
 impl Settings {
-    /// An unknown key is an error, because a misspelled `to` would let the payload choose the recipients.
+    /// An unknown key is an error, because a misspelled `to` would let the payload choose the
+    /// recipients.
     pub fn parse(entries: impl IntoIterator<Item = (String, String)>) -> Result<Settings, String> {
         let mut broker = None;
         let mut from = None;
@@ -38,11 +41,19 @@ impl Settings {
             match name.as_str() {
                 "broker" => broker = Some(value),
                 "from" => from = Some(mailbox(&name, &value)?),
-                "to" | "cc" | "bcc" | "reply_to" => addresses.push((name.clone(), mailboxes(&name, &value)?)),
-                "subject" | "text" | "html" => texts.push((name.clone(), Template::parse(&name, &value)?)),
+                "to" | "cc" | "bcc" | "reply_to" => {
+                    addresses.push((name.clone(), mailboxes(&name, &value)?))
+                }
+                "subject" | "text" | "html" => {
+                    texts.push((name.clone(), Template::parse(&name, &value)?))
+                }
                 "attachments" => {
-                    let path = value.strip_prefix("{payload.").and_then(|rest| rest.strip_suffix('}'));
-                    attachments = Some(path.ok_or(r#"setting `attachments` must look like "{payload.files}""#)?.into());
+                    let path =
+                        value.strip_prefix("{payload.").and_then(|rest| rest.strip_suffix('}'));
+                    attachments = Some(
+                        path.ok_or(r#"setting `attachments` must look like "{payload.files}""#)?
+                            .into(),
+                    );
                 }
                 _ => match name.strip_prefix("header.").filter(|header| !header.is_empty()) {
                     Some(header) => headers.push((header.into(), Template::parse(&name, &value)?)),
@@ -51,8 +62,12 @@ impl Settings {
             }
         }
         Ok(Settings {
-            broker: broker.ok_or("setting `broker` is missing: name an SMTP server in [brokers] of outboxd.toml")?,
-            from: from.ok_or(r#"setting `from` is missing: write one such as "Shop <orders@example.com>""#)?,
+            broker: broker.ok_or(
+                "setting `broker` is missing: name an SMTP server in [brokers] of outboxd.toml",
+            )?,
+            from: from.ok_or(
+                r#"setting `from` is missing: write one such as "Shop <orders@example.com>""#,
+            )?,
             addresses,
             texts,
             attachments,
@@ -73,7 +88,8 @@ fn mailboxes(setting: &str, list: &str) -> Result<Vec<Mailbox>, String> {
 
 fn mailbox(setting: &str, text: &str) -> Result<Mailbox, String> {
     let text = text.trim();
-    let (name, address) = text.strip_suffix('>').and_then(|text| text.rsplit_once('<')).unwrap_or(("", text));
+    let (name, address) =
+        text.strip_suffix('>').and_then(|text| text.rsplit_once('<')).unwrap_or(("", text));
     if !address.contains(['@', '{']) || address.contains([' ', '<', '>', ';', ',', '"']) {
         return Err(format!(
             r#"setting `{setting}`: {text:?} must look like "a@example.com" or "Name <a@example.com>""#

@@ -29,18 +29,22 @@ export!(Webhook);
 
 impl Guest for Webhook {
     fn handle(mut message: Message) -> Result<(), Failure> {
-        let entries = store::get_all().map_err(|error| retry(format!("settings cannot be read: {error:?}")))?;
+        let entries = store::get_all()
+            .map_err(|error| retry(format!("settings cannot be read: {error:?}")))?;
         // If the settings are invalid, the message is retried, since an operator can fix them.
         let settings = Settings::parse(entries).map_err(retry)?;
         let now = SystemTime::now();
-        let timestamp = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()).to_string();
+        let timestamp =
+            now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()).to_string();
 
         if settings.format == Format::Standard {
             let content_type = fields(&message).content_type().map_err(Failure::Cancel)?;
-            let event_type = settings.event_type.as_ref().map(|event_type| event_type.text(&fields(&message)));
+            let event_type =
+                settings.event_type.as_ref().map(|event_type| event_type.text(&fields(&message)));
             let event_type = event_type.transpose().map_err(Failure::Cancel)?;
             let event_type = event_type.as_deref().unwrap_or(&message.topic);
-            message.payload = envelope(event_type, message.created_at_ms, &message.payload, content_type);
+            message.payload =
+                envelope(event_type, message.created_at_ms, &message.payload, content_type);
         }
         let signatures = signatures(&message, &settings, &timestamp)?;
         let request = Request {
@@ -55,14 +59,17 @@ impl Guest for Webhook {
             return Ok(());
         }
 
-        let response = Response { status: response.status, headers: &response.headers, body: &response.body };
+        let response =
+            Response { status: response.status, headers: &response.headers, body: &response.body };
         let with_hint = |reason: String| match signatures.hint(response.status) {
             Some(hint) => format!("{reason} ({hint})"),
             None => reason,
         };
         match verdict(&response, settings.on_4xx, now) {
             Verdict::Delivered => Ok(()),
-            Verdict::Retry { reason, after_ms } => Err(Failure::Retry(Retry { reason: with_hint(reason), after_ms })),
+            Verdict::Retry { reason, after_ms } => {
+                Err(Failure::Retry(Retry { reason: with_hint(reason), after_ms }))
+            }
             Verdict::Throttled { reason, after_ms } => {
                 context::pause_key(after_ms.unwrap_or(KEY_PAUSE_MS));
                 Err(Failure::Retry(Retry { reason, after_ms }))
@@ -90,7 +97,8 @@ fn headers(
 ) -> Result<Vec<(String, String)>, Failure> {
     let header = |name: &str, value: String| (name.to_string(), value);
     let content_type = fields(message).content_type().map_err(Failure::Cancel)?;
-    let content_type = content_type.filter(|_| settings.format == Format::Payload).unwrap_or("application/json");
+    let content_type =
+        content_type.filter(|_| settings.format == Format::Payload).unwrap_or("application/json");
     let mut headers = vec![
         header("content-type", content_type.into()),
         header("user-agent", concat!("outboxd-webhook/", env!("CARGO_PKG_VERSION")).into()),
@@ -108,7 +116,11 @@ fn headers(
     Ok(headers)
 }
 
-fn signatures(message: &Message, settings: &Settings, timestamp: &str) -> Result<Signatures, Failure> {
+fn signatures(
+    message: &Message,
+    settings: &Settings,
+    timestamp: &str,
+) -> Result<Signatures, Failure> {
     let mut signatures = Signatures::default();
     if settings.secrets.is_empty() {
         return Ok(signatures);
@@ -118,7 +130,9 @@ fn signatures(message: &Message, settings: &Settings, timestamp: &str) -> Result
         // The plugin can't read the secret, so it tries HMAC first. The host refuses that for an
         // Ed25519 private key, which starts with `whsk_`.
         let signed = match hmac_sha256(secret, &content) {
-            Err(SignError::WrongKind) => ed25519(secret, &content).map(|signature| signatures.add_ed25519(&signature)),
+            Err(SignError::WrongKind) => {
+                ed25519(secret, &content).map(|signature| signatures.add_ed25519(&signature))
+            }
             mac => mac.map(|mac| {
                 // With this prefix on the secret's name, the host decodes the key from base64.
                 let decoded = hmac_sha256(&["whsec_", secret].concat(), &content).ok();
@@ -142,7 +156,9 @@ fn not_signed(secret: &str, error: SignError) -> String {
             )
         }
         SignError::WrongKind => {
-            format!("secret {secret:?} is not a valid key: whsec_… and whsk_… are followed by base64")
+            format!(
+                "secret {secret:?} is not a valid key: whsec_… and whsk_… are followed by base64"
+            )
         }
     }
 }

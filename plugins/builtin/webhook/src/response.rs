@@ -44,14 +44,18 @@ pub fn verdict(response: &Response, on_4xx: On4xx, now: SystemTime) -> Verdict {
     let reason = describe(response);
     match response.status {
         410 => Verdict::Cancel(reason),
-        408 | 425 | 429 => Verdict::Throttled { reason, after_ms: requested_wait_ms(response, now) },
+        408 | 425 | 429 => {
+            Verdict::Throttled { reason, after_ms: requested_wait_ms(response, now) }
+        }
         // Without `Retry-After`, the host's circuit breaker decides whether to pause the key.
         502..=504 => match requested_wait_ms(response, now) {
             None => Verdict::Retry { reason, after_ms: None },
             after_ms => Verdict::Throttled { reason, after_ms },
         },
         // GitHub throttles this way. The host reads the quota's reset, and pauses the key.
-        403 if asks_to_wait(response, now) => Verdict::Retry { reason, after_ms: requested_wait_ms(response, now) },
+        403 if asks_to_wait(response, now) => {
+            Verdict::Retry { reason, after_ms: requested_wait_ms(response, now) }
+        }
         400..=499 if on_4xx == On4xx::Cancel => Verdict::Cancel(reason),
         _ => Verdict::Retry { reason, after_ms: requested_wait_ms(response, now) },
     }
@@ -60,7 +64,9 @@ pub fn verdict(response: &Response, on_4xx: On4xx, now: SystemTime) -> Verdict {
 /// Whether the response has `Retry-After`, or says that no quota remains.
 fn asks_to_wait(response: &Response, now: SystemTime) -> bool {
     let is_used_up = |(name, value): &(String, String)| match &*name.to_ascii_lowercase() {
-        "x-ratelimit-remaining" | "x-rate-limit-remaining" | "ratelimit-remaining" => value.trim().parse() == Ok(0.0),
+        "x-ratelimit-remaining" | "x-rate-limit-remaining" | "ratelimit-remaining" => {
+            value.trim().parse() == Ok(0.0)
+        }
         "ratelimit" => value.split([',', ';']).any(|parameter| parameter.trim() == "r=0"),
         _ => false,
     };
@@ -69,7 +75,8 @@ fn asks_to_wait(response: &Response, now: SystemTime) -> bool {
 
 /// Returns the wait of the first valid `Retry-After` header.
 fn requested_wait_ms(response: &Response, now: SystemTime) -> Option<u64> {
-    let headers = response.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("retry-after"));
+    let headers =
+        response.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("retry-after"));
     headers.filter_map(|(_, value)| retry_after_ms(value, now)).next()
 }
 
@@ -103,8 +110,10 @@ fn describe(response: &Response) -> String {
 fn excerpt(body: &[u8]) -> String {
     // A character has at most four bytes. Twice that leaves room for white space that is collapsed.
     let head = String::from_utf8_lossy(&body[..body.len().min(8 * EXCERPT_MAX)]);
-    let words: Vec<&str> =
-        head.split(|c: char| c.is_whitespace() || c.is_control()).filter(|w| !w.is_empty()).collect();
+    let words: Vec<&str> = head
+        .split(|c: char| c.is_whitespace() || c.is_control())
+        .filter(|w| !w.is_empty())
+        .collect();
     let line = words.join(" ");
     match line.char_indices().nth(EXCERPT_MAX) {
         Some((end, _)) => format!("{}…", &line[..end]),
@@ -119,7 +128,11 @@ mod tests {
     use super::*;
 
     fn verdict_for(status: u16) -> Verdict {
-        verdict(&Response { status, headers: &[], body: b"" }, On4xx::default(), SystemTime::UNIX_EPOCH)
+        verdict(
+            &Response { status, headers: &[], body: b"" },
+            On4xx::default(),
+            SystemTime::UNIX_EPOCH,
+        )
     }
 
     fn is_retry(verdict: &Verdict) -> bool {
@@ -132,7 +145,11 @@ mod tests {
 
     #[test]
     fn any_2xx_is_delivered() {
-        assert!([200, 201, 202, 204, 299].iter().all(|status| verdict_for(*status) == Verdict::Delivered));
+        assert!(
+            [200, 201, 202, 204, 299]
+                .iter()
+                .all(|status| verdict_for(*status) == Verdict::Delivered)
+        );
     }
 
     #[test]
@@ -144,7 +161,8 @@ mod tests {
 
     #[test]
     fn statuses_408_425_and_429_are_throttled() {
-        let throttles = |status| matches!(verdict_for(status), Verdict::Throttled { after_ms: None, .. });
+        let throttles =
+            |status| matches!(verdict_for(status), Verdict::Throttled { after_ms: None, .. });
 
         assert!([408, 425, 429].into_iter().all(throttles));
     }
@@ -155,7 +173,10 @@ mod tests {
 
         for status in [502, 503, 504] {
             let asks = Response { status, headers: &headers, body: b"" };
-            let throttled = Verdict::Throttled { reason: format!("responded with {status}"), after_ms: Some(3_000) };
+            let throttled = Verdict::Throttled {
+                reason: format!("responded with {status}"),
+                after_ms: Some(3_000),
+            };
             assert_eq!(verdict(&asks, On4xx::Cancel, SystemTime::UNIX_EPOCH), throttled);
             assert!(is_retry(&verdict_for(status)), "{status}");
         }
@@ -164,7 +185,8 @@ mod tests {
     #[test]
     fn a_403_that_throttles_is_never_cancelled() {
         let is_cancelled = |name: &str, value: &str| {
-            let response = Response { status: 403, headers: &[(name.into(), value.into())], body: b"" };
+            let response =
+                Response { status: 403, headers: &[(name.into(), value.into())], body: b"" };
             is_cancel(&verdict(&response, On4xx::Cancel, SystemTime::UNIX_EPOCH))
         };
 
@@ -178,7 +200,10 @@ mod tests {
         for status in [400, 401, 403, 404, 409, 413, 422, 451] {
             let refused = Response { status, headers: &[], body: b"" };
             assert!(is_retry(&verdict_for(status)), "{status}");
-            assert!(is_cancel(&verdict(&refused, On4xx::Cancel, SystemTime::UNIX_EPOCH)), "{status}");
+            assert!(
+                is_cancel(&verdict(&refused, On4xx::Cancel, SystemTime::UNIX_EPOCH)),
+                "{status}"
+            );
         }
     }
 
@@ -198,7 +223,13 @@ mod tests {
 
         let verdict = verdict(&response, On4xx::Cancel, SystemTime::UNIX_EPOCH);
 
-        assert_eq!(verdict, Verdict::Retry { reason: "responded with 500: database is down".into(), after_ms: None });
+        assert_eq!(
+            verdict,
+            Verdict::Retry {
+                reason: "responded with 500: database is down".into(),
+                after_ms: None
+            }
+        );
     }
 
     #[test]
@@ -237,6 +268,9 @@ mod tests {
 
         let verdict = verdict(&response, On4xx::Cancel, SystemTime::UNIX_EPOCH);
 
-        assert_eq!(verdict, Verdict::Throttled { reason: "responded with 503".into(), after_ms: Some(3_000) });
+        assert_eq!(
+            verdict,
+            Verdict::Throttled { reason: "responded with 503".into(), after_ms: Some(3_000) }
+        );
     }
 }

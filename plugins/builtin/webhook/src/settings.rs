@@ -61,7 +61,9 @@ impl Settings {
                 "on_4xx" => settings.on_4xx = on_4xx(&value)?,
                 "timeout_ms" => settings.timeout_ms = Some(timeout_ms(&value)?),
                 _ => match key.strip_prefix("header.") {
-                    Some(name) => settings.headers.push((header_name(name)?, Template::setting(&key, &value)?)),
+                    Some(name) => settings
+                        .headers
+                        .push((header_name(name)?, Template::setting(&key, &value)?)),
                     None => {
                         return Err(format!(
                             "unknown setting {key:?}; known: url, method, format, type, accept, secret, on_4xx, timeout_ms, header.NAME"
@@ -71,10 +73,14 @@ impl Settings {
             }
         }
         if settings.url.is_empty() {
-            return Err("setting `url` is missing: say where to POST, in [settings] of the manifest".into());
+            return Err(
+                "setting `url` is missing: say where to POST, in [settings] of the manifest".into(),
+            );
         }
         if settings.event_type.is_some() && settings.format != Format::Standard {
-            return Err("setting `type` requires format = \"standard\"; set that, or leave it out".into());
+            return Err(
+                "setting `type` requires format = \"standard\"; set that, or leave it out".into()
+            );
         }
         Ok(settings)
     }
@@ -94,8 +100,12 @@ impl Settings {
 
 /// Only methods that can carry the payload are allowed.
 fn method(value: &str) -> Result<&'static str, String> {
-    let known = ["POST", "PUT", "PATCH", "DELETE"].into_iter().find(|method| method.eq_ignore_ascii_case(value));
-    known.ok_or_else(|| format!("setting `method` is {value:?}; it can be POST, PUT, PATCH or DELETE"))
+    let known = ["POST", "PUT", "PATCH", "DELETE"]
+        .into_iter()
+        .find(|method| method.eq_ignore_ascii_case(value));
+    known.ok_or_else(|| {
+        format!("setting `method` is {value:?}; it can be POST, PUT, PATCH or DELETE")
+    })
 }
 
 fn format(value: &str) -> Result<Format, String> {
@@ -108,10 +118,11 @@ fn format(value: &str) -> Result<Format, String> {
 
 fn statuses(value: &str) -> Result<Vec<u16>, String> {
     let words = value.split([' ', ',']).filter(|word| !word.is_empty());
-    let statuses = words.map(|word| word.parse().ok().filter(|status| (200..=599).contains(status)));
-    statuses
-        .collect::<Option<_>>()
-        .ok_or_else(|| format!("setting `accept` is {value:?}; list statuses from 200 to 599, as in \"404 409\""))
+    let statuses =
+        words.map(|word| word.parse().ok().filter(|status| (200..=599).contains(status)));
+    statuses.collect::<Option<_>>().ok_or_else(|| {
+        format!("setting `accept` is {value:?}; list statuses from 200 to 599, as in \"404 409\"")
+    })
 }
 
 fn secrets(value: &str) -> Result<Vec<String>, String> {
@@ -133,7 +144,9 @@ fn on_4xx(value: &str) -> Result<On4xx, String> {
 fn timeout_ms(value: &str) -> Result<u64, String> {
     match value.parse() {
         Ok(ms) if ms > 0 => Ok(ms),
-        _ => Err(format!("setting `timeout_ms` is {value:?}; it must be a number of milliseconds above 0")),
+        _ => Err(format!(
+            "setting `timeout_ms` is {value:?}; it must be a number of milliseconds above 0"
+        )),
     }
 }
 
@@ -161,7 +174,13 @@ mod tests {
     fn a_url_is_enough() {
         let settings = parse(&[("url", "https://a.example/x")]).unwrap();
 
-        assert_eq!(settings, Settings { url: Template::parse("https://a.example/x").unwrap(), ..Settings::default() });
+        assert_eq!(
+            settings,
+            Settings {
+                url: Template::parse("https://a.example/x").unwrap(),
+                ..Settings::default()
+            }
+        );
     }
 
     #[test]
@@ -187,7 +206,10 @@ mod tests {
             secrets: vec!["NEW_KEY".into(), "OLD_KEY".into()],
             on_4xx: On4xx::Cancel,
             timeout_ms: Some(2_500),
-            headers: vec![("authorization".into(), Template::parse("Bearer {{secret:TOKEN}}").unwrap())],
+            headers: vec![(
+                "authorization".into(),
+                Template::parse("Bearer {{secret:TOKEN}}").unwrap(),
+            )],
         };
         assert_eq!(settings, Ok(expected));
     }
@@ -211,7 +233,11 @@ mod tests {
         assert!(parse(&[]).unwrap_err().contains("`url` is missing"));
         assert!(parse(&[url, ("secert", "K")]).unwrap_err().contains("\"secert\""));
         assert!(parse(&[url, ("secret", " ")]).unwrap_err().contains("names no secret"));
-        assert!(parse(&[("url", "https://a.example/{kay}")]).unwrap_err().contains("setting `url`: {kay}"));
+        assert!(
+            parse(&[("url", "https://a.example/{kay}")])
+                .unwrap_err()
+                .contains("setting `url`: {kay}")
+        );
         assert!(parse(&[url, ("on_4xx", "drop")]).unwrap_err().contains("\"drop\""));
         assert!(parse(&[url, ("method", "GET")]).unwrap_err().contains("POST, PUT"));
         for wrong in ["4xx", "99", "409;410"] {

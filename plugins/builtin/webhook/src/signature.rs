@@ -66,9 +66,17 @@ mod tests {
     #[test]
     fn the_signature_matches_the_standards_example() {
         let key = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let content = signed_content("msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", br#"{"test": 2432232314}"#);
+        let content = signed_content(
+            "msg_p5jXN8AQM9LWM0D4loKWxJek",
+            "1614265330",
+            br#"{"test": 2432232314}"#,
+        );
 
-        let mac = Hmac::<sha2::Sha256>::new_from_slice(&key).unwrap().chain_update(&content).finalize().into_bytes();
+        let mac = Hmac::<sha2::Sha256>::new_from_slice(&key)
+            .unwrap()
+            .chain_update(&content)
+            .finalize()
+            .into_bytes();
 
         let mut signatures = Signatures::default();
         signatures.add_hmac("KEY", &mac, None);

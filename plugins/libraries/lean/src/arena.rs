@@ -28,9 +28,13 @@ impl Arena {
     /// Reserves the next aligned block, or returns `None` if it doesn't fit.
     fn bump(&self, layout: Layout) -> Option<*mut u8> {
         let base = self.bytes.get().cast::<u8>();
-        let start = |used: usize| (base.addr() + used).next_multiple_of(layout.align()) - base.addr();
+        let start =
+            |used: usize| (base.addr() + used).next_multiple_of(layout.align()) - base.addr();
         let end = |used| start(used).checked_add(layout.size()).filter(|end| *end <= ARENA_BYTES);
-        self.used.fetch_update(Relaxed, Relaxed, end).ok().map(|used| base.wrapping_add(start(used)))
+        self.used
+            .fetch_update(Relaxed, Relaxed, end)
+            .ok()
+            .map(|used| base.wrapping_add(start(used)))
     }
 
     fn contains(&self, block: *mut u8) -> bool {
@@ -59,15 +63,22 @@ mod tests {
     #[test]
     fn blocks_are_aligned_and_disjoint_even_after_the_arena_is_full() {
         let arena = Arena::new();
-        let layouts = (1..=250).map(|n: u8| (n, Layout::from_size_align(usize::from(n), 1 << (n % 7)).unwrap()));
+        let layouts = (1..=250)
+            .map(|n: u8| (n, Layout::from_size_align(usize::from(n), 1 << (n % 7)).unwrap()));
 
-        let blocks: Vec<_> = layouts.map(|(n, layout)| (n, layout, unsafe { arena.alloc(layout) })).collect();
-        blocks.iter().for_each(|(n, layout, block)| unsafe { block.write_bytes(*n, layout.size()) });
+        let blocks: Vec<_> =
+            layouts.map(|(n, layout)| (n, layout, unsafe { arena.alloc(layout) })).collect();
+        blocks
+            .iter()
+            .for_each(|(n, layout, block)| unsafe { block.write_bytes(*n, layout.size()) });
 
         assert!(arena.contains(blocks[0].2) && !arena.contains(blocks[249].2));
         for (n, layout, block) in blocks {
             assert!(block.addr().is_multiple_of(layout.align()));
-            assert_eq!(unsafe { std::slice::from_raw_parts(block, layout.size()) }, vec![n; layout.size()]);
+            assert_eq!(
+                unsafe { std::slice::from_raw_parts(block, layout.size()) },
+                vec![n; layout.size()]
+            );
             unsafe { arena.dealloc(block, layout) };
         }
     }

@@ -13,7 +13,13 @@ const ERROR: u32 = 4;
 #[link(wasm_import_module = "wasi:logging/logging@0.1.0-draft")]
 unsafe extern "C" {
     #[link_name = "log"]
-    fn log_line(level: u32, context: *const u8, context_length: usize, text: *const u8, text_length: usize);
+    fn log_line(
+        level: u32,
+        context: *const u8,
+        context_length: usize,
+        text: *const u8,
+        text_length: usize,
+    );
 }
 
 /// Logs the text of a panic. These plugins write nothing else.

@@ -49,15 +49,19 @@ pub struct Fields<'a> {
 pub const CONTENT_TYPE_HEADER: &str = "outboxd-content-type";
 
 impl<'a> Fields<'a> {
-    /// The content type of a binary payload, or `None` for JSON. A plain insert can store any value, so this fails
-    /// unless the value is safe in an HTTP header, where the host would fill in `{{secret:NAME}}`.
+    /// The content type of a binary payload, or `None` for JSON. A plain insert can store any
+    /// value, so this fails unless the value is safe in an HTTP header, where the host would fill
+    /// in `{{secret:NAME}}`.
     pub fn content_type(&self) -> Result<Option<&'a str>, String> {
-        let Some((_, value)) = self.headers.iter().find(|(name, _)| name == CONTENT_TYPE_HEADER) else {
+        let Some((_, value)) = self.headers.iter().find(|(name, _)| name == CONTENT_TYPE_HEADER)
+        else {
             return Ok(None);
         };
         let is_safe = value.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'{');
         if !is_safe || !value.contains('/') {
-            return Err("the message's header \"outboxd-content-type\" is not a content type".into());
+            return Err(
+                "the message's header \"outboxd-content-type\" is not a content type".into()
+            );
         }
         Ok(Some(value))
     }
@@ -79,9 +83,9 @@ impl Template {
                 continue;
             }
             let closing = if braced.starts_with("{{") { "}}" } else { "}" };
-            let end = braced
-                .find(closing)
-                .ok_or_else(|| format!("{text:?} has a brace that is not closed; {LITERAL_BRACE}"))?;
+            let end = braced.find(closing).ok_or_else(|| {
+                format!("{text:?} has a brace that is not closed; {LITERAL_BRACE}")
+            })?;
             let (braced, after) = braced.split_at(end + closing.len());
             pieces.push(match braced {
                 "{lbrace}" => Piece::Brace,
@@ -118,12 +122,17 @@ impl Template {
         match &self.0[..] {
             [Piece::Field(field)] => match field.of(message)? {
                 // Only settings may ask for a secret, never a message.
-                value if value.contains("{{") => Err(format!("the message's {} is not a valid URL", field.name())),
+                value if value.contains("{{") => {
+                    Err(format!("the message's {} is not a valid URL", field.name()))
+                }
                 value => Ok(value.into_owned()),
             },
             _ => self.fill(message, "%7B", |field, value| match value {
                 // These would change the path around them.
-                "." | ".." => Err(format!("the message's {} is {value:?}, which fits in no URL", field.name())),
+                "." | ".." => Err(format!(
+                    "the message's {} is {value:?}, which fits in no URL",
+                    field.name()
+                )),
                 _ => Ok(percent_encoded(value, is_unreserved)),
             }),
         }
@@ -137,14 +146,21 @@ impl Template {
             // inside a pair of braces.
             let opens_placeholder = value.contains("{{") || value.ends_with('{');
             if opens_placeholder || value.chars().any(char::is_control) {
-                return Err(format!("the message's {} has characters that fit in no header", field.name()));
+                return Err(format!(
+                    "the message's {} has characters that fit in no header",
+                    field.name()
+                ));
             }
             Ok(value.to_owned())
         })?;
         // A literal brace could also form `{{` with what follows it.
-        let host_placeholders =
-            self.0.iter().filter(|piece| matches!(piece, Piece::Text(text) if text.starts_with("{{")));
-        if self.0.contains(&Piece::Brace) && header.matches("{{").count() > host_placeholders.count() {
+        let host_placeholders = self
+            .0
+            .iter()
+            .filter(|piece| matches!(piece, Piece::Text(text) if text.starts_with("{{")));
+        if self.0.contains(&Piece::Brace)
+            && header.matches("{{").count() > host_placeholders.count()
+        {
             return Err("a literal brace cannot be followed by another in a header".into());
         }
         Ok(header)
@@ -205,12 +221,15 @@ impl Field {
             Field::Topic => Some(message.topic),
             Field::Key => message.key,
             Field::Header(name) => {
-                let header = message.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+                let header =
+                    message.headers.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
                 header.map(|(_, value)| value.as_str())
             }
         };
         let value = value.filter(|value| !value.is_empty()).map(Cow::Borrowed);
-        value.ok_or_else(|| format!("the message has no {}, which the settings require", self.name()))
+        value.ok_or_else(|| {
+            format!("the message has no {}, which the settings require", self.name())
+        })
     }
 }
 
@@ -238,7 +257,13 @@ mod tests {
     use super::*;
 
     fn message<'a>(key: &'a str, headers: &'a [(String, String)]) -> Fields<'a> {
-        Fields { id: "m-1", topic: "orders.created", key: Some(key), headers, outbox: || Some("tenants/acme".into()) }
+        Fields {
+            id: "m-1",
+            topic: "orders.created",
+            key: Some(key),
+            headers,
+            outbox: || Some("tenants/acme".into()),
+        }
     }
 
     fn url(template: &str, key: &str) -> Result<String, String> {
@@ -255,7 +280,8 @@ mod tests {
     #[test]
     fn a_url_is_filled_in_from_the_message() {
         let headers = [("Tenant".to_string(), "acme".to_string())];
-        let template = Template::parse("https://{header.tenant}.example.com/{topic}/{key}?id={id}").unwrap();
+        let template =
+            Template::parse("https://{header.tenant}.example.com/{topic}/{key}?id={id}").unwrap();
 
         let url = template.url(&message("c-77", &headers));
 
@@ -298,7 +324,10 @@ mod tests {
 
         assert_eq!(template.header(&message("k", &[])).as_deref(), Ok("key k, {{secret:TOKEN}}"));
         for key in ["{{secret:TOKEN}}", "a\r\nb: c"] {
-            assert!(template.header(&message(key, &[])).unwrap_err().contains("fit in no header"), "{key:?}");
+            assert!(
+                template.header(&message(key, &[])).unwrap_err().contains("fit in no header"),
+                "{key:?}"
+            );
         }
     }
 
@@ -313,7 +342,9 @@ mod tests {
 
     #[test]
     fn invalid_placeholders_are_reported() {
-        assert!(Template::parse("{kay}").unwrap_err().starts_with("{kay} is not a known placeholder"));
+        assert!(
+            Template::parse("{kay}").unwrap_err().starts_with("{kay} is not a known placeholder")
+        );
         assert!(Template::parse("{header.}").is_err());
         assert!(Template::parse("https://a.example/{key").unwrap_err().contains("not closed"));
         assert!(Template::parse("{{secret:K}").is_err());
@@ -327,26 +358,42 @@ mod tests {
         };
 
         assert_eq!(message("k", &[]).content_type(), Ok(None));
-        assert_eq!(of("text/csv; charset=\"utf-8\""), Ok(Some("text/csv; charset=\"utf-8\"".into())));
-        assert!(["", "a/b; x={{secret:TOKEN}}", "a/b\r\nc: d"].into_iter().all(|value| of(value).is_err()));
+        assert_eq!(
+            of("text/csv; charset=\"utf-8\""),
+            Ok(Some("text/csv; charset=\"utf-8\"".into()))
+        );
+        assert!(
+            ["", "a/b; x={{secret:TOKEN}}", "a/b\r\nc: d"]
+                .into_iter()
+                .all(|value| of(value).is_err())
+        );
     }
 
     #[test]
     fn braces_can_be_literal() {
-        let text = |template| Template::parse(template).unwrap().header(&message("k", &[])).unwrap();
+        let text =
+            |template| Template::parse(template).unwrap().header(&message("k", &[])).unwrap();
 
         assert_eq!(text("{lbrace}orders{rbrace}:{lbrace}{key}}"), "{orders}:{k}");
         assert_eq!(
             text(r#"{ "a": {"b": "{key}", "c": {}}} {{secret:A}}"#),
             r#"{ "a": {"b": "k", "c": {}}} {{secret:A}}"#
         );
-        assert_eq!(url("https://a.example/{lbrace}{lbrace}{key}", "k").unwrap(), "https://a.example/%7B%7Bk");
+        assert_eq!(
+            url("https://a.example/{lbrace}{lbrace}{key}", "k").unwrap(),
+            "https://a.example/%7B%7Bk"
+        );
     }
 
     #[test]
     fn a_literal_brace_and_a_value_cannot_form_a_secret_placeholder() {
-        for (template, key) in [("{lbrace}{key}", "{secret:TOKEN}}"), ("{lbrace}{lbrace}{key}", "secret:TOKEN}}")] {
-            assert!(Template::parse(template).unwrap().header(&message(key, &[])).is_err(), "{template}");
+        for (template, key) in
+            [("{lbrace}{key}", "{secret:TOKEN}}"), ("{lbrace}{lbrace}{key}", "secret:TOKEN}}")]
+        {
+            assert!(
+                Template::parse(template).unwrap().header(&message(key, &[])).is_err(),
+                "{template}"
+            );
         }
     }
 }

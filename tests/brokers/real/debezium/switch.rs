@@ -39,8 +39,13 @@ impl Switch {
              offset.storage.file.filename={{folder}}/offsets\noffset.flush.interval.ms=200\n",
             migration.peer.port
         );
-        let connect = kafka::java("org.apache.kafka.connect.cli.ConnectStandalone worker.properties");
-        let switch = Switch { connect: connect.file("worker.properties", &settings).started(), migration, database };
+        let connect =
+            kafka::java("org.apache.kafka.connect.cli.ConnectStandalone worker.properties");
+        let switch = Switch {
+            connect: connect.file("worker.properties", &settings).started(),
+            migration,
+            database,
+        };
         switch.wait("Kafka Connect starts", || switch.request("GET", "", "") == Some(json!([])));
         switch
     }
@@ -58,11 +63,19 @@ impl Switch {
     }
 
     fn put(&self, path: &str, body: &str) {
-        assert!(self.request("PUT", &format!("/shop/{path}"), body).is_some(), "{path}: {}", self.connect.output());
+        assert!(
+            self.request("PUT", &format!("/shop/{path}"), body).is_some(),
+            "{path}: {}",
+            self.connect.output()
+        );
     }
 
     fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
-        assert!(wait_for(2 * PATIENCE, condition), "never happened: {what}\n{}", self.connect.output());
+        assert!(
+            wait_for(2 * PATIENCE, condition),
+            "never happened: {what}\n{}",
+            self.connect.output()
+        );
     }
 
     fn number(&self, sql: &str) -> i64 {
@@ -99,11 +112,13 @@ impl Switch {
 
     fn resume_connector(&self) {
         self.put("resume", "");
-        let streams = "select count(*) from pg_stat_replication where state in ('catchup', 'streaming')";
+        let streams =
+            "select count(*) from pg_stat_replication where state in ('catchup', 'streaming')";
         self.wait("Debezium streams", || self.number(streams) == 1);
     }
 
-    /// Waits until the connector's committed offset has passed the database's position. It needs further events.
+    /// Waits until the connector's committed offset has passed the database's position. It needs
+    /// further events.
     fn drain_connector(&self) {
         let position = self.number("select (pg_current_wal_lsn() - '0/0')::bigint");
         let offset = "select (confirmed_flush_lsn - '0/0')::bigint from pg_replication_slots";
@@ -112,8 +127,13 @@ impl Switch {
 
     fn stop_connector(&self) {
         self.put("stop", "");
-        let has_no_task = || self.request("GET", "/shop/status", "").is_some_and(|status| status["tasks"] == json!([]));
-        self.wait("Debezium stops", || has_no_task() && self.number("select count(*) from pg_stat_replication") == 0);
+        let has_no_task = || {
+            self.request("GET", "/shop/status", "")
+                .is_some_and(|status| status["tasks"] == json!([]))
+        };
+        self.wait("Debezium stops", || {
+            has_no_task() && self.number("select count(*) from pg_stat_replication") == 0
+        });
     }
 
     /// Steps 2 to 5.
@@ -132,8 +152,14 @@ impl Switch {
         assert!(relay.terminate().0.success());
         self.resume_connector();
         self.drain_connector();
-        execute(&self.migration.stage.database, blocks(GUIDE, "sql").pop().expect("the last statement"));
-        assert!(self.number("select count(*) from outbox where state = 'pending'") > 0, "no stale event is left");
+        execute(
+            &self.migration.stage.database,
+            blocks(GUIDE, "sql").pop().expect("the last statement"),
+        );
+        assert!(
+            self.number("select count(*) from outbox where state = 'pending'") > 0,
+            "no stale event is left"
+        );
         self.migration.purge();
     }
 }
@@ -144,7 +170,13 @@ fn is_from_outboxd(record: &Stored) -> bool {
 
 /// What a consumer sees of a record, whichever system has sent it.
 fn content(record: &Stored) -> Value {
-    json!([record.key, record.body, record.headers["id"], record.headers["type"], record.more["partition"]])
+    json!([
+        record.key,
+        record.body,
+        record.headers["id"],
+        record.headers["type"],
+        record.more["partition"]
+    ])
 }
 
 #[test]
@@ -174,13 +206,18 @@ fn a_switch_a_rollback_and_a_second_switch_lose_nothing_and_send_nothing_stale()
         });
         while !operator.is_finished() {
             let n = count();
-            migration.produce(&format!(r#"({n}, 'order-{}', '{{"n": {n}, "é": null}}', null)"#, n % KEYS));
+            migration.produce(&format!(
+                r#"({n}, 'order-{}', '{{"n": {n}, "é": null}}', null)"#,
+                n % KEYS
+            ));
             produced.store(n + 1, Ordering::Relaxed);
             std::thread::sleep(Duration::from_millis(20));
         }
         operator.join().expect("the guide's steps succeed")
     });
-    switch.wait("outboxd catches up", || switch.number("select count(*) from outbox where state <> 'delivered'") == 0);
+    switch.wait("outboxd catches up", || {
+        switch.number("select count(*) from outbox where state <> 'delivered'") == 0
+    });
 
     let records = migration.peer.read(&migration.topic());
     let mut by_key = BTreeMap::<usize, Vec<(usize, &Stored)>>::new();
@@ -196,7 +233,8 @@ fn a_switch_a_rollback_and_a_second_switch_lose_nothing_and_send_nothing_stale()
         assert_eq!(numbers.last(), expected.last());
         // A sequence may start over from an earlier event. After a stale event, it would skip some.
         assert!(numbers.windows(2).all(|pair| pair[1] <= pair[0] + KEYS), "{numbers:?}");
-        let mut senders = Vec::from_iter(arrivals.iter().map(|(_, record)| is_from_outboxd(record)));
+        let mut senders =
+            Vec::from_iter(arrivals.iter().map(|(_, record)| is_from_outboxd(record)));
         senders.dedup();
         assert_eq!(senders, [false, true, false, true], "the systems take turns");
         let mut first_copies = BTreeMap::new();
@@ -216,11 +254,17 @@ fn both_systems_write_the_same_records_with_each_converter() {
     let with_schemas = [json, block(GUIDE, "Schemas")].concat();
     execute(&migration.stage.database, migration.trigger());
 
-    let converters = [(STRINGS, false, ""), (json_converter, false, json), (json_converter, true, &with_schemas)];
+    let converters = [
+        (STRINGS, false, ""),
+        (json_converter, false, json),
+        (json_converter, true, &with_schemas),
+    ];
     for (n, (converter, has_schemas, settings)) in converters.into_iter().enumerate() {
         switch.run_connector(converter, has_schemas);
         migration.configure(settings);
-        migration.produce(&format!(r#"({n}, 'é7', '{{"a": "😀\n", "b": 1.0}}', null), (1{n}, 'é7', null, null)"#));
+        migration.produce(&format!(
+            r#"({n}, 'é7', '{{"a": "😀\n", "b": 1.0}}', null), (1{n}, 'é7', null, null)"#
+        ));
         migration.deliver();
 
         let mut copies = vec![];
@@ -229,8 +273,11 @@ fn both_systems_write_the_same_records_with_each_converter() {
             copies.retain(|record| record.headers["id"].ends_with(&n.to_string()));
             copies.len() >= 4
         });
-        let [debezium, outboxd] = [false, true]
-            .map(|ours| Vec::from_iter(copies.iter().filter(|record| is_from_outboxd(record) == ours).map(content)));
+        let [debezium, outboxd] = [false, true].map(|ours| {
+            Vec::from_iter(
+                copies.iter().filter(|record| is_from_outboxd(record) == ours).map(content),
+            )
+        });
         assert_eq!(outboxd, debezium, "{settings}");
         switch.stop_connector();
     }

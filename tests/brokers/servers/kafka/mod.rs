@@ -31,7 +31,8 @@ pub struct Kafka {
     pub ports: Ports,
     /// Leads to a listener like `ports.secured`.
     pub secured_proxy: Proxy,
-    /// A client connects to the address that a listener advertises, so each proxy has a listener of its own.
+    /// A client connects to the address that a listener advertises, so each proxy has a listener of
+    /// its own.
     proxies: Mutex<Vec<Arc<Proxy>>>,
     listeners: Vec<Listener>,
 }
@@ -64,7 +65,13 @@ impl Listener {
     fn behind_proxy(name: &str, protocol: &'static str) -> (Listener, Proxy) {
         let port = reserve_port();
         let proxy = Proxy::for_port(port);
-        (Listener { advertised: format!("127.0.0.1:{}", proxy.port()), ..Listener::new(name, protocol, port) }, proxy)
+        (
+            Listener {
+                advertised: format!("127.0.0.1:{}", proxy.port()),
+                ..Listener::new(name, protocol, port)
+            },
+            proxy,
+        )
     }
 
     fn logins(&self) -> String {
@@ -85,7 +92,8 @@ impl Listener {
 /// Prepares a Java program with the jars of Kafka, Kafka Connect and Debezium.
 pub fn java(arguments: &str) -> Daemon {
     tool("jdk");
-    let daemon = Daemon::new(program("java", "default-jdk-headless"), &format!("{JAVA} {arguments}"));
+    let daemon =
+        Daemon::new(program("java", "default-jdk-headless"), &format!("{JAVA} {arguments}"));
     // The server's user can't read root's home.
     let mut copy = Command::new("cp");
     copy.arg("-R").arg(tool("kafka")).arg(daemon.folder().join("jars"));
@@ -94,8 +102,8 @@ pub fn java(arguments: &str) -> Daemon {
 }
 
 impl Kafka {
-    /// The broker of all tests that don't kill it. Nobody may use the topic `forbidden`, and only the administrator may
-    /// create `orders-later`.
+    /// The broker of all tests that don't kill it. Nobody may use the topic `forbidden`, and only
+    /// the administrator may create `orders-later`.
     pub fn shared() -> Arc<Kafka> {
         static SHARED: OnceLock<Arc<Kafka>> = OnceLock::new();
         let start = || {
@@ -116,18 +124,28 @@ impl Kafka {
     }
 
     fn new(id: usize, controllers: &[u16]) -> Kafka {
-        let users = ["256", "512"].map(|bits| format!("--add-scram SCRAM-SHA-{bits}=[name=shop,password={PASSWORD}]"));
-        let format = format!("format --ignore-formatted -t {CLUSTER_ID} -c server.properties {}", users.join(" "));
-        let mut server = java(&format!("Broker.java {format}")).file("Broker.java", include_str!("Broker.java"));
+        let users = ["256", "512"]
+            .map(|bits| format!("--add-scram SCRAM-SHA-{bits}=[name=shop,password={PASSWORD}]"));
+        let format = format!(
+            "format --ignore-formatted -t {CLUSTER_ID} -c server.properties {}",
+            users.join(" ")
+        );
+        let mut server =
+            java(&format!("Broker.java {format}")).file("Broker.java", include_str!("Broker.java"));
         for name in ["good", "expired", "elsewhere"] {
             let read = |file: &str| std::fs::read_to_string(certificate(file)).expect("a file");
-            server = server.file(&format!("{name}.keystore"), &(read("loopback.key") + &read(&format!("{name}.pem"))));
+            server = server.file(
+                &format!("{name}.keystore"),
+                &(read("loopback.key") + &read(&format!("{name}.pem"))),
+            );
         }
-        let [login, secured, expired, elsewhere, redirecting, other] = [(); 6].map(|()| reserve_port());
+        let [login, secured, expired, elsewhere, redirecting, other] =
+            [(); 6].map(|()| reserve_port());
         let other = format!("127.0.0.2:{other}");
         let (proxied, secured_proxy) = Listener::behind_proxy("SECURED_PROXY", "SASL_SSL");
-        let (mut listeners, proxies): (Vec<_>, Vec<_>) =
-            (0..PROXIES).map(|number| Listener::behind_proxy(&format!("PROXY{number}"), "PLAINTEXT")).unzip();
+        let (mut listeners, proxies): (Vec<_>, Vec<_>) = (0..PROXIES)
+            .map(|number| Listener::behind_proxy(&format!("PROXY{number}"), "PLAINTEXT"))
+            .unzip();
         listeners.extend([
             proxied,
             Listener::new("CONTROLLER", "PLAINTEXT", controllers[id - 1]),
@@ -136,8 +154,16 @@ impl Kafka {
             Listener::new("SECURED", "SASL_SSL", secured),
             Listener::new("EXPIRED", "SSL", expired),
             Listener::new("ELSEWHERE", "SSL", elsewhere),
-            Listener { advertised: other.clone(), ..Listener::new("REDIRECTING", "PLAINTEXT", redirecting) },
-            Listener { name: "OTHER".into(), protocol: "PLAINTEXT", advertised: other.clone(), address: other },
+            Listener {
+                advertised: other.clone(),
+                ..Listener::new("REDIRECTING", "PLAINTEXT", redirecting)
+            },
+            Listener {
+                name: "OTHER".into(),
+                protocol: "PLAINTEXT",
+                advertised: other.clone(),
+                address: other,
+            },
         ]);
         Kafka {
             server: server.file("server.properties", &properties(id, controllers, &listeners)),
@@ -174,7 +200,9 @@ impl Kafka {
     /// Calls a function of `admin.py`.
     pub fn admin(&self, arguments: &[&str]) -> Value {
         let mut python = Command::new(tool("broker-readers").join("bin/python"));
-        python.arg(repository().join("tests/brokers/servers/kafka/admin.py")).arg(self.server.port.to_string());
+        python
+            .arg(repository().join("tests/brokers/servers/kafka/admin.py"))
+            .arg(self.server.port.to_string());
         let output = python.args(arguments).output().expect("it runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         serde_json::from_slice(&output.stdout).expect("JSON")
@@ -184,8 +212,17 @@ impl Kafka {
     pub fn set_quota(&self, client_id: &str, bytes: usize) {
         let mut java = Command::new("java");
         java.arg("-cp").arg(tool("kafka").join("*")).arg("org.apache.kafka.tools.ConfigCommand");
-        java.args(["--bootstrap-server", &format!("127.0.0.1:{}", self.server.port), "--alter", "--client", client_id]);
-        let output = java.args(["--add-config", &format!("producer_byte_rate={bytes}")]).output().expect("it runs");
+        java.args([
+            "--bootstrap-server",
+            &format!("127.0.0.1:{}", self.server.port),
+            "--alter",
+            "--client",
+            client_id,
+        ]);
+        let output = java
+            .args(["--add-config", &format!("producer_byte_rate={bytes}")])
+            .output()
+            .expect("it runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }
@@ -200,8 +237,10 @@ pub fn start_together(brokers: &[Arc<Kafka>]) {
 }
 
 fn properties(id: usize, controllers: &[u16], listeners: &[Listener]) -> String {
-    let list = |entry: fn(&Listener) -> String| listeners.iter().map(entry).collect::<Vec<_>>().join(",");
-    let voters: Vec<_> = (1..).zip(controllers).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
+    let list =
+        |entry: fn(&Listener) -> String| listeners.iter().map(entry).collect::<Vec<_>>().join(",");
+    let voters: Vec<_> =
+        (1..).zip(controllers).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
     let with_logins = listeners.iter().filter(|listener| listener.protocol.starts_with("SASL"));
     // Controllers can't read the ACLs until they have elected a leader.
     let nodes = if controllers.len() > 1 { ";User:ANONYMOUS" } else { "" };
@@ -212,8 +251,14 @@ fn properties(id: usize, controllers: &[u16], listeners: &[Listener]) -> String 
         format!("super.users=User:admin{nodes}"),
         format!("num.partitions={PARTITIONS}"),
         format!("listeners={}", list(|one| format!("{}://{}", one.name, one.address))),
-        format!("advertised.listeners={}", list(|one| format!("{}://{}", one.name, one.advertised))),
-        format!("listener.security.protocol.map={}", list(|one| format!("{}:{}", one.name, one.protocol))),
+        format!(
+            "advertised.listeners={}",
+            list(|one| format!("{}://{}", one.name, one.advertised))
+        ),
+        format!(
+            "listener.security.protocol.map={}",
+            list(|one| format!("{}:{}", one.name, one.protocol))
+        ),
         with_logins.map(Listener::logins).collect(),
     ];
     lines.join("\n")

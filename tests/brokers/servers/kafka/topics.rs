@@ -21,7 +21,8 @@ pub struct Partition {
 }
 
 impl Kafka {
-    /// Creates a topic with a new name. `replicas` has the brokers of each partition, with its leader first.
+    /// Creates a topic with a new name. `replicas` has the brokers of each partition, with its
+    /// leader first.
     pub fn topic(&self, replicas: &[&[i32]], settings: &[(&str, &str)]) -> String {
         let topic = format!("orders{}", fastrand::u32(..));
         self.create(&topic, replicas, settings);
@@ -32,16 +33,26 @@ impl Kafka {
     pub fn create(&self, topic: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) {
         let client = self.client();
         let count = replicas.len() as i32;
-        let new =
-            NewTopic { config: settings.into(), ..NewTopic::new(topic, count, TopicReplication::Variable(replicas)) };
-        block_on(client.create_topics([&new], &options())).expect("a response").remove(0).expect("a new topic");
-        let is_led = |number| client.inner().fetch_watermarks(topic, number, REQUEST_TIMEOUT).is_ok();
-        assert!(wait_for(PATIENCE, || describe(&client, topic).len() == replicas.len() && (0..count).all(is_led)));
+        let new = NewTopic {
+            config: settings.into(),
+            ..NewTopic::new(topic, count, TopicReplication::Variable(replicas))
+        };
+        block_on(client.create_topics([&new], &options()))
+            .expect("a response")
+            .remove(0)
+            .expect("a new topic");
+        let is_led =
+            |number| client.inner().fetch_watermarks(topic, number, REQUEST_TIMEOUT).is_ok();
+        assert!(wait_for(PATIENCE, || describe(&client, topic).len() == replicas.len()
+            && (0..count).all(is_led)));
     }
 
     pub fn delete(&self, topic: &str) {
         let client = self.client();
-        block_on(client.delete_topics(&[topic], &options())).expect("a response").remove(0).expect("a topic");
+        block_on(client.delete_topics(&[topic], &options()))
+            .expect("a response")
+            .remove(0)
+            .expect("a topic");
         assert!(wait_for(PATIENCE, || !self.has_topic(topic)));
     }
 
@@ -51,9 +62,16 @@ impl Kafka {
     }
 
     /// Waits until `condition` holds for a partition of the topic.
-    pub fn wait_for_partition(&self, topic: &str, number: usize, condition: impl Fn(&Partition) -> bool) {
+    pub fn wait_for_partition(
+        &self,
+        topic: &str,
+        number: usize,
+        condition: impl Fn(&Partition) -> bool,
+    ) {
         let client = self.client();
-        assert!(wait_for(2 * PATIENCE, || describe(&client, topic).get(number).is_some_and(&condition)));
+        assert!(wait_for(2 * PATIENCE, || describe(&client, topic)
+            .get(number)
+            .is_some_and(&condition)));
     }
 
     fn client(&self) -> AdminClient<DefaultClientContext> {
@@ -75,8 +93,14 @@ fn options() -> AdminOptions {
 
 /// Returns the partitions in the order of their numbers, or none if the request fails.
 fn describe(client: &AdminClient<DefaultClientContext>, topic: &str) -> Vec<Partition> {
-    let Ok(metadata) = client.inner().fetch_metadata(Some(topic), REQUEST_TIMEOUT) else { return vec![] };
-    let mut partitions: Vec<_> = metadata.topics().iter().flat_map(|topic| topic.partitions()).collect();
+    let Ok(metadata) = client.inner().fetch_metadata(Some(topic), REQUEST_TIMEOUT) else {
+        return vec![];
+    };
+    let mut partitions: Vec<_> =
+        metadata.topics().iter().flat_map(|topic| topic.partitions()).collect();
     partitions.sort_by_key(|partition| partition.id());
-    partitions.into_iter().map(|one| Partition { leader: one.leader(), in_sync: one.isr().len() }).collect()
+    partitions
+        .into_iter()
+        .map(|one| Partition { leader: one.leader(), in_sync: one.isr().len() })
+        .collect()
 }

@@ -1,3 +1,4 @@
-//! A component of another world: a program instead of a plugin, as `cargo new` without `--lib` gives it.
+//! A component of another world: a program instead of a plugin, as `cargo new` without `--lib`
+//! gives it.
 
 fn main() {}

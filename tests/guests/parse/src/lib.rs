@@ -1,5 +1,5 @@
-//! Reads its message as JSON and succeeds, built like a project from `plugin new`. `tests/bench` measures it, and the same
-//! handler in other languages.
+//! Reads its message as JSON and succeeds, built like a project from `plugin new`. `tests/bench`
+//! measures it, and the same handler in other languages.
 
 use outboxd_plugin::{Failure, Message, Value, cancel};
 

@@ -5,10 +5,11 @@ use super::outboxd::plugin::http::{Request, send};
 use super::outboxd::plugin::outbox::{self, NewMessage};
 use super::{Failure, Message, Order, retry};
 
-/// Publishes "payload", or a text of "bytes", to "topic", a number of "times", and does what "then" says.
-/// With a "content_type", the "bytes" count up from 0.
+/// Publishes "payload", or a text of "bytes", to "topic", a number of "times", and does what "then"
+/// says. With a "content_type", the "bytes" count up from 0.
 pub fn publish(order: &Order) -> Result<(), Failure> {
-    let text = order.optional_number("bytes").map(|bytes| format!("{:?}", "x".repeat(bytes as usize)));
+    let text =
+        order.optional_number("bytes").map(|bytes| format!("{:?}", "x".repeat(bytes as usize)));
     let mut message = NewMessage {
         topic: order.text("topic", "next").into(),
         key: Some("k".into()),
@@ -42,13 +43,19 @@ pub fn save_many(times: u64, bytes: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// POSTs the payload to "url"/1 and "url"/2, with a checkpoint between them, and forwards the message to "topic". It
-/// saves in every attempt, as careless handlers do.
+/// POSTs the payload to "url"/1 and "url"/2, with a checkpoint between them, and forwards the
+/// message to "topic". It saves in every attempt, as careless handlers do.
 pub fn steps(message: &Message, order: &Order) -> Result<(), Failure> {
     let post = |step: u8| {
         let url = format!("{}/{step}", order.text("url", ""));
         let headers = vec![("idempotency-key".into(), idempotency_key())];
-        match send(&Request { method: "POST".into(), url, headers, body: message.payload.clone(), timeout_ms: None }) {
+        match send(&Request {
+            method: "POST".into(),
+            url,
+            headers,
+            body: message.payload.clone(),
+            timeout_ms: None,
+        }) {
             Ok(response) if response.status < 300 => Ok(()),
             answer => Err(retry(&format!("step {step}: {answer:?}"), None)),
         }

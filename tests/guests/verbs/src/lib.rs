@@ -1,7 +1,8 @@
-//! A guest that does what the payload says: `{"do": "retry", "reason": "busy"}`. One verb a behaviour, so that every
-//! limit can be obeyed and violated by the message alone.
+//! A guest that does what the payload says: `{"do": "retry", "reason": "busy"}`. One verb a
+//! behaviour, so that every limit can be obeyed and violated by the message alone.
 //!
-//! Verbs that look at something answer with `cancel`, what they saw as the text: a test reads it as the message's error.
+//! Verbs that look at something answer with `cancel`, what they saw as the text: a test reads it as
+//! the message's error.
 
 mod effects;
 mod look;
@@ -23,18 +24,24 @@ impl Guest for Verbs {
     fn handle(message: Message) -> Result<(), Failure> {
         let order = match serde_json::from_slice(&message.payload) {
             Ok(order) => Order(order),
-            Err(error) => return Err(Failure::Cancel(format!("payload is not valid JSON: {error}"))),
+            Err(error) => {
+                return Err(Failure::Cancel(format!("payload is not valid JSON: {error}")));
+            }
         };
         match order.verb() {
             "succeed" => Ok(()),
             "retry" => Err(retry(order.text("reason", "asked to retry"), None)),
             // "ms": the wait that is wished for.
-            "retry-after" => Err(retry(order.text("reason", "asked to retry later"), Some(order.number("ms", 1_000)))),
+            "retry-after" => Err(retry(
+                order.text("reason", "asked to retry later"),
+                Some(order.number("ms", 1_000)),
+            )),
             "cancel" => Err(Failure::Cancel(order.text("reason", "asked to cancel").into())),
             // "times": how many attempts fail before one succeeds.
-            "fail-first" if u64::from(message.attempt) <= order.number("times", 1) => {
-                Err(retry(&format!("attempt {} fails", message.attempt), order.optional_number("ms")))
-            }
+            "fail-first" if u64::from(message.attempt) <= order.number("times", 1) => Err(retry(
+                &format!("attempt {} fails", message.attempt),
+                order.optional_number("ms"),
+            )),
             "fail-first" => Ok(()),
 
             "panic" => misbehave::panic(order.text("reason", "asked to panic")),
@@ -69,7 +76,9 @@ impl Guest for Verbs {
 
             "echo" => Err(look::message(&message)),
             "context" => Err(look::context()),
-            "outbox" => Err(Failure::Cancel(outboxd::plugin::context::outbox().unwrap_or_default())),
+            "outbox" => {
+                Err(Failure::Cancel(outboxd::plugin::context::outbox().unwrap_or_default()))
+            }
             "setting" => Err(look::setting(order.text("key", ""))),
             "sign" => Err(look::sign(order.text("secret", ""), order.text("data", ""))),
             "environment" => Err(look::environment()),

@@ -47,7 +47,10 @@ pub fn sign(secret: &str, data: &str) -> Failure {
 /// The names of environment variables and arguments: there must be none.
 pub fn environment() -> Failure {
     let names: Vec<String> = std::env::vars().map(|(name, _)| name).collect();
-    Failure::Cancel(json!({ "variables": names, "arguments": std::env::args().collect::<Vec<_>>() }).to_string())
+    Failure::Cancel(
+        json!({ "variables": names, "arguments": std::env::args().collect::<Vec<_>>() })
+            .to_string(),
+    )
 }
 
 pub fn log(text: &str) -> Result<(), Failure> {

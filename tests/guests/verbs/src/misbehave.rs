@@ -82,5 +82,9 @@ pub fn print(lines: u64) -> Result<(), Failure> {
 
 /// Text as no one should store it.
 pub fn babble(bytes: u64) -> String {
-    "nul \0 escape \u{1b}[31m line\r\n".chars().cycle().take(usize::try_from(bytes).unwrap_or(usize::MAX)).collect()
+    "nul \0 escape \u{1b}[31m line\r\n"
+        .chars()
+        .cycle()
+        .take(usize::try_from(bytes).unwrap_or(usize::MAX))
+        .collect()
 }

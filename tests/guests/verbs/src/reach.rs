@@ -13,7 +13,8 @@ use super::{Failure, Message, Order, retry};
 pub fn post_id(message: &Message, url: &str) -> Result<(), Failure> {
     let headers = vec![("x-attempt".into(), message.attempt.to_string())];
     let body = message.id.clone().into_bytes();
-    match send(&Request { method: "POST".into(), url: url.into(), headers, body, timeout_ms: None }) {
+    match send(&Request { method: "POST".into(), url: url.into(), headers, body, timeout_ms: None })
+    {
         Ok(response) if (200..300).contains(&response.status) => Ok(()),
         Ok(response) => Err(retry(&format!("answered {}", response.status), None)),
         Err(error) => Err(retry(&format!("{error:?}"), None)),
@@ -22,7 +23,13 @@ pub fn post_id(message: &Message, url: &str) -> Result<(), Failure> {
 
 /// POSTs once, and succeeds only if the response is JSON with an `id`.
 pub fn charge(url: &str) -> Result<(), Failure> {
-    let request = Request { method: "POST".into(), url: url.into(), headers: vec![], body: vec![], timeout_ms: None };
+    let request = Request {
+        method: "POST".into(),
+        url: url.into(),
+        headers: vec![],
+        body: vec![],
+        timeout_ms: None,
+    };
     let response = send(&request).map_err(|error| retry(&format!("{error:?}"), None))?;
     match serde_json::from_slice::<serde_json::Value>(&response.body) {
         Ok(charge) if charge["id"].is_string() => Ok(()),
@@ -33,8 +40,13 @@ pub fn charge(url: &str) -> Result<(), Failure> {
 /// GETs again and again; the first refusal ends the message, with how many were allowed.
 pub fn many(url: &str, count: u64) -> Result<(), Failure> {
     for sent in 0..count {
-        let request =
-            Request { method: "GET".into(), url: url.into(), headers: vec![], body: vec![], timeout_ms: None };
+        let request = Request {
+            method: "GET".into(),
+            url: url.into(),
+            headers: vec![],
+            body: vec![],
+            timeout_ms: None,
+        };
         if let Err(error) = send(&request) {
             return Err(Failure::Cancel(format!("{sent} allowed, then {error:?}")));
         }
@@ -42,10 +54,13 @@ pub fn many(url: &str, count: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sends what the order says ("method", "url", "headers", "body", "ms") and answers with what came back, as JSON.
+/// Sends what the order says ("method", "url", "headers", "body", "ms") and answers with what came
+/// back, as JSON.
 pub fn echo(order: &Order) -> Failure {
     let headers = order.0["headers"].as_object().into_iter().flatten();
-    let headers = headers.map(|(name, value)| (name.clone(), value.as_str().unwrap_or_default().into())).collect();
+    let headers = headers
+        .map(|(name, value)| (name.clone(), value.as_str().unwrap_or_default().into()))
+        .collect();
     let request = Request {
         method: order.text("method", "GET").into(),
         url: order.text("url", "").into(),
@@ -67,14 +82,21 @@ pub fn echo(order: &Order) -> Failure {
 /// GETs each of "urls", and then POSTs this instance's whole memory "to" another URL.
 pub fn dump(order: &Order) -> Result<(), Failure> {
     let request = |method: &str, url: &str, body| {
-        let request = Request { method: method.into(), url: url.into(), headers: vec![], body, timeout_ms: None };
+        let request = Request {
+            method: method.into(),
+            url: url.into(),
+            headers: vec![],
+            body,
+            timeout_ms: None,
+        };
         send(&request).map_err(|error| retry(&format!("{error:?}"), None))
     };
     let urls = order.0["urls"].as_array().into_iter().flatten().filter_map(|url| url.as_str());
     let _responses = urls.map(|url| request("GET", url, vec![])).collect::<Result<Vec<_>, _>>()?;
     let end = core::arch::wasm32::memory_size(0) << 16;
     // SAFETY: every address below the size of a linear memory is readable.
-    let memory = (1..end).map(|address| unsafe { std::ptr::read_volatile(address as *const u8) }).collect();
+    let memory =
+        (1..end).map(|address| unsafe { std::ptr::read_volatile(address as *const u8) }).collect();
     request("POST", order.text("to", ""), memory).map(drop)
 }
 
@@ -85,8 +107,9 @@ pub fn file(path: &str) -> Failure {
     }
 }
 
-/// Connects to "address", or else to "or" if there is one, as often as "times" says, each time while the ones before are open. Over each it sends "send", or so
-/// many bytes, and reads until "read" bytes have come. Answers with what was read, or with what went wrong and how often it
+/// Connects to "address", or else to "or" if there is one, as often as "times" says, each time
+/// while the ones before are open. Over each it sends "send", or so many bytes, and reads until
+/// "read" bytes have come. Answers with what was read, or with what went wrong and how often it
 /// went well before.
 pub fn tcp(order: &Order) -> Failure {
     let mut open = vec![];
@@ -102,9 +125,11 @@ pub fn tcp(order: &Order) -> Failure {
 
 fn talk(order: &Order) -> std::io::Result<(TcpStream, String)> {
     let mut connection =
-        TcpStream::connect(order.text("address", "")).or_else(|error| match order.0["or"].as_str() {
-            Some(other) => TcpStream::connect(other),
-            None => Err(error),
+        TcpStream::connect(order.text("address", "")).or_else(|error| {
+            match order.0["or"].as_str() {
+                Some(other) => TcpStream::connect(other),
+                None => Err(error),
+            }
         })?;
     let sent = match order.optional_number("send") {
         Some(bytes) => "x".repeat(usize::try_from(bytes).unwrap_or_default()),
@@ -140,7 +165,9 @@ pub fn tcp_kept(order: &Order) -> Failure {
         connection.read_exact(&mut read)?;
         Ok(String::from_utf8_lossy(&read).into_owned())
     };
-    Failure::Cancel(answer().map_or_else(|error| format!("failed: {error}"), |read| format!("read {read}")))
+    Failure::Cancel(
+        answer().map_or_else(|error| format!("failed: {error}"), |read| format!("read {read}")),
+    )
 }
 
 /// Waits for a visitor at "address".

@@ -12,14 +12,21 @@ use outboxd_test_support::wait_for;
 
 use super::{OldPrimary, Pair, fail_over_mariadb, fail_over_postgres};
 
-const WEBHOOK: &str = "component = 'builtin:webhook'\nordered = true\ngrants.hosts = ['http://127.0.0.1:*']";
+const WEBHOOK: &str =
+    "component = 'builtin:webhook'\nordered = true\ngrants.hosts = ['http://127.0.0.1:*']";
 
 /// The plugins that get numbered messages, and those that get a tick.
-const ORDERED: [(&str, &str); 3] =
-    [("owner", "topics = ['invoices']"), ("crm", "subscribe = ['orders']"), ("lake", "subscribe = ['orders']")];
+const ORDERED: [(&str, &str); 3] = [
+    ("owner", "topics = ['invoices']"),
+    ("crm", "subscribe = ['orders']"),
+    ("lake", "subscribe = ['orders']"),
+];
 const SCHEDULED: [(&str, &str); 2] = [
     ("report", "schedule.cron = '0 0 1 1 *'"),
-    ("digest", "subscribe = ['year']\ngrants.publish = ['year']\nschedule = { cron = '0 0 1 1 *', topic = 'year' }"),
+    (
+        "digest",
+        "subscribe = ['year']\ngrants.publish = ['year']\nschedule = { cron = '0 0 1 1 *', topic = 'year' }",
+    ),
 ];
 
 struct Shop {
@@ -60,7 +67,11 @@ impl Shop {
     fn wait_for_primaries(&self, count: usize) {
         let expected = count * (20 * ORDERED.len() + SCHEDULED.len());
         // A running relay reads its schedules again after half a minute.
-        assert!(wait_for(PATIENCE, || self.receiver.count() >= expected), "{:?}", self.receiver.received());
+        assert!(
+            wait_for(PATIENCE, || self.receiver.count() >= expected),
+            "{:?}",
+            self.receiver.received()
+        );
         let unfinished = "select count(*) from outbox where state <> 'delivered'";
         assert!(wait_for(PATIENCE, || number(&self.stage.database, unfinished) == 0));
     }
@@ -79,10 +90,16 @@ impl Shop {
             assert_eq!(Vec::from_iter(handled), Vec::from_iter(0..30), "{name}");
         }
         for (name, _) in SCHEDULED {
-            let is_new = received.iter().filter(|sent| sent.path[1..] == *name).map(|sent| ids.insert(sent.id()));
+            let is_new = received
+                .iter()
+                .filter(|sent| sent.path[1..] == *name)
+                .map(|sent| ids.insert(sent.id()));
             assert_eq!(Vec::from_iter(is_new), [true, false], "{name}");
         }
-        assert_eq!(BTreeSet::from_iter(received.iter().map(|sent| sent.header("idempotency-key"))).len(), ids.len());
+        assert_eq!(
+            BTreeSet::from_iter(received.iter().map(|sent| sent.header("idempotency-key"))).len(),
+            ids.len()
+        );
     }
 }
 
@@ -125,13 +142,21 @@ fn a_major_upgrade_by_logical_replication_keeps_order_and_ids() {
     let dump = shop.stage.path().join("schema.dump");
     let run = |program: &str, arguments: &[&str]| {
         assert!(
-            Command::new(TestPostgres::programs().join(program)).args(arguments).arg(&dump).status().unwrap().success()
+            Command::new(TestPostgres::programs().join(program))
+                .args(arguments)
+                .arg(&dump)
+                .status()
+                .unwrap()
+                .success()
         );
     };
     run("pg_dump", &["--schema-only", "--format=custom", "--dbname", &old.url(), "--file"]);
     run("pg_restore", &["--dbname", &new.url()]);
     old.execute("create publication upgrade for all tables");
-    new.execute(&format!("create subscription upgrade connection '{}' publication upgrade", old.url()));
+    new.execute(&format!(
+        "create subscription upgrade connection '{}' publication upgrade",
+        old.url()
+    ));
     let copying = "select count(*) from pg_subscription_rel where srsubstate not in ('s', 'r')";
     assert!(wait_for(PATIENCE, || number(&new.url(), copying) == 0), "{}", new.log());
     shop.wait_for_replica(&new.url(), &shop.publish_from(0));

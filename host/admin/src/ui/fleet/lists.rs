@@ -60,7 +60,10 @@ fn outbox_links(mut counts: Vec<(&String, u64)>, path: &str, terms: &Terms) -> M
     }
 }
 
-pub async fn messages(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> PageResult {
+pub async fn messages(
+    Extension(selection): Extension<SelectedOutboxes>,
+    fields: QueryResult<Fields>,
+) -> PageResult {
     let Query(fields) = fields?;
     let mut across = selection.across();
     let search = ui::messages::MessageSearch::parse(&fields, &selection.routing())?;
@@ -72,15 +75,26 @@ pub async fn messages(Extension(selection): Extension<SelectedOutboxes>, fields:
         .search(limit, |admin: Admin| async move {
             // Search only one range of each outbox's messages, even if that doesn't fill the page.
             let time_to_fill_page = Duration::ZERO;
-            find::page_of(find::Rows::Events, &*admin.store, filter, after, limit, time_to_fill_page).await
+            find::page_of(
+                find::Rows::Events,
+                &*admin.store,
+                filter,
+                after,
+                limit,
+                time_to_fill_page,
+            )
+            .await
         })
         .await?;
     let events = Event::across(&mut across, found.messages, &selection.event_types()).await?;
     // A search examines a limited number of messages, so a busy outbox can end the page early.
     // Preview some matches beyond that, or an older match in a quiet outbox would be hidden.
     let older = Event::across(&mut across, found.older, &selection.event_types()).await?;
-    let known_topics: BTreeSet<String> =
-        selection.opened().flat_map(|(_, admin)| topics::by_name(admin)).map(|topic| topic.stats.topic).collect();
+    let known_topics: BTreeSet<String> = selection
+        .opened()
+        .flat_map(|(_, admin)| topics::by_name(admin))
+        .map(|topic| topic.stats.topic)
+        .collect();
     let page_link = |after: Option<&str>| link_with("/messages", terms, &[("after", after)]);
     let body = html! {
         h1 { (search.title) }
@@ -124,7 +138,10 @@ pub async fn message(
     Ok(Redirect::to(&link(&format!("/messages/{id}"), &[("outbox", Some(&outbox.name))])))
 }
 
-pub async fn failures(Extension(selection): Extension<SelectedOutboxes>, fields: QueryResult<Fields>) -> PageResult {
+pub async fn failures(
+    Extension(selection): Extension<SelectedOutboxes>,
+    fields: QueryResult<Fields>,
+) -> PageResult {
     let Query(fields) = fields?;
     let mut across = selection.across();
     fields.reject_unknown(&[&["topic", "plugin", "cause", "period", "at"]])?;
@@ -132,7 +149,9 @@ pub async fn failures(Extension(selection): Extension<SelectedOutboxes>, fields:
     let filter = &fields.filter(&selection.routing())?;
     let at = ui::failures::selected_time(&fields)?;
     let mut found = across
-        .causes(|admin: Admin| async move { topics::causes(&admin, period, filter).await.map(|(causes, _)| causes) })
+        .causes(|admin: Admin| async move {
+            topics::causes(&admin, period, filter).await.map(|(causes, _)| causes)
+        })
         .await?;
     // `at` selects one interval of the period's chart, and only causes with failures in it are
     // kept. That needs only the intervals' times, so an empty chart (`Activity`) is enough.

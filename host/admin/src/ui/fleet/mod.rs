@@ -1,4 +1,5 @@
-//! The pages that cover several outboxes. They only read: each row leads to the page of its outbox, which has the actions.
+//! The pages that cover several outboxes. They only read: each row leads to the page of its outbox,
+//! which has the actions.
 
 mod lists;
 mod overview;
@@ -36,8 +37,9 @@ pub fn router(relay: RelayInfo) -> Router<FleetAdmin> {
 /// Returns a router that shows an error page, with the status and text from the request's
 /// extensions.
 pub fn error_router(relay: RelayInfo) -> Router {
-    let show =
-        |Extension((status, why)): Extension<(StatusCode, String)>| async move { (status, Page::of_error(&why)) };
+    let show = |Extension((status, why)): Extension<(StatusCode, String)>| async move {
+        (status, Page::of_error(&why))
+    };
     Router::new().fallback(show).layer(from_fn_with_state(relay, frame::render_in_frame))
 }
 

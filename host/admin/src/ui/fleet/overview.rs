@@ -39,17 +39,30 @@ pub async fn show(
     let loaded_plugins = (fleet.plugins)();
     let brokers = fleet.brokers.list();
     // A plugin's page only exists within an outbox, so its link uses any open one.
-    let any_outbox = selection.outboxes.iter().find(|outbox| outbox.admin.is_ok()).map(|outbox| &*outbox.name);
-    let mut outboxes: Vec<OutboxStatus> = selection.outboxes.iter().map(|outbox| outbox.status()).collect();
+    let any_outbox =
+        selection.outboxes.iter().find(|outbox| outbox.admin.is_ok()).map(|outbox| &*outbox.name);
+    let mut outboxes: Vec<OutboxStatus> =
+        selection.outboxes.iter().map(|outbox| outbox.status()).collect();
     let problems = merge_by_kind(fleet.problems(&selection));
     let total_hint = html! { "Outboxes: " (number(outboxes.len() as u64)) "." };
-    outboxes.retain(|outbox| outbox.name.to_lowercase().contains(&name_filter.unwrap_or_default().to_lowercase()));
+    outboxes.retain(|outbox| {
+        outbox.name.to_lowercase().contains(&name_filter.unwrap_or_default().to_lowercase())
+    });
     outboxes.sort_by_key(|outbox| {
-        Reverse((outbox.error.is_some(), outbox.stuck_topics > 0, outbox.dead > 0, is_late(outbox), outbox.problems))
+        Reverse((
+            outbox.error.is_some(),
+            outbox.stuck_topics > 0,
+            outbox.dead > 0,
+            is_late(outbox),
+            outbox.problems,
+        ))
     });
     let on_page = outboxes.chunks(PAGE_SIZE).nth(page - 1).unwrap_or_default();
     let overview_link = |period: &str, page: usize| {
-        link("/", &[("period", Some(period)), ("name", name_filter), ("page", Some(&page.to_string()))])
+        link(
+            "/",
+            &[("period", Some(period)), ("name", name_filter), ("page", Some(&page.to_string()))],
+        )
     };
     let body = html! {
         div #live-verdict data-live { (status::panel(&problems, total_hint)) }
@@ -89,7 +102,8 @@ fn activity_of_this_relay(selection: &SelectedOutboxes, period: Period) -> Activ
     let mut activity = Activity::empty(period);
     for (_, admin) in selection.opened() {
         let rollups = admin.recent.tallying.of_this_relay(period);
-        activity.add(Traffic::new(&rollups, period, all_topics, covers_all_relays).without_routing());
+        activity
+            .add(Traffic::new(&rollups, period, all_topics, covers_all_relays).without_routing());
     }
     activity
 }
@@ -102,15 +116,18 @@ fn is_late(outbox: &OutboxStatus) -> bool {
 /// many outboxes.
 fn merge_by_kind(mut problems: Vec<RelayProblem>) -> Vec<RelayProblem> {
     // The relay's own problems come first, then those of outboxes, and then those of topics.
-    problems.sort_by_key(|problem| (problem.topic.is_some(), problem.outbox.is_some(), problem.kind));
-    let groups = problems.chunk_by(|a, b| a.kind == b.kind && a.outbox.is_some() && b.outbox.is_some());
+    problems
+        .sort_by_key(|problem| (problem.topic.is_some(), problem.outbox.is_some(), problem.kind));
+    let groups =
+        problems.chunk_by(|a, b| a.kind == b.kind && a.outbox.is_some() && b.outbox.is_some());
     let merge = |same_kind: &[RelayProblem]| {
         let mut first = same_kind[0].clone();
         let Some(outbox) = &first.outbox else { return first };
         first.message = format!("Outbox {outbox}: {}", first.message);
         first.page = Some(link("/", &[("outbox", Some(outbox))]));
         if same_kind.len() > 1 {
-            first.message += &format!(" There are {} problems like this.", number(same_kind.len() as u64));
+            first.message +=
+                &format!(" There are {} problems like this.", number(same_kind.len() as u64));
             first.page = Some("/#outboxes".into());
         }
         first
@@ -128,13 +145,19 @@ fn table(outboxes: &[OutboxStatus]) -> Markup {
 }
 
 fn row(outbox: &OutboxStatus) -> Markup {
-    let page_link = |path: &str, state: Option<&str>| link(path, &[("outbox", Some(&outbox.name)), ("state", state)]);
+    let page_link = |path: &str, state: Option<&str>| {
+        link(path, &[("outbox", Some(&outbox.name)), ("state", state)])
+    };
     let are_counts_unknown = outbox.error.is_some() || outbox.is_stale;
     let cells = [
         ("Waiting", outbox.waiting, page_link("/messages", Some("pending,processing,held"))),
         ("Dead", outbox.dead, page_link("/messages", Some("dead"))),
         ("Stuck topics", outbox.stuck_topics, page_link("/", None)),
-        ("Longest wait", outbox.oldest_due_ms.unwrap_or(0), page_link("/messages", Some("pending"))),
+        (
+            "Longest wait",
+            outbox.oldest_due_ms.unwrap_or(0),
+            page_link("/messages", Some("pending")),
+        ),
     ];
     html! {
         tr {

@@ -83,7 +83,9 @@ fn properties(route: &Route) -> Result<ClientConfig, SendError> {
         }
     }
     if options.credential.is_some() {
-        config.set("security.protocol", format!("sasl_{security}")).set("sasl.mechanism", "OAUTHBEARER");
+        config
+            .set("security.protocol", format!("sasl_{security}"))
+            .set("sasl.mechanism", "OAUTHBEARER");
     } else if let (Some(user), Some(password)) = (&login.user, &login.password) {
         config
             .set("security.protocol", format!("sasl_{security}"))

@@ -1,5 +1,5 @@
-//! Turns librdkafka's errors into text for an operator. Its own wording names internal states, and settings that
-//! outboxd does not have.
+//! Turns librdkafka's errors into text for an operator. Its own wording names internal states, and
+//! settings that outboxd does not have.
 
 use rdkafka::error::RDKafkaErrorCode as Code;
 
@@ -15,7 +15,8 @@ const MAY_REQUIRE_LOGIN: &str =
 pub(super) fn describe_code(code: Code) -> String {
     // For example, `MessageTimedOut (Local: Message timed out)` becomes `message timed out`.
     let text = code.to_string();
-    let text = text.split_once(" (").map_or(&*text, |(_, rest)| rest.strip_suffix(')').unwrap_or(rest));
+    let text =
+        text.split_once(" (").map_or(&*text, |(_, rest)| rest.strip_suffix(')').unwrap_or(rest));
     let text = text.trim_start_matches("Local: ").trim_start_matches("Broker: ");
     text.chars().take(1).flat_map(char::to_lowercase).chain(text.chars().skip(1)).collect()
 }
@@ -30,9 +31,11 @@ pub(super) fn connection_error(line: &str, is_authentication_error: bool) -> Sen
         Some((server, reason))
     });
     let reason = server_and_reason.map_or(line, |(_, reason)| reason);
-    // librdkafka also reports a connection that breaks during the SASL handshake as an authentication error.
-    let is_transport_failure =
-        ["Local: Broker transport failure", "Local: Timed out"].iter().any(|words| reason.contains(words));
+    // librdkafka also reports a connection that breaks during the SASL handshake as an
+    // authentication error.
+    let is_transport_failure = ["Local: Broker transport failure", "Local: Timed out"]
+        .iter()
+        .any(|words| reason.contains(words));
     let error = if is_authentication_error && !is_transport_failure {
         SendError::Denied(format!("{LOGIN_REFUSED}: {reason}"))
     } else if may_require_login {
@@ -51,15 +54,19 @@ pub(super) fn connection_error(line: &str, is_authentication_error: bool) -> Sen
 pub(super) fn logged_error(facility: &str, line: &str) -> Option<SendError> {
     let line = line.split_once("]: ").map_or(line, |(_thread, line)| line);
     let failed_at_start = facility == "FAIL"
-        && (line.contains("state APIVERSION_QUERY") || line.contains("require SASL") || is_closed_immediately(line));
+        && (line.contains("state APIVERSION_QUERY")
+            || line.contains("require SASL")
+            || is_closed_immediately(line));
     let is_authentication_error = false;
-    (is_no_response(facility, line) || failed_at_start).then(|| connection_error(line, is_authentication_error))
+    (is_no_response(facility, line) || failed_at_start)
+        .then(|| connection_error(line, is_authentication_error))
 }
 
 /// Whether a line says that a connection without SASL was closed within two seconds. A server that
 /// requires SASL does that at the first request.
 fn is_closed_immediately(line: &str) -> bool {
-    let after = line.rsplit_once(" (after ").and_then(|(_, state)| state.split_once("ms in state UP"));
+    let after =
+        line.rsplit_once(" (after ").and_then(|(_, state)| state.split_once("ms in state UP"));
     let is_early = after.is_some_and(|(ms, _)| ms.parse().is_ok_and(|ms: u32| ms < 2000));
     is_early && line.contains("Disconnected") && !line.starts_with("sasl_")
 }
@@ -85,7 +92,9 @@ fn reword(reason: &str, state: &str) -> String {
     } else if has("disconnected") && state.contains("APIVERSION_QUERY") {
         "the server closed the connection without a response; check whether it requires TLS or a client certificate"
             .into()
-    } else if (has("disconnected") && state.contains("SSL_HANDSHAKE")) || has("wrong version number") {
+    } else if (has("disconnected") && state.contains("SSL_HANDSHAKE"))
+        || has("wrong version number")
+    {
         "the TLS handshake failed; check that this port uses TLS".into()
     } else if has("require sasl") {
         MAY_REQUIRE_LOGIN.into()
@@ -109,9 +118,11 @@ mod tests {
     #[test]
     fn a_connection_that_is_closed_at_once_suggests_a_login() {
         let suggests_login = |name, ms| {
-            let line =
-                format!("[thrd:a]: {name}/1: Disconnected: connection closed by peer (after {ms}ms in state UP)");
-            logged_error("FAIL", &line).is_some_and(|error| error.to_string().contains("requires SASL"))
+            let line = format!(
+                "[thrd:a]: {name}/1: Disconnected: connection closed by peer (after {ms}ms in state UP)"
+            );
+            logged_error("FAIL", &line)
+                .is_some_and(|error| error.to_string().contains("requires SASL"))
         };
 
         assert!(suggests_login("a:1", 8) && suggests_login("ssl://a:1", 0));
@@ -125,10 +136,14 @@ mod tests {
 
     #[test]
     fn a_connection_that_breaks_during_the_login_is_not_a_rejected_login() {
-        let is_rejected = |reason| connection_error(&format!("sasl_ssl://a:1/2: {reason}"), true).is_rejected_login();
+        let is_rejected = |reason| {
+            connection_error(&format!("sasl_ssl://a:1/2: {reason}"), true).is_rejected_login()
+        };
 
         assert!(is_rejected("SASL authentication error: Invalid username or password"));
-        assert!(!is_rejected("SASL PLAIN mechanism handshake failed: Local: Broker transport failure"));
+        assert!(!is_rejected(
+            "SASL PLAIN mechanism handshake failed: Local: Broker transport failure"
+        ));
     }
 
     #[test]

@@ -89,7 +89,8 @@ pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
 /// another can, because a cluster works while one of its machines is gone.
 async fn check_addresses(route: &Route, servers: &[Server]) -> Result<usize, SendError> {
     // `limited` adds a timeout, and `addresses` fails with `Denied` if SSRF protection refuses one.
-    let lookups = join_all(servers.iter().map(|server| route.limited(route.addresses(server)))).await;
+    let lookups =
+        join_all(servers.iter().map(|server| route.limited(route.addresses(server)))).await;
     let address_count_max = lookups.iter().flatten().map(Vec::len).max().unwrap_or(0);
     let is_none_resolved = address_count_max == 0;
     for (lookup, server) in lookups.into_iter().zip(servers) {
@@ -102,13 +103,13 @@ async fn check_addresses(route: &Route, servers: &[Server]) -> Result<usize, Sen
 }
 
 impl Kafka {
-    /// Waits for the cluster's first response. `address_count_max` is the largest number of addresses
-    /// that a server has.
+    /// Waits for the cluster's first response. `address_count_max` is the largest number of
+    /// addresses that a server has.
     async fn wait_until_reachable(&self, address_count_max: usize) -> Result<(), SendError> {
         let limit = self.route.response_limit() * address_count_max.clamp(1, ADDRESSES_MAX) as u32;
         let token = self.config.tokens.as_ref().map(|tokens| tokens.value());
-        // librdkafka reports a server as down once one of its addresses has failed. If it has others,
-        // they may still work, so that report is no reason to give up.
+        // librdkafka reports a server as down once one of its addresses has failed. If it has
+        // others, they may still work, so that report is no reason to give up.
         let give_up_if_all_down = address_count_max == 1;
         tokio::select! {
             biased;
@@ -125,14 +126,21 @@ impl Kafka {
     async fn check_servers(&self, limit: Duration) -> Result<(), SendError> {
         // Each check asks about one topic. Those with failing partitions take turns, so that each
         // circuit breaker learns when its partition has a new leader.
-        let topic = self.partitions.lock().stalest_topic().or_else(|| self.known_topic.lock().clone());
+        let topic =
+            self.partitions.lock().stalest_topic().or_else(|| self.known_topic.lock().clone());
         let servers: Vec<Server> = {
-            let metadata = self.batching.metadata(topic.clone(), limit).await.inspect_err(|_| self.record_failure())?;
+            let metadata = self
+                .batching
+                .metadata(topic.clone(), limit)
+                .await
+                .inspect_err(|_| self.record_failure())?;
             if let Some(topic) = topic {
                 self.update_circuit_breakers(&topic, &metadata);
             }
             let brokers = metadata.brokers().iter();
-            brokers.map(|broker| Server { host: broker.host().into(), port: broker.port() as u16 }).collect()
+            brokers
+                .map(|broker| Server { host: broker.host().into(), port: broker.port() as u16 })
+                .collect()
         };
         check_addresses(&self.route, &servers)
             .await
@@ -143,7 +151,8 @@ impl Kafka {
     fn update_circuit_breakers(&self, topic: &str, metadata: &Metadata) {
         let replicas = metadata.topics().iter().find(|found| found.name() == topic).map(replicas);
         self.partitions.lock().record_metadata(topic, replicas.unwrap_or_default(), Instant::now());
-        // Sends may time out because librdkafka still uses a former leader, which needs a new producer.
+        // Sends may time out because librdkafka still uses a former leader, which needs a new
+        // producer.
         if self.partitions.lock().has_timeouts(topic) {
             let leaders_in_use = self.batching.leaders(topic);
             self.partitions.lock().record_leaders_in_use(topic, &leaders_in_use, Instant::now());
@@ -160,13 +169,19 @@ impl Kafka {
         self.failing_since.lock().get_or_insert_with(Instant::now);
     }
 
-    /// Sends a record through its partition's circuit breaker, and creates its topic if that is missing.
+    /// Sends a record through its partition's circuit breaker, and creates its topic if that is
+    /// missing.
     async fn send_with(&self, producer: &Producer, record: &Record<'_>) -> Result<(), SendError> {
         let topic = &record.message.destination;
         let creation_limit = self.route.options.timeout / 4;
         let started = Instant::now();
         let at_topic = |error: SendError| error.at(format_args!("topic {topic:?}"));
-        let plan = self.partitions.lock().plan(topic, record.partition, record.key.as_deref(), fastrand::usize(..));
+        let plan = self.partitions.lock().plan(
+            topic,
+            record.partition,
+            record.key.as_deref(),
+            fastrand::usize(..),
+        );
         // Without a partition, librdkafka chooses one. A probe keeps its permit until it returns.
         let (partition, _probe_permit) = match plan {
             Plan::Send(healthy_partition) => (record.partition.or(healthy_partition), None),
@@ -193,7 +208,9 @@ impl Kafka {
             }
             Err(Failure::MissingTopic) => Err(SendError::Denied(match record.partition {
                 Some(number) => {
-                    format!("topic {topic:?} has no partition {number}; create the topic, or add partitions")
+                    format!(
+                        "topic {topic:?} has no partition {number}; create the topic, or add partitions"
+                    )
                 }
                 None => format!("topic {topic:?} does not exist; create the topic"),
             })),
@@ -219,10 +236,13 @@ impl Connection for Kafka {
         let record = Record::of(message)?;
         let bytes = message.body().len();
         // Wait for room for at most half of the timeout, which leaves the rest for the send.
-        let window_permit =
-            self.window.acquire(bytes, self.route.options.timeout / 2, || self.batching.throttle()).await;
+        let window_permit = self
+            .window
+            .acquire(bytes, self.route.options.timeout / 2, || self.batching.throttle())
+            .await;
         if window_permit.is_none() {
-            let why = "Kafka has not acknowledged the earlier records yet; check this client's quota";
+            let why =
+                "Kafka has not acknowledged the earlier records yet; check this client's quota";
             // Mark the error as throttling, so that the relay slows down.
             return Err(SendError::Unavailable(why.into()).throttled_if(true));
         }
@@ -230,7 +250,8 @@ impl Connection for Kafka {
         // Kafka refuses a whole batch because of one record, or because of its total size. So a
         // refusal is final only if the record was sent alone.
         if matches!(sent, Err(SendError::Refused(_))) {
-            let unbatched = || async { Producer::new(&self.config.with("batch.num.messages", "1")) };
+            let unbatched =
+                || async { Producer::new(&self.config.with("batch.num.messages", "1")) };
             sent = self.send_with(self.unbatched.get_or_try_init(unbatched).await?, &record).await;
         }
         if matches!(sent, Err(SendError::Unknown(_))) {
@@ -278,7 +299,8 @@ impl Connection for Kafka {
     /// A producer that keeps failing, for all partitions or for a single one, is replaced in case
     /// the client is at fault. That waits until its first failed write can no longer arrive.
     fn needs_renewal(&self) -> bool {
-        let has_failed_for_long = self.failing_since.lock().is_some_and(|since| since.elapsed() > LATE_WRITE_MAX);
+        let has_failed_for_long =
+            self.failing_since.lock().is_some_and(|since| since.elapsed() > LATE_WRITE_MAX);
         has_failed_for_long || self.partitions.lock().may_need_new_client(Instant::now())
     }
 

@@ -17,7 +17,8 @@ use crate::connection::LATE_WRITE_MAX;
 /// A working client switches to a new leader within this time.
 const LEADER_CHANGE_MAX: Duration = Duration::from_secs(3);
 
-/// A timeout is forgotten after this long, since messages without a key avoid its partition and never probe it.
+/// A timeout is forgotten after this long, since messages without a key avoid its partition and
+/// never probe it.
 const TIMEOUT_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The topics that have a partition with timeouts or without a leader. Healthy topics are not
@@ -45,7 +46,8 @@ pub(super) struct Replicas {
 struct Timeouts {
     first: Instant,
     last: Instant,
-    /// A send that started after the first timeout timed out too. Until then, all timeouts may come from one dead connection.
+    /// A send that started after the first timeout timed out too. Until then, all timeouts may come
+    /// from one dead connection.
     is_repeated: bool,
     /// Since when the client has been sending to a broker that isn't the leader.
     misdirected_since: Option<Instant>,
@@ -65,13 +67,23 @@ pub(super) enum Plan {
 impl Partitions {
     /// Decides how to send a message. `chosen` is the partition that the message names, if any. For
     /// a message without that and without a key, `random` picks one of the healthy partitions.
-    pub(super) fn plan(&self, topic: &str, chosen: Option<i32>, key: Option<&[u8]>, random: usize) -> Plan {
-        let Some(topic) = self.0.get(topic).filter(|topic| !topic.replicas.is_empty()) else { return Plan::Send(None) };
+    pub(super) fn plan(
+        &self,
+        topic: &str,
+        chosen: Option<i32>,
+        key: Option<&[u8]>,
+        random: usize,
+    ) -> Plan {
+        let Some(topic) = self.0.get(topic).filter(|topic| !topic.replicas.is_empty()) else {
+            return Plan::Send(None);
+        };
         let count = topic.replicas.len() as i32;
         // The partition that the client's partitioner will choose.
         let hashed = key.map(|key| (murmur2(key) & 0x7fff_ffff) as i32 % count);
         let Some(number) = chosen.or(hashed) else {
-            let is_healthy = |number: &i32| topic.leader(*number).is_some() && !topic.timeouts.contains_key(number);
+            let is_healthy = |number: &i32| {
+                topic.leader(*number).is_some() && !topic.timeouts.contains_key(number)
+            };
             let healthy: Vec<i32> = (0..count).filter(is_healthy).collect();
             if healthy.is_empty() {
                 return Plan::Send(None);
@@ -80,7 +92,9 @@ impl Partitions {
         };
         match topic.leader(number) {
             None => Plan::Probe(format!("partition {number} has no leader")),
-            Some(leader) if topic.timeouts.get(&number).is_some_and(|timeouts| timeouts.is_repeated) => {
+            Some(leader)
+                if topic.timeouts.get(&number).is_some_and(|timeouts| timeouts.is_repeated) =>
+            {
                 Plan::Probe(format!(
                     "partition {number} acknowledges no writes; check that its leader, broker {leader}, is reachable, \
                      and that it has as many replicas as min.insync.replicas"
@@ -91,10 +105,21 @@ impl Partitions {
     }
 
     /// Records that a send to partition `number`, which began at `started`, has timed out.
-    pub(super) fn record_timeout(&mut self, topic: &str, number: i32, started: Instant, now: Instant) {
+    pub(super) fn record_timeout(
+        &mut self,
+        topic: &str,
+        number: i32,
+        started: Instant,
+        now: Instant,
+    ) {
         let by_partition = &mut self.0.entry(topic.into()).or_default().timeouts;
-        let new =
-            Timeouts { first: now, last: now, is_repeated: false, misdirected_since: None, stays_misdirected: false };
+        let new = Timeouts {
+            first: now,
+            last: now,
+            is_repeated: false,
+            misdirected_since: None,
+            stays_misdirected: false,
+        };
         let timeouts = by_partition.entry(number).or_insert(new);
         timeouts.is_repeated |= started >= timeouts.first;
         timeouts.last = now;
@@ -104,14 +129,17 @@ impl Partitions {
     /// probably recovered too, so theirs are cleared as well.
     pub(super) fn record_acknowledgement(&mut self, topic: &str, number: i32) {
         let Some(topic) = self.0.get_mut(topic) else { return };
-        let was_failing = topic.timeouts.remove(&number).is_some_and(|timeouts| timeouts.is_repeated);
+        let was_failing =
+            topic.timeouts.remove(&number).is_some_and(|timeouts| timeouts.is_repeated);
         if !was_failing {
             return;
         }
         let Some(leader) = topic.leader(number) else { return };
         for Topic { replicas, timeouts, .. } in self.0.values_mut() {
             timeouts.retain(|number, _| {
-                replicas.get(*number as usize).is_none_or(|partition| partition.leader != Some(leader))
+                replicas
+                    .get(*number as usize)
+                    .is_none_or(|partition| partition.leader != Some(leader))
             });
         }
     }
@@ -133,7 +161,8 @@ impl Partitions {
             let is_recent = now - timeouts.last < TIMEOUT_LIFETIME;
             still_exists && !has_changed && is_recent
         });
-        if !topic.timeouts.is_empty() || replicas.iter().any(|partition| partition.leader.is_none()) {
+        if !topic.timeouts.is_empty() || replicas.iter().any(|partition| partition.leader.is_none())
+        {
             self.0.insert(name.into(), Topic { replicas, read_at: Some(now), ..topic });
         }
     }
@@ -146,24 +175,32 @@ impl Partitions {
     /// permanent: if a topic is deleted and created again, its leader epochs start over, so
     /// librdkafka ignores the new leaders as outdated. `in_use` maps each partition to the broker
     /// that the client sends it to.
-    pub(super) fn record_leaders_in_use(&mut self, topic: &str, in_use: &BTreeMap<i32, i32>, now: Instant) {
+    pub(super) fn record_leaders_in_use(
+        &mut self,
+        topic: &str,
+        in_use: &BTreeMap<i32, i32>,
+        now: Instant,
+    ) {
         let Some(Topic { replicas, timeouts, .. }) = self.0.get_mut(topic) else { return };
         for (number, timeouts) in timeouts {
             let leader = replicas.get(*number as usize).and_then(|partition| partition.leader);
-            let is_misdirected = leader.zip(in_use.get(number)).is_some_and(|(leader, used)| leader != *used);
-            timeouts.misdirected_since = if is_misdirected { timeouts.misdirected_since.or(Some(now)) } else { None };
+            let is_misdirected =
+                leader.zip(in_use.get(number)).is_some_and(|(leader, used)| leader != *used);
+            timeouts.misdirected_since =
+                if is_misdirected { timeouts.misdirected_since.or(Some(now)) } else { None };
             timeouts.stays_misdirected =
                 timeouts.misdirected_since.is_some_and(|since| now - since >= LEADER_CHANGE_MAX);
         }
     }
 
-    /// Whether a new client might reach a partition that this one can't. Replacing a client must wait
-    /// until its failed writes can no longer arrive, or they could be stored after newer ones. A
-    /// client that sends to the wrong broker needn't wait, because only the leader stores writes.
+    /// Whether a new client might reach a partition that this one can't. Replacing a client must
+    /// wait until its failed writes can no longer arrive, or they could be stored after newer ones.
+    /// A client that sends to the wrong broker needn't wait, because only the leader stores writes.
     pub(super) fn may_need_new_client(&self, now: Instant) -> bool {
         self.0.values().any(|topic| {
             topic.timeouts.iter().any(|(number, timeouts)| {
-                let has_failed_for_long = timeouts.is_repeated && now - timeouts.first > LATE_WRITE_MAX;
+                let has_failed_for_long =
+                    timeouts.is_repeated && now - timeouts.first > LATE_WRITE_MAX;
                 let has_leader = topic.leader(*number).is_some();
                 timeouts.stays_misdirected || (has_failed_for_long && has_leader)
             })
@@ -177,11 +214,13 @@ impl Topic {
     }
 }
 
-/// MurmurHash2 with Kafka's seed, as the client's partitioner computes it. rdkafka has no safe way to call that one.
+/// MurmurHash2 with Kafka's seed, as the client's partitioner computes it. rdkafka has no safe way
+/// to call that one.
 fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const FACTOR: u32 = 0x5bd1_e995;
-    let little_endian = |bytes: &[u8]| bytes.iter().rfold(0, |word, byte| word << 8 | u32::from(*byte));
+    let little_endian =
+        |bytes: &[u8]| bytes.iter().rfold(0, |word, byte| word << 8 | u32::from(*byte));
     let mut hash = SEED ^ key.len() as u32;
     for bytes in key.chunks(4) {
         hash = if bytes.len() == 4 {
@@ -210,7 +249,12 @@ mod tests {
         let mut partitions = Partitions::default();
         for topic in ["a", "b"] {
             for round in (0..rounds).flat_map(|round| [round; 2]) {
-                partitions.record_timeout(topic, 0, start + SECOND * round, start + SECOND * (round + 1));
+                partitions.record_timeout(
+                    topic,
+                    0,
+                    start + SECOND * round,
+                    start + SECOND * (round + 1),
+                );
             }
             partitions.record_metadata(topic, led_by(&[Some(1)]), start + SECOND * rounds);
         }

@@ -71,7 +71,10 @@ struct ClientStatus {
 
 impl ClientStatus {
     fn recent_error(&self) -> Option<SendError> {
-        self.last_error.as_ref().filter(|(at, _)| at.elapsed() < ERROR_LIFETIME).map(|(_, error)| error.clone())
+        self.last_error
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() < ERROR_LIFETIME)
+            .map(|(_, error)| error.clone())
     }
 }
 
@@ -79,23 +82,34 @@ impl Producer {
     pub(super) fn new(config: &Config) -> Result<Producer, SendError> {
         let status = watch::Sender::default();
         let callbacks = Callbacks { status: status.clone(), tokens: config.tokens.clone() };
-        let client = config.properties.create_with_context(callbacks).map_err(|error| match error {
-            // The whole error would quote the value, which may be a password.
-            KafkaError::ClientConfig(_, _, key, _) => {
-                SendError::Denied(format!("the client refuses its setting {key}"))
-            }
-            error => SendError::Unavailable(error.to_string()),
-        })?;
+        let client =
+            config.properties.create_with_context(callbacks).map_err(|error| match error {
+                // The whole error would quote the value, which may be a password.
+                KafkaError::ClientConfig(_, _, key, _) => {
+                    SendError::Denied(format!("the client refuses its setting {key}"))
+                }
+                error => SendError::Unavailable(error.to_string()),
+            })?;
         let awaits_login = AtomicBool::new(config.properties.get("sasl.mechanism").is_some());
-        Ok(Producer { client: Some(client), status, is_fenced: AtomicBool::new(false), awaits_login })
+        Ok(Producer {
+            client: Some(client),
+            status,
+            is_fenced: AtomicBool::new(false),
+            awaits_login,
+        })
     }
 
     fn client(&self) -> &FutureProducer<Callbacks> {
         self.client.as_ref().expect("taken only when this is dropped")
     }
 
-    /// Returns the partition that stored the message. Without a `partition`, the client chooses one.
-    pub(super) async fn send(&self, record: &Record<'_>, partition: Option<i32>) -> Result<i32, Failure> {
+    /// Returns the partition that stored the message. Without a `partition`, the client chooses
+    /// one.
+    pub(super) async fn send(
+        &self,
+        record: &Record<'_>,
+        partition: Option<i32>,
+    ) -> Result<i32, Failure> {
         let message = record.message;
         let has_timestamp = record.timestamp_ms.is_some();
         let mut headers = OwnedHeaders::new_with_capacity(message.headers.len() + 1);
@@ -116,14 +130,18 @@ impl Producer {
             // librdkafka reports both as stored, since Kafka normally accepts no gap in their
             // sequence numbers. But a partition that does not know the producer yet accepts one.
             Ok(delivery) if Offset::from_raw(delivery.offset) == Offset::Invalid => {
-                Err(Failure::Other(SendError::Unknown("Kafka acknowledged a later record, but not this one".into())))
+                Err(Failure::Other(SendError::Unknown(
+                    "Kafka acknowledged a later record, but not this one".into(),
+                )))
             }
             Ok(delivery) => Ok(delivery.partition),
             // The message is to blame only if it set its own timestamp. Otherwise the relay's clock
             // is wrong.
-            Err((KafkaError::MessageProduction(Code::InvalidTimestamp), _)) if has_timestamp => Err(Failure::Other(
-                SendError::Refused("the timestamp is outside the range that the topic allows".into()),
-            )),
+            Err((KafkaError::MessageProduction(Code::InvalidTimestamp), _)) if has_timestamp => {
+                Err(Failure::Other(SendError::Refused(
+                    "the timestamp is outside the range that the topic allows".into(),
+                )))
+            }
             Err((error, failed)) => Err(self.classify_error(&error, failed.partition())),
         }
     }
@@ -152,7 +170,10 @@ impl Producer {
         let Some(code) = error.rdkafka_error_code() else {
             return Failure::Other(SendError::Unknown(error.to_string()));
         };
-        if matches!(code, Code::ProducerFenced | Code::InvalidProducerEpoch | Code::UnknownProducerId) {
+        if matches!(
+            code,
+            Code::ProducerFenced | Code::InvalidProducerEpoch | Code::UnknownProducerId
+        ) {
             self.is_fenced.store(true, Ordering::Relaxed);
         }
         let why = describe_code(code);
@@ -174,10 +195,12 @@ impl Producer {
                 SendError::Unavailable(why).throttled_if(true)
             }
             Code::MessageTimedOut | Code::OperationTimedOut | Code::TimedOutQueue => {
-                // librdkafka retries after the responses that would name these causes, and reports only the timeout.
+                // librdkafka retries after the responses that would name these causes, and reports
+                // only the timeout.
                 let advice = "check that the partition has a leader, and as many replicas as min.insync.replicas";
                 let cause = self.status.borrow().recent_error();
-                let cause = cause.map_or_else(|| advice.into(), |last| format!("last connection error: {last}"));
+                let cause = cause
+                    .map_or_else(|| advice.into(), |last| format!("last connection error: {last}"));
                 return Failure::TimedOut(
                     partition,
                     SendError::Unknown(format!("the acknowledgement timed out; {cause}")),
@@ -189,7 +212,11 @@ impl Producer {
 
     /// Fetches the metadata of one topic, or of all. librdkafka's call blocks, and shutdown must
     /// not wait for it, so it runs on a thread outside the runtime.
-    pub(super) async fn metadata(&self, topic: Option<String>, time_limit: Duration) -> Result<Metadata, SendError> {
+    pub(super) async fn metadata(
+        &self,
+        topic: Option<String>,
+        time_limit: Duration,
+    ) -> Result<Metadata, SendError> {
         let producer = self.client().clone();
         let (sender, response) = oneshot::channel();
         let awaits_login = self.awaits_login.swap(false, Ordering::Relaxed);
@@ -198,14 +225,18 @@ impl Producer {
         let fetch = move || {
             let started = std::time::Instant::now();
             if awaits_login {
-                wait_for_connection(&producer, || sender.is_closed() || started.elapsed() > time_limit / 2);
+                wait_for_connection(&producer, || {
+                    sender.is_closed() || started.elapsed() > time_limit / 2
+                });
             }
             if !sender.is_closed() {
                 let time_left = time_limit.saturating_sub(started.elapsed());
                 sender.send(producer.client().fetch_metadata(topic.as_deref(), time_left)).ok();
             }
         };
-        std::thread::Builder::new().spawn(fetch).map_err(|error| SendError::Unavailable(error.to_string()))?;
+        std::thread::Builder::new()
+            .spawn(fetch)
+            .map_err(|error| SendError::Unavailable(error.to_string()))?;
         let deadline = Instant::now() + time_limit;
         if let Ok(Ok(metadata)) = response.await {
             return Ok(metadata);
@@ -222,7 +253,8 @@ impl Producer {
     pub(super) async fn wait_for_rejection(&self, or_all_down: bool) -> SendError {
         self.status.send_modify(|status| status.all_down = false);
         let is_final = |status: &ClientStatus| {
-            (or_all_down && status.all_down) || matches!(status.recent_error(), Some(SendError::Denied(_)))
+            (or_all_down && status.all_down)
+                || matches!(status.recent_error(), Some(SendError::Denied(_)))
         };
         self.status.subscribe().wait_for(is_final).await.ok();
         self.last_cause()
@@ -230,17 +262,20 @@ impl Producer {
 
     /// The last error of a connection, which says more than the timeout that follows it.
     fn last_cause(&self) -> SendError {
-        self.status.borrow().recent_error().unwrap_or_else(|| SendError::Unavailable(NO_RESPONSE.into()))
+        self.status
+            .borrow()
+            .recent_error()
+            .unwrap_or_else(|| SendError::Unavailable(NO_RESPONSE.into()))
     }
 }
 
-/// Blocks until a new client has connected. A request for metadata would wait too, but cannot be cancelled, and the
-/// client would repeat a rejected login until that request times out.
+/// Blocks until a new client has connected. A request for metadata would wait too, but cannot be
+/// cancelled, and the client would repeat a rejected login until that request times out.
 fn wait_for_connection(producer: &FutureProducer<Callbacks>, should_stop: impl Fn() -> bool) {
     while !should_stop() {
         let started = std::time::Instant::now();
-        // This sends nothing, and returns early once the client is connected and has metadata. So an
-        // early return shows a connection even if the cluster has no ID.
+        // This sends nothing, and returns early once the client is connected and has metadata. So
+        // an early return shows a connection even if the cluster has no ID.
         let id = producer.client().fetch_cluster_id(CONNECTION_POLL_INTERVAL);
         if id.is_some() || started.elapsed() < CONNECTION_POLL_INTERVAL / 2 {
             return;
@@ -266,7 +301,10 @@ struct Callbacks {
 impl ClientContext for Callbacks {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 
-    fn generate_oauth_token(&self, _config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
+    fn generate_oauth_token(
+        &self,
+        _config: Option<&str>,
+    ) -> Result<OAuthToken, Box<dyn std::error::Error>> {
         Ok(self.tokens.as_ref().ok_or("the broker has no credential")?.current()?)
     }
 
@@ -295,10 +333,14 @@ impl ClientContext for Callbacks {
                 self.status.send_modify(|status| status.all_down = true);
                 return;
             }
-            // `Denied` would end the producer, which must outlive an outage of the token endpoint. So
-            // a missing token counts as `Unavailable`.
-            Some(Code::Authentication) if reason.contains("Failed to acquire SASL OAUTHBEARER token") => {
-                SendError::Unavailable(reason.split_once("token: ").map_or(reason, |(_, why)| why).into())
+            // `Denied` would end the producer, which must outlive an outage of the token endpoint.
+            // So a missing token counts as `Unavailable`.
+            Some(Code::Authentication)
+                if reason.contains("Failed to acquire SASL OAUTHBEARER token") =>
+            {
+                SendError::Unavailable(
+                    reason.split_once("token: ").map_or(reason, |(_, why)| why).into(),
+                )
             }
             code => connection_error(reason, code == Some(Code::Authentication)),
         };

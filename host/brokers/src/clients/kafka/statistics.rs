@@ -39,8 +39,14 @@ pub(super) fn leaders(statistics: &[u8], topic: &str) -> BTreeMap<i32, i32> {
     struct Partition {
         leader: i32,
     }
-    let topic = serde_json::from_slice(statistics).ok().and_then(|mut all: Statistics| all.topics.remove(topic));
-    topic.into_iter().flat_map(|topic| topic.partitions).map(|(number, partition)| (number, partition.leader)).collect()
+    let topic = serde_json::from_slice(statistics)
+        .ok()
+        .and_then(|mut all: Statistics| all.topics.remove(topic));
+    topic
+        .into_iter()
+        .flat_map(|topic| topic.partitions)
+        .map(|(number, partition)| (number, partition.leader))
+        .collect()
 }
 
 #[cfg(test)]
@@ -50,7 +56,9 @@ mod tests {
     #[test]
     fn one_broker_with_a_throttle_time_is_enough() {
         let statistics = |max| {
-            format!(r#"{{"brokers": {{"a": {{"throttle": {{"max": 0}}}}, "b": {{"throttle": {{"max": {max}}}}}}}}}"#)
+            format!(
+                r#"{{"brokers": {{"a": {{"throttle": {{"max": 0}}}}, "b": {{"throttle": {{"max": {max}}}}}}}}}"#
+            )
         };
 
         assert_eq!(
@@ -61,7 +69,8 @@ mod tests {
 
     #[test]
     fn the_leaders_are_those_of_one_topic() {
-        let statistics = br#"{"topics": {"a": {"partitions": {"0": {"leader": 2}}}, "b": {"partitions": {}}}}"#;
+        let statistics =
+            br#"{"topics": {"a": {"partitions": {"0": {"leader": 2}}}, "b": {"partitions": {}}}}"#;
 
         assert_eq!(leaders(statistics, "a"), [(0, 2)].into());
         assert_eq!(leaders(statistics, "c"), [].into());

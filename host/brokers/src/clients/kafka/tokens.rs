@@ -1,5 +1,5 @@
-//! Keeps a current token for OAUTHBEARER. librdkafka asks for one on the thread that also reports acknowledgements,
-//! which must not wait for a token endpoint.
+//! Keeps a current token for OAUTHBEARER. librdkafka asks for one on the thread that also reports
+//! acknowledgements, which must not wait for a token endpoint.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -55,7 +55,8 @@ impl Tokens {
             token: current.value.expose_secret().into(),
             // Kafka takes the principal from the token. librdkafka only requires one.
             principal_name: "outboxd".into(),
-            lifetime_ms: current.expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
+            lifetime_ms: current.expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()
+                as i64,
         })
     }
 }

@@ -30,7 +30,13 @@ struct Request {
 
 impl TopicRequests {
     /// Asks the cluster to create `topic`, and returns whether `producer` sees it within `limit`.
-    pub(super) async fn create(&self, topic: &str, producer: &Producer, config: &Config, limit: Duration) -> bool {
+    pub(super) async fn create(
+        &self,
+        topic: &str,
+        producer: &Producer,
+        config: &Config,
+        limit: Duration,
+    ) -> bool {
         let request = {
             let mut requests = self.0.lock();
             requests.retain(|_, request| request.started.elapsed() < SHARED_FOR);
@@ -38,15 +44,25 @@ impl TopicRequests {
             requests.entry(topic.into()).or_insert_with(new).clone()
         };
         // Only the first message makes the request. The others wait for its result.
-        let try_create =
-            || async { matches!(timeout(limit, create_and_wait(topic, producer, config, limit)).await, Ok(Ok(()))) };
+        let try_create = || async {
+            matches!(
+                timeout(limit, create_and_wait(topic, producer, config, limit)).await,
+                Ok(Ok(()))
+            )
+        };
         *request.exists.get_or_init(try_create).await
     }
 }
 
 /// Requests the topic with a short-lived client, and waits until `producer` sees its partitions.
-async fn create_and_wait(topic: &str, producer: &Producer, config: &Config, limit: Duration) -> Result<(), SendError> {
-    let config = config.with("allow.auto.create.topics", "true").with("enable.idempotence", "false");
+async fn create_and_wait(
+    topic: &str,
+    producer: &Producer,
+    config: &Config,
+    limit: Duration,
+) -> Result<(), SendError> {
+    let config =
+        config.with("allow.auto.create.topics", "true").with("enable.idempotence", "false");
     Producer::new(&config)?.metadata(Some(topic.into()), limit).await?;
     let metadata = || producer.metadata(Some(topic.into()), limit);
     while metadata().await?.topics().iter().all(|topic| topic.partitions().is_empty()) {

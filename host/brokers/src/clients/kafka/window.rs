@@ -47,7 +47,8 @@ impl Throttle {
     /// Whether the throttle time is long, and Kafka is probably still applying it. A further report
     /// takes one throttle time and its delay to arrive, and this allows twice that.
     fn delays_requests(self) -> bool {
-        self.time >= LONG_THROTTLE_TIME && self.at.elapsed() < 2 * (self.time + THROTTLE_REPORT_DELAY)
+        self.time >= LONG_THROTTLE_TIME
+            && self.at.elapsed() < 2 * (self.time + THROTTLE_REPORT_DELAY)
     }
 }
 
@@ -72,8 +73,13 @@ struct State {
 
 impl Window {
     pub(super) fn new() -> Window {
-        let state = State { size: BYTES_MIN, extra: 0, acknowledged: 0.0, counted_at: Instant::now() };
-        Window { queue: Instant::now().into(), free: Semaphore::new(BYTES_MIN), state: Mutex::new(state) }
+        let state =
+            State { size: BYTES_MIN, extra: 0, acknowledged: 0.0, counted_at: Instant::now() };
+        Window {
+            queue: Instant::now().into(),
+            free: Semaphore::new(BYTES_MIN),
+            state: Mutex::new(state),
+        }
     }
 
     /// Waits until a record fits, for at most `wait_max`. If this returns `None`, the record must
@@ -91,12 +97,19 @@ impl Window {
             // Zero bytes only resize the window, which shrinks while nothing is acknowledged.
             let size = self.record_acknowledged(0);
             // A record that takes the whole window is the only one in flight.
-            let needed = if throttle.is_some_and(Throttle::delays_requests) { size } else { bytes.min(size) };
-            if let Ok(Ok(permit)) = timeout(POLL_INTERVAL, self.free.acquire_many(needed as u32)).await {
+            let needed = if throttle.is_some_and(Throttle::delays_requests) {
+                size
+            } else {
+                bytes.min(size)
+            };
+            if let Ok(Ok(permit)) =
+                timeout(POLL_INTERVAL, self.free.acquire_many(needed as u32)).await
+            {
                 *last_progress = Instant::now();
                 return Some(permit);
             }
-            let are_records_stuck = throttle.is_none() && last_progress.elapsed() >= THROTTLE_REPORT_DELAY;
+            let are_records_stuck =
+                throttle.is_none() && last_progress.elapsed() >= THROTTLE_REPORT_DELAY;
             if are_records_stuck {
                 self.state.lock().extra += bytes.max(BYTES_MIN);
                 *last_progress = Instant::now();
@@ -118,7 +131,8 @@ impl Window {
             state.extra = 0;
         }
         // The sum covers about one quota period, so scale it down to the window's duration.
-        let throughput = (state.acknowledged * WINDOW_DURATION.div_duration_f64(QUOTA_PERIOD)) as usize;
+        let throughput =
+            (state.acknowledged * WINDOW_DURATION.div_duration_f64(QUOTA_PERIOD)) as usize;
         let base_size = throughput.max(BYTES_MIN);
         let wanted = BYTES_MAX.min(base_size + state.extra);
         if wanted >= state.size {
@@ -143,7 +157,9 @@ mod tests {
 
     /// Returns the records that fit at once.
     fn fill(window: &Window, bytes: usize, throttle: Option<Throttle>) -> Vec<SemaphorePermit<'_>> {
-        std::iter::from_fn(|| window.acquire(bytes, WAIT_MAX, || throttle).now_or_never()?).take(100).collect()
+        std::iter::from_fn(|| window.acquire(bytes, WAIT_MAX, || throttle).now_or_never()?)
+            .take(100)
+            .collect()
     }
 
     #[tokio::test(start_paused = true)]

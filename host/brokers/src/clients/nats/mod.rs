@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use async_nats::client::RequestErrorKind;
 use async_nats::connection::State;
-use async_nats::{Client, ConnectErrorKind, ConnectOptions, Event, HeaderMap, HeaderName, HeaderValue, Request};
+use async_nats::{
+    Client, ConnectErrorKind, ConnectOptions, Event, HeaderMap, HeaderName, HeaderValue, Request,
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use secrecy::ExposeSecret as _;
@@ -71,8 +73,8 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
         .connection_timeout(route.response_limit() * 2)
         .ignore_discovered_servers()
         .max_reconnects(1)
-        // Three intervals exceed a send's timeout, so pings don't close the connection of a send that
-        // could still succeed.
+        // Three intervals exceed a send's timeout, so pings don't close the connection of a send
+        // that could still succeed.
         .ping_interval(PING_INTERVAL_MIN.max(route.options.timeout * 3 / 8))
         .request_timeout(None)
         .event_callback(move |event| {
@@ -83,21 +85,23 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
             std::future::ready(())
         });
     if let Some(tls) = route.tls()? {
-        options = options.require_tls(true).tls_server_name(server.host).tls_client_config(tls.config);
+        options =
+            options.require_tls(true).tls_server_name(server.host).tls_client_config(tls.config);
     }
     if route.options.nats.tls_first {
         options = options.tls_first();
     }
-    let client = options.connect(format!("nats://{address}")).await.map_err(|error| match error.kind() {
-        ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => {
-            SendError::Denied(format!("{LOGIN_REFUSED}: {}", error.kind()))
-        }
-        // Replace the client's message, which names its own functions.
-        ConnectErrorKind::Tls if error.to_string().contains("does not offer") => {
-            SendError::Unavailable("the server does not offer TLS".into())
-        }
-        _ => SendError::Unavailable(error.to_string()),
-    })?;
+    let client =
+        options.connect(format!("nats://{address}")).await.map_err(|error| match error.kind() {
+            ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => {
+                SendError::Denied(format!("{LOGIN_REFUSED}: {}", error.kind()))
+            }
+            // Replace the client's message, which names its own functions.
+            ConnectErrorKind::Tls if error.to_string().contains("does not offer") => {
+                SendError::Unavailable("the server does not offer TLS".into())
+            }
+            _ => SendError::Unavailable(error.to_string()),
+        })?;
     Ok(Nats {
         client,
         events,
@@ -111,12 +115,17 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
 
 fn options_with_login(login: &Login) -> Result<ConnectOptions, SendError> {
     Ok(match login {
-        Login { credentials: Some(text), .. } => {
-            ConnectOptions::with_credentials(&format!("{}\n", text.expose_secret()))
-                .map_err(|_| SendError::Denied("credentials must be a .creds file, with a JWT and a seed".into()))?
-        }
+        Login { credentials: Some(text), .. } => ConnectOptions::with_credentials(&format!(
+            "{}\n",
+            text.expose_secret()
+        ))
+        .map_err(|_| {
+            SendError::Denied("credentials must be a .creds file, with a JWT and a seed".into())
+        })?,
         Login { nkey: Some(seed), .. } => ConnectOptions::with_nkey(seed.expose_secret().into()),
-        Login { token: Some(token), .. } => ConnectOptions::with_token(token.expose_secret().into()),
+        Login { token: Some(token), .. } => {
+            ConnectOptions::with_token(token.expose_secret().into())
+        }
         Login { user: Some(user), password: Some(password), .. } => {
             ConnectOptions::with_user_and_password(user.clone(), password.expose_secret().into())
         }
@@ -143,7 +152,9 @@ impl Nats {
         match error.kind() {
             RequestErrorKind::NoResponders => Ok(None),
             RequestErrorKind::MaxPayloadExceeded if self.has_higher_limit().await => {
-                Err(SendError::Unavailable("the server has raised max_payload, which needs a new connection".into()))
+                Err(SendError::Unavailable(
+                    "the server has raised max_payload, which needs a new connection".into(),
+                ))
             }
             RequestErrorKind::InvalidSubject | RequestErrorKind::MaxPayloadExceeded => {
                 Err(SendError::Refused(error.to_string()))
@@ -161,8 +172,9 @@ impl Nats {
         // Skip the check if another one started while this message waited for the lock.
         if *checked_at < since {
             *checked_at = Instant::now();
-            let is_higher =
-                connect(&self.route).await.is_ok_and(|new| new.client.max_payload() > self.client.max_payload());
+            let is_higher = connect(&self.route)
+                .await
+                .is_ok_and(|new| new.client.max_payload() > self.client.max_payload());
             if is_higher {
                 self.has_outdated_limit.store(true, Ordering::Relaxed);
             }
@@ -170,21 +182,32 @@ impl Nats {
         self.has_outdated_limit.load(Ordering::Relaxed)
     }
 
-    /// Finds out why nobody listens to a subject: no stream has it, or its stream is electing a leader.
+    /// Finds out why nobody listens to a subject: no stream has it, or its stream is electing a
+    /// leader.
     async fn explain_no_responders(&self, subject: &str) -> SendError {
         if self.may_list_streams.load(Ordering::Relaxed) {
             let request = Request::new().payload(json!({ "subject": subject }).to_string().into());
-            match tokio::time::timeout(self.route.options.timeout / 4, self.request(STREAM_NAMES, request)).await {
+            match tokio::time::timeout(
+                self.route.options.timeout / 4,
+                self.request(STREAM_NAMES, request),
+            )
+            .await
+            {
                 Ok(Ok(Some(names))) => return replies::explain_no_responders(subject, &names),
                 // Nobody serves JetStream's API either.
                 Ok(Ok(None)) => return replies::no_stream(subject),
-                Ok(Err(SendError::Denied(_))) => self.may_list_streams.store(false, Ordering::Relaxed),
+                Ok(Err(SendError::Denied(_))) => {
+                    self.may_list_streams.store(false, Ordering::Relaxed)
+                }
                 // The request failed or timed out, so there is no list of streams.
                 Ok(Err(_)) | Err(_) => return replies::explain_no_responders(subject, b""),
             }
         }
         // This user may not list streams, so name both causes.
-        SendError::Denied(format!("{}, or wait if its stream is electing a leader", replies::no_stream(subject)))
+        SendError::Denied(format!(
+            "{}, or wait if its stream is electing a leader",
+            replies::no_stream(subject)
+        ))
     }
 }
 
@@ -192,7 +215,9 @@ impl Nats {
 impl Connection for Nats {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let subject = &message.destination;
-        let request = Request::new().headers(headers(message)?).payload(message.body.clone().unwrap_or_default());
+        let request = Request::new()
+            .headers(headers(message)?)
+            .payload(message.body.clone().unwrap_or_default());
         match self.request(subject, request).await? {
             Some(reply) => replies::classify_ack(subject, &reply),
             None => Err(self.explain_no_responders(subject).await),
@@ -221,22 +246,28 @@ impl Connection for Nats {
 fn headers(message: &Outgoing) -> Result<HeaderMap, SendError> {
     for _ in 0..SHUFFLES_MAX {
         let headers = header_map(message)?;
-        let first_mention =
-            headers.iter().map(|(name, values)| (AsRef::<str>::as_ref(name), values)).find(|(name, values)| {
-                name.contains(NATS_ID) || values.iter().any(|value| value.as_str().contains(NATS_ID))
+        let first_mention = headers
+            .iter()
+            .map(|(name, values)| (AsRef::<str>::as_ref(name), values))
+            .find(|(name, values)| {
+                name.contains(NATS_ID)
+                    || values.iter().any(|value| value.as_str().contains(NATS_ID))
             });
         if first_mention.is_some_and(|(name, _)| name == NATS_ID) {
             return Ok(headers);
         }
     }
-    Err(SendError::Refused(format!("a header that contains {NATS_ID:?} would turn off deduplication; remove it")))
+    Err(SendError::Refused(format!(
+        "a header that contains {NATS_ID:?} would turn off deduplication; remove it"
+    )))
 }
 
 fn header_map(message: &Outgoing) -> Result<HeaderMap, SendError> {
     let mut headers = HeaderMap::new();
     for (name, value) in message.wire_headers(Protocol::Nats) {
         let parsed = name.parse::<HeaderName>().ok().zip(value.parse::<HeaderValue>().ok());
-        let (name, value) = parsed.ok_or_else(|| SendError::Refused(format!("NATS cannot carry header {name:?}")))?;
+        let (name, value) = parsed
+            .ok_or_else(|| SendError::Refused(format!("NATS cannot carry header {name:?}")))?;
         headers.append(name, value);
     }
     Ok(headers)
@@ -244,11 +275,17 @@ fn header_map(message: &Outgoing) -> Result<HeaderMap, SendError> {
 
 /// Waits for an event after which no reply can come. For a missing permission, the server sends an
 /// error to the connection, and never replies to the request.
-async fn wait_for_failure(mut events: broadcast::Receiver<Event>, subject: &str, inbox: &str) -> SendError {
+async fn wait_for_failure(
+    mut events: broadcast::Receiver<Event>,
+    subject: &str,
+    inbox: &str,
+) -> SendError {
     loop {
         match events.recv().await {
             Ok(Event::Disconnected | Event::Closed) | Err(RecvError::Closed) => {
-                return SendError::Unknown("the connection ended before the acknowledgement".into());
+                return SendError::Unknown(
+                    "the connection ended before the acknowledgement".into(),
+                );
             }
             Ok(event) => {
                 let publish_action = format!("publish to {subject:?}");
@@ -267,7 +304,9 @@ async fn wait_for_failure(mut events: broadcast::Receiver<Event>, subject: &str,
 fn permission_denial(event: &Event, action: &str, inbox: &str) -> Option<SendError> {
     let Event::ServerError(error) = event else { return None };
     let text = error.to_string().to_lowercase();
-    let advice = format!("allow the relay's user to publish there, and to subscribe to {inbox}.> (see inbox_prefix)");
+    let advice = format!(
+        "allow the relay's user to publish there, and to subscribe to {inbox}.> (see inbox_prefix)"
+    );
     (text.contains("permissions violation") && text.contains(&action.to_lowercase()))
         .then(|| SendError::Denied(format!("{error}; {advice}")))
 }

@@ -34,18 +34,25 @@ struct Rejection {
 /// Succeeds only if the reply names a stream and the message's sequence number in it.
 pub(super) fn classify_ack(subject: &str, reply: &[u8]) -> Result<(), SendError> {
     match serde_json::from_slice(reply) {
-        Ok(Ack { error: Some(Rejection { code: status, err_code, description }), .. }) => Err(match err_code {
-            code if TOO_LARGE.contains(&code) => SendError::Refused(description),
-            IN_PROCESS => SendError::Unknown(description),
-            _ => SendError::Unavailable(description).throttled_if(status == 429),
-        }),
+        Ok(Ack { error: Some(Rejection { code: status, err_code, description }), .. }) => {
+            Err(match err_code {
+                code if TOO_LARGE.contains(&code) => SendError::Refused(description),
+                IN_PROCESS => SendError::Unknown(description),
+                _ => SendError::Unavailable(description).throttled_if(status == 429),
+            })
+        }
         Ok(Ack { stream, seq: Some(1..), .. }) if !stream.is_empty() => Ok(()),
-        // Clusters of NATS 2.10.14 to 2.10.29 remember an ID before they store its message, and also if they reject it.
-        Ok(Ack { stream, seq: Some(0), .. }) if !stream.is_empty() => Err(SendError::Unknown(format!(
-            "stream {stream:?} knows the ID but has not stored the message; if it rejected an earlier attempt, it accepts \
+        // Clusters of NATS 2.10.14 to 2.10.29 remember an ID before they store its message, and
+        // also if they reject it.
+        Ok(Ack { stream, seq: Some(0), .. }) if !stream.is_empty() => {
+            Err(SendError::Unknown(format!(
+                "stream {stream:?} knows the ID but has not stored the message; if it rejected an earlier attempt, it accepts \
              the message again after its duplicate_window"
+            )))
+        }
+        _ => Err(SendError::Unknown(format!(
+            "a subscriber of {subject:?} responded instead of a stream"
         ))),
-        _ => Err(SendError::Unknown(format!("a subscriber of {subject:?} responded instead of a stream"))),
     }
 }
 
@@ -53,17 +60,22 @@ pub(super) fn classify_ack(subject: &str, reply: &[u8]) -> Result<(), SendError>
 /// subject's streams, and is empty if the server didn't send one.
 pub(super) fn explain_no_responders(subject: &str, names: &[u8]) -> SendError {
     let names: Value = serde_json::from_slice(names).unwrap_or_default();
-    let is_disabled = names["error"]["err_code"].as_u64().is_some_and(|code| NOT_ENABLED.contains(&code));
+    let is_disabled =
+        names["error"]["err_code"].as_u64().is_some_and(|code| NOT_ENABLED.contains(&code));
     let lists_no_stream = names["error"].is_null() && names["total"] == 0;
     match names["streams"][0].as_str() {
         Some(stream) => SendError::Unavailable(format!("stream {stream:?} has no leader")),
         None if is_disabled || lists_no_stream => no_stream(subject),
-        None => SendError::Unavailable(format!("JetStream has no leader, and no stream responds to {subject:?}")),
+        None => SendError::Unavailable(format!(
+            "JetStream has no leader, and no stream responds to {subject:?}"
+        )),
     }
 }
 
 pub(super) fn no_stream(subject: &str) -> SendError {
-    SendError::Denied(format!("no stream accepts subject {subject:?}; add it to a stream of JetStream"))
+    SendError::Denied(format!(
+        "no stream accepts subject {subject:?}; add it to a stream of JetStream"
+    ))
 }
 
 #[cfg(test)]
@@ -79,7 +91,11 @@ mod tests {
             (r#"{"total":0,"streams":null}"#, "denied"),
             (r#"{"total":0,"streams":null,"error":{"err_code":10039}}"#, "denied"),
         ] {
-            assert_eq!(explain_no_responders("orders", names.as_bytes()).kind(), expected, "{names}");
+            assert_eq!(
+                explain_no_responders("orders", names.as_bytes()).kind(),
+                expected,
+                "{names}"
+            );
         }
     }
 
@@ -89,16 +105,29 @@ mod tests {
             (r#"{"stream":"S","seq":7}"#, None),
             (r#"{"stream":"S","domain":"hub","seq":7,"duplicate":true}"#, None),
             (r#"{"stream":"S","seq":0,"duplicate":true}"#, Some("unknown")),
-            (r#"{"stream":"S","seq":0,"error":{"err_code":10158,"description":"in process"}}"#, Some("unknown")),
-            (r#"{"stream":"S","seq":7,"error":{"err_code":10077,"description":"full"}}"#, Some("unavailable")),
-            (r#"{"stream":"S","seq":0,"error":{"err_code":10054,"description":"large"}}"#, Some("refused")),
+            (
+                r#"{"stream":"S","seq":0,"error":{"err_code":10158,"description":"in process"}}"#,
+                Some("unknown"),
+            ),
+            (
+                r#"{"stream":"S","seq":7,"error":{"err_code":10077,"description":"full"}}"#,
+                Some("unavailable"),
+            ),
+            (
+                r#"{"stream":"S","seq":0,"error":{"err_code":10054,"description":"large"}}"#,
+                Some("refused"),
+            ),
             (r#"{"stream":"S","seq":7,"error":"no"}"#, Some("unknown")),
             (r#"{"stream":"","seq":7}"#, Some("unknown")),
             (r#"{"stream":"S"}"#, Some("unknown")),
             ("+OK", Some("unknown")),
             ("", Some("unknown")),
         ] {
-            assert_eq!(classify_ack("orders", reply.as_bytes()).err().map(|error| error.kind()), expected, "{reply}");
+            assert_eq!(
+                classify_ack("orders", reply.as_bytes()).err().map(|error| error.kind()),
+                expected,
+                "{reply}"
+            );
         }
     }
 }

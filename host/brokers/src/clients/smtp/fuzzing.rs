@@ -5,8 +5,13 @@ use super::reply::Step;
 use super::wire::read_reply;
 use crate::message::SendError;
 
-/// Reads a server's reply. Returns its code, and the errors that it would be for a session, a recipient and the content.
+/// Reads a server's reply. Returns its code, and the errors that it would be for a session, a
+/// recipient and the content.
 pub async fn smtp_reply(mut bytes: &[u8]) -> Option<(u16, [SendError; 3])> {
     let reply = read_reply(&mut bytes).await.ok()?;
-    Some((reply.code, [Step::Session, Step::Recipient, Step::Content].map(|step| reply.error(step, "the command"))))
+    Some((
+        reply.code,
+        [Step::Session, Step::Recipient, Step::Content]
+            .map(|step| reply.error(step, "the command")),
+    ))
 }

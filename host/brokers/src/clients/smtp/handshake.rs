@@ -33,7 +33,10 @@ pub(super) struct LoginGate(Mutex<Option<Result<Instant, SendError>>>);
 
 impl LoginGate {
     /// Runs `login`, or fails immediately if an earlier login was rejected.
-    async fn run(&self, login: impl Future<Output = Result<(), SendError>>) -> Result<(), SendError> {
+    async fn run(
+        &self,
+        login: impl Future<Output = Result<(), SendError>>,
+    ) -> Result<(), SendError> {
         let mut last_login = self.0.lock().await;
         let has_just_succeeded = match &*last_login {
             Some(Err(rejection)) => return Err(rejection.clone()),
@@ -66,9 +69,13 @@ pub(super) struct SmtpConnection {
 }
 
 /// Connects to the first server that responds, and logs in there.
-pub(super) async fn open(route: &Route, login_gate: &LoginGate) -> Result<SmtpConnection, SendError> {
+pub(super) async fn open(
+    route: &Route,
+    login_gate: &LoginGate,
+) -> Result<SmtpConnection, SendError> {
     let token = route.token().await?.map(|token| token.value);
-    let (mut wire, extensions) = route.first(|server, address| greet(route, server, address)).await?;
+    let (mut wire, extensions) =
+        route.first(|server, address| greet(route, server, address)).await?;
     // Only one server gets the credentials, so a wrong password counts once toward a lockout.
     let login = login_gate.run(log_in(route, &mut wire, &extensions, token.as_ref()));
     let logged_in = route.limited(login).await;
@@ -84,13 +91,18 @@ pub(super) async fn open(route: &Route, login_gate: &LoginGate) -> Result<SmtpCo
 }
 
 /// Returns the connection, encrypted unless TLS is turned off, and the server's reply to EHLO.
-async fn greet(route: &Route, server: Server, address: SocketAddr) -> Result<(Wire, Reply), SendError> {
+async fn greet(
+    route: &Route,
+    server: Server,
+    address: SocketAddr,
+) -> Result<(Wire, Reply), SendError> {
     let options = &route.options.smtp;
     let tls = route.tls()?.map(|tls| TlsConnector::from(Arc::new(tls.config)));
     let tcp = TcpStream::connect(address).await.map_err(connection_error)?;
     tcp.set_nodelay(true).ok();
     let own_ip = tcp.local_addr().map_err(connection_error)?.ip();
-    let ehlo = format!("EHLO {}", options.ehlo_name.clone().unwrap_or_else(|| address_literal(own_ip)));
+    let ehlo =
+        format!("EHLO {}", options.ehlo_name.clone().unwrap_or_else(|| address_literal(own_ip)));
     let mut wire = Wire::new(tcp);
     if options.tls_first
         && let Some(tls) = &tls
@@ -99,8 +111,12 @@ async fn greet(route: &Route, server: Server, address: SocketAddr) -> Result<(Wi
     }
     // Time out before the caller does, so that the error can name the reason.
     let greeting = timeout(route.response_limit() * 9 / 10, wire.reply()).await;
-    let no_greeting = "the server sends no greeting; if this port expects TLS at once, as 465 does, use smtps://";
-    require_success(greeting.map_err(|_| SendError::Unavailable(no_greeting.into()))?, "the connection")?;
+    let no_greeting =
+        "the server sends no greeting; if this port expects TLS at once, as 465 does, use smtps://";
+    require_success(
+        greeting.map_err(|_| SendError::Unavailable(no_greeting.into()))?,
+        "the connection",
+    )?;
     let extensions = require_success(wire.command(&ehlo).await, "EHLO")?;
     let tls = match tls {
         Some(tls) if !options.tls_first => tls,
@@ -129,17 +145,22 @@ async fn log_in(
     let secret = secret.map(|secret| secret.expose_secret()).unwrap_or_default();
     let offered = extensions.extension("AUTH").unwrap_or_default();
     let wanted: &[&str] = if token.is_some() { &["XOAUTH2"] } else { &["PLAIN", "LOGIN"] };
-    let lines = match wanted.iter().find(|mechanism| offered.iter().any(|name| name == *mechanism)) {
+    let lines = match wanted.iter().find(|mechanism| offered.iter().any(|name| name == *mechanism))
+    {
         // The server describes a rejected token in a challenge, which takes an empty response.
-        Some(&"XOAUTH2") => {
-            [auth_lines("XOAUTH2", format!("user={user}\x01auth=Bearer {secret}\x01\x01")), vec![String::new()]]
-                .concat()
-        }
+        Some(&"XOAUTH2") => [
+            auth_lines("XOAUTH2", format!("user={user}\x01auth=Bearer {secret}\x01\x01")),
+            vec![String::new()],
+        ]
+        .concat(),
         Some(&"PLAIN") => auth_lines("PLAIN", format!("\0{user}\0{secret}")),
         Some(_) => vec!["AUTH LOGIN".into(), STANDARD.encode(user), STANDARD.encode(secret)],
         None => {
             let advice = "enable it there, check that TLS is on, or remove user";
-            return Err(SendError::Denied(format!("the server does not offer AUTH {}; {advice}", wanted.join(" or "))));
+            return Err(SendError::Denied(format!(
+                "the server does not offer AUTH {}; {advice}",
+                wanted.join(" or ")
+            )));
         }
     };
     for line in &lines {
@@ -151,7 +172,9 @@ async fn log_in(
             return require_success(Ok(reply), "the login").map(drop);
         }
     }
-    Err(SendError::Denied(format!("{LOGIN_REFUSED}: the server did not finish it; check the server's log")))
+    Err(SendError::Denied(format!(
+        "{LOGIN_REFUSED}: the server did not finish it; check the server's log"
+    )))
 }
 
 /// Whether a reply repeats the secret, as it is or as it was sent. Some servers quote a command
@@ -204,7 +227,10 @@ mod tests {
     #[test]
     fn a_long_response_gets_a_line_of_its_own() {
         assert_eq!(auth_lines("PLAIN", "abc".into()), ["AUTH PLAIN YWJj"]);
-        assert_eq!(auth_lines("PLAIN", "abc".repeat(125)), ["AUTH PLAIN".to_owned(), "YWJj".repeat(125)]);
+        assert_eq!(
+            auth_lines("PLAIN", "abc".repeat(125)),
+            ["AUTH PLAIN".to_owned(), "YWJj".repeat(125)]
+        );
     }
 
     #[tokio::test(start_paused = true)]

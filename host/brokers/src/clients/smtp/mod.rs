@@ -66,7 +66,11 @@ impl Smtp {
     /// Takes a connection and sends `MAIL FROM`. Returns the connection once the server has
     /// accepted the sender. If a reused connection fails, it tries a new one.
     async fn start_email(&self, mail: &Mail) -> Result<PooledConnection<'_>, SendError> {
-        let command = format!("MAIL FROM:<{}>{}", mail.sender, if mail.needs_utf8() { " SMTPUTF8" } else { "" });
+        let command = format!(
+            "MAIL FROM:<{}>{}",
+            mail.sender,
+            if mail.needs_utf8() { " SMTPUTF8" } else { "" }
+        );
         // Stop waiting for a slot early. A send that got its slot at the last moment would time out
         // and lose the connection, and the same would happen to the next send.
         let deadline = Instant::now() + self.route.options.timeout / 3;
@@ -88,7 +92,9 @@ impl Smtp {
             let limit = self.route.options.timeout / if pooled.is_reused { 4 } else { 1 };
             let error = match timeout(limit, pooled.connection.wire.command(&command)).await {
                 Ok(Ok(reply)) if reply.is_success() => return Ok(pooled),
-                Ok(Ok(reply)) => reply.error(Step::Session, format_args!("the sender {}", mail.sender)),
+                Ok(Ok(reply)) => {
+                    reply.error(Step::Session, format_args!("the sender {}", mail.sender))
+                }
                 Ok(Err(error)) => connection_error(error),
                 Err(_) => SendError::Unavailable("the server does not respond".into()),
             };
@@ -97,7 +103,8 @@ impl Smtp {
             if is_deferred && !pooled.is_reused {
                 *self.throttled_at.lock() = Some(Instant::now());
             }
-            let is_throttled = self.throttled_at.lock().is_some_and(|at| at.elapsed() < THROTTLED_FOR);
+            let is_throttled =
+                self.throttled_at.lock().is_some_and(|at| at.elapsed() < THROTTLED_FOR);
             let is_due_to_throttling = is_deferred && is_throttled;
             let may_be_stale = pooled.is_reused && !is_due_to_throttling;
             if !may_be_stale {
@@ -114,9 +121,17 @@ impl Smtp {
 
     /// Runs the first phase. Returns a connection that awaits the content, and the errors of the
     /// recipients that are skipped.
-    async fn prepare(&self, mail: &Mail) -> Result<(PooledConnection<'_>, Option<String>), SendError> {
+    async fn prepare(
+        &self,
+        mail: &Mail,
+    ) -> Result<(PooledConnection<'_>, Option<String>), SendError> {
         let mut pooled = self.start_email(mail).await?;
-        match send_recipients(&mut pooled.connection, &mail.recipients, self.route.options.smtp.partial_delivery).await
+        match send_recipients(
+            &mut pooled.connection,
+            &mail.recipients,
+            self.route.options.smtp.partial_delivery,
+        )
+        .await
         {
             Ok(skipped) => Ok((pooled, skipped)),
             Err(error) => Err(self.release_after_error(pooled, error).await),
@@ -126,7 +141,11 @@ impl Smtp {
     /// Returns a connection to the pool or closes it, and passes `error` through. It is kept after
     /// a deferral, since each new connection costs a login. Any other error closes it, because
     /// servers count rejections against a session.
-    async fn release_after_error(&self, mut pooled: PooledConnection<'_>, error: SendError) -> SendError {
+    async fn release_after_error(
+        &self,
+        mut pooled: PooledConnection<'_>,
+        error: SendError,
+    ) -> SendError {
         let SmtpConnection { wire, emails_sent, was_deferred, .. } = &mut pooled.connection;
         // Some servers defer every email once a session has sent a certain number. So close a
         // session that has sent emails and is deferred twice in a row.
@@ -149,9 +168,9 @@ impl Smtp {
     }
 }
 
-/// Names the recipients and sends `DATA`. If one recipient must be retried, nobody gets the email yet, because the
-/// retry would be a duplicate for the others. With `may_skip`, the email is sent without the
-/// recipients that the server rejects, and their errors are returned as one string.
+/// Names the recipients and sends `DATA`. If one recipient must be retried, nobody gets the email
+/// yet, because the retry would be a duplicate for the others. With `may_skip`, the email is sent
+/// without the recipients that the server rejects, and their errors are returned as one string.
 async fn send_recipients(
     connection: &mut SmtpConnection,
     recipients: &[Address],
@@ -162,7 +181,8 @@ async fn send_recipients(
     // A round trip for each of many recipients would use up the time limit.
     let batch_size = if connection.supports_pipelining { recipients.len() } else { 1 };
     for batch in recipients.chunks(batch_size) {
-        let commands: Vec<String> = batch.iter().map(|recipient| format!("RCPT TO:<{recipient}>\r\n")).collect();
+        let commands: Vec<String> =
+            batch.iter().map(|recipient| format!("RCPT TO:<{recipient}>\r\n")).collect();
         wire.write(commands.concat().as_bytes()).await.map_err(connection_error)?;
         // All replies are read even after an error, or the connection could not be used again.
         let mut first_error: Option<SendError> = None;
@@ -194,16 +214,24 @@ impl Connection for Smtp {
         let limit = self.route.options.timeout / 2;
         let not_ready = |_| {
             let limit = humantime::format_duration(limit);
-            SendError::Unavailable(format!("the server was not ready in {limit}; if it is slow, raise timeout"))
+            SendError::Unavailable(format!(
+                "the server was not ready in {limit}; if it is slow, raise timeout"
+            ))
         };
-        let (mut pooled, skipped) = timeout(limit, self.prepare(&mail)).await.map_err(not_ready)??;
+        let (mut pooled, skipped) =
+            timeout(limit, self.prepare(&mail)).await.map_err(not_ready)??;
         // The second phase. From here on, a broken connection leaves the result unknown.
         let reply = pooled.connection.wire.content(&mail.formatted()).await;
         let reply = reply.map_err(|error| {
-            SendError::Unknown(format!("{} before it confirmed the email", describe_io_error(&error)))
+            SendError::Unknown(format!(
+                "{} before it confirmed the email",
+                describe_io_error(&error)
+            ))
         })?;
         if !reply.is_success() {
-            return Err(self.release_after_error(pooled, reply.error(Step::Content, "the email")).await);
+            return Err(self
+                .release_after_error(pooled, reply.error(Step::Content, "the email"))
+                .await);
         }
         pooled.connection.emails_sent += 1;
         pooled.connection.was_deferred = false;

@@ -12,7 +12,8 @@ use super::handshake::{LoginGate, SmtpConnection, open};
 use crate::message::SendError;
 use crate::route::Route;
 
-/// An unused connection is closed after this long. Servers close it themselves after anything from seconds to minutes.
+/// An unused connection is closed after this long. Servers close it themselves after anything from
+/// seconds to minutes.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -21,7 +22,8 @@ pub(super) struct Pool {
     idle: Mutex<Vec<(Instant, SmtpConnection)>>,
     /// A send needs a slot to use or open a connection.
     slots: Semaphore,
-    /// The number of slots, free or not. It shrinks while the server accepts fewer connections than are configured.
+    /// The number of slots, free or not. It shrinks while the server accepts fewer connections than
+    /// are configured.
     size: AtomicUsize,
     size_max: usize,
     /// Set when no connection can be opened. The *supervisor*, which is the task that keeps a
@@ -53,7 +55,9 @@ impl Pool {
     /// Waits for a slot, until `deadline` at the latest.
     pub(super) async fn slot(&self, deadline: Instant) -> Result<SemaphorePermit<'_>, SendError> {
         let busy = "all connections stayed busy; raise connections, or lower the plugin's limits.concurrency";
-        let slot = timeout_at(deadline, self.slots.acquire()).await.map_err(|_| SendError::Unavailable(busy.into()))?;
+        let slot = timeout_at(deadline, self.slots.acquire())
+            .await
+            .map_err(|_| SendError::Unavailable(busy.into()))?;
         Ok(slot.expect("the semaphore is never closed"))
     }
 
@@ -77,17 +81,25 @@ impl Pool {
             // supervisor then allows it more time to connect.
             let no_response = |_| SendError::Unavailable("the server does not respond".into());
             let opened = open(route, &self.login_gate);
-            let error = match timeout(route.options.timeout / 3, opened).await.map_err(no_response).flatten() {
-                Ok(connection) => return Ok(PooledConnection { connection, is_reused: false, slot }),
+            let error = match timeout(route.options.timeout / 3, opened)
+                .await
+                .map_err(no_response)
+                .flatten()
+            {
+                Ok(connection) => {
+                    return Ok(PooledConnection { connection, is_reused: false, slot });
+                }
                 Err(error) => error,
             };
             // The server may limit its connections per client. If others are open, shrink the pool
             // by this slot and wait for one of them. Otherwise the pool is lost.
             let own_and_free_slots = self.slots.available_permits() + 1;
             let others_are_sending = own_and_free_slots < self.size.load(Ordering::Relaxed);
-            let may_wait = error.is_transient() && (others_are_sending || !self.idle.lock().is_empty());
+            let may_wait =
+                error.is_transient() && (others_are_sending || !self.idle.lock().is_empty());
             let shrink = |size: usize| if may_wait && size > 1 { Some(size - 1) } else { None };
-            let has_shrunk = self.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, shrink).is_ok();
+            let has_shrunk =
+                self.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, shrink).is_ok();
             if !has_shrunk {
                 self.is_lost.store(true, Ordering::Relaxed);
                 return Err(error);
@@ -102,9 +114,11 @@ impl Pool {
         self.idle.lock().push((Instant::now(), pooled.connection));
     }
 
-    /// Closes connections that have been idle for too long, and gives a shrunken pool one slot back.
+    /// Closes connections that have been idle for too long, and gives a shrunken pool one slot
+    /// back.
     pub(super) fn maintain(&self) {
-        let old: Vec<_> = self.idle.lock().extract_if(.., |(since, _)| since.elapsed() >= IDLE_MAX).collect();
+        let old: Vec<_> =
+            self.idle.lock().extract_if(.., |(since, _)| since.elapsed() >= IDLE_MAX).collect();
         old.into_iter().for_each(|(_, connection)| close(connection));
         let grow = |size: usize| (size < self.size_max).then_some(size + 1);
         if self.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow).is_ok() {

@@ -15,8 +15,15 @@ use crate::message::SendError;
 const ABOUT_THE_ACCOUNT: [&str; 9] =
     ["relay", "rcpthosts", "auth", "sender", "limit", "too many", "exceed", "quota", "later"];
 /// Words which suggest that the recipient's address doesn't exist.
-const ABOUT_THE_ADDRESS: [&str; 7] =
-    ["unrouteable", "unknown", "no such", "no mailbox", "not exist", "not found", "mailbox unavailable"];
+const ABOUT_THE_ADDRESS: [&str; 7] = [
+    "unrouteable",
+    "unknown",
+    "no such",
+    "no mailbox",
+    "not exist",
+    "not found",
+    "mailbox unavailable",
+];
 
 pub(super) struct Recipients<'a> {
     /// The setting `partial_delivery`.
@@ -47,7 +54,8 @@ impl<'a> Recipients<'a> {
             return Ok(());
         }
         // Remove the quoted address, or one such as `author@…` would count as a mention of "auth".
-        let text = reply.lines.join(" ").to_lowercase().replace(&recipient.to_string().to_lowercase(), "");
+        let text =
+            reply.lines.join(" ").to_lowercase().replace(&recipient.to_string().to_lowercase(), "");
         let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
         let has_enhanced_code = text.starts_with("5.");
         // 550 is "mailbox unavailable", and 553 is "mailbox name not allowed".
@@ -56,7 +64,11 @@ impl<'a> Recipients<'a> {
             // The reply clearly blames this recipient, so a retry would fail too.
             SendError::Refused(why) => self.rejected.push(why),
             error if self.may_skip && is_unclear && !mentions(&ABOUT_THE_ACCOUNT) => {
-                self.unclear.push(Unclear { recipient, blames_the_address: mentions(&ABOUT_THE_ADDRESS), error });
+                self.unclear.push(Unclear {
+                    recipient,
+                    blames_the_address: mentions(&ABOUT_THE_ADDRESS),
+                    error,
+                });
             }
             error => return Err(error),
         }
@@ -68,8 +80,9 @@ impl<'a> Recipients<'a> {
         for Unclear { recipient, blames_the_address, error } in self.unclear {
             // Unless the reply blames the address, the server may just be refusing to relay to
             // that domain. Only an accepted recipient in the same domain rules that out.
-            let shows_account_works =
-                |other: &&Address| blames_the_address || other.domain().eq_ignore_ascii_case(recipient.domain());
+            let shows_account_works = |other: &&Address| {
+                blames_the_address || other.domain().eq_ignore_ascii_case(recipient.domain())
+            };
             if !self.accepted.iter().any(shows_account_works) {
                 return Err(error);
             }
@@ -81,7 +94,9 @@ impl<'a> Recipients<'a> {
         }
         if !self.rejected.is_empty() && !self.may_skip {
             let advice = "set partial_delivery = true to send to the other recipients";
-            return Err(SendError::Refused(format!("no recipient got the email ({advice}): {reasons}")));
+            return Err(SendError::Refused(format!(
+                "no recipient got the email ({advice}): {reasons}"
+            )));
         }
         Ok((!self.rejected.is_empty()).then_some(reasons))
     }
@@ -92,7 +107,11 @@ mod tests {
     use super::*;
 
     /// The server rejects `author@a.test` with a 550, and then accepts `other`.
-    fn decide(text: &str, other: Option<&str>, may_skip: bool) -> Result<Option<String>, SendError> {
+    fn decide(
+        text: &str,
+        other: Option<&str>,
+        may_skip: bool,
+    ) -> Result<Option<String>, SendError> {
         let rejected = "author@a.test".parse().unwrap();
         let other: Option<Address> = other.map(|address| address.parse().unwrap());
         let mut recipients = Recipients::new(may_skip);
@@ -119,6 +138,9 @@ mod tests {
 
             assert_eq!(decided.map_err(|error| error.kind()), expected, "{text} beside {other:?}");
         }
-        assert_eq!(decide("Unrouteable address", Some("b@a.test"), false).unwrap_err().kind(), "denied");
+        assert_eq!(
+            decide("Unrouteable address", Some("b@a.test"), false).unwrap_err().kind(),
+            "denied"
+        );
     }
 }

@@ -50,7 +50,9 @@ impl Reply {
     /// Returns the error for an unexpected reply to `what`. Only `Refused` is final for the email.
     pub(super) fn error(&self, step: Step, what: impl fmt::Display) -> SendError {
         match self.code {
-            500.. if self.blames_the_email(step) => SendError::Refused(format!("the server rejected {what}: {self}")),
+            500.. if self.blames_the_email(step) => {
+                SendError::Refused(format!("the server rejected {what}: {self}"))
+            }
             500.. => SendError::Denied(format!("the server rejected {what}: {self}")),
             _ => SendError::Unavailable(format!("the server deferred {what}: {self}"))
                 .throttled_if(self.is_throttling(step)),
@@ -68,7 +70,8 @@ impl Reply {
         let is_greylisting = text.contains("greylist") || text.contains("graylist");
         // 4.1.x is about an address, 4.2.x a mailbox, 4.6.x the format, and 4.5.3 the number of
         // recipients.
-        let is_about_the_email = matches!(self.enhanced_code("4."), Some(("1" | "2" | "6", _) | ("5", "3")));
+        let is_about_the_email =
+            matches!(self.enhanced_code("4."), Some(("1" | "2" | "6", _) | ("5", "3")));
         let is_about_the_session = step == Step::Session || self.code == CLOSING;
         let affects_one_email = is_greylisting || is_about_the_email;
         // An unexpected 2xx or 3xx gets here too.
@@ -137,7 +140,12 @@ mod tests {
     #[test]
     fn only_a_code_that_blames_a_recipient_or_the_content_is_final() {
         for (step, code, text, expected) in [
-            (Recipient, 550, "5.1.1 <sender@a.test>: User unknown in relay recipient table", "refused"),
+            (
+                Recipient,
+                550,
+                "5.1.1 <sender@a.test>: User unknown in relay recipient table",
+                "refused",
+            ),
             (Recipient, 550, "no such user", "denied"),
             (Recipient, 501, "malformed address", "refused"),
             (Recipient, 501, "5.1.3 Bad recipient address syntax", "refused"),
@@ -156,14 +164,28 @@ mod tests {
             (Content, 554, "Message rejected: Email address is not verified.", "denied"),
             (Content, 554, "5.2.252 SendAsDenied", "denied"),
             (Content, 550, "5.4.5 Daily limit exceeded", "denied"),
-            (Content, 554, "Access denied: User `a' is not authorized to perform `ses:SendRawEmail'", "denied"),
-            (Content, 554, "5.2.2 mailbox full; STOREDRV.Submission.Exception:QuotaExceededException", "denied"),
+            (
+                Content,
+                554,
+                "Access denied: User `a' is not authorized to perform `ses:SendRawEmail'",
+                "denied",
+            ),
+            (
+                Content,
+                554,
+                "5.2.2 mailbox full; STOREDRV.Submission.Exception:QuotaExceededException",
+                "denied",
+            ),
             (Recipient, 552, "5.5.3 Too many recipients", "denied"),
             (Recipient, 552, "5.2.2 Mailbox full", "refused"),
             (Recipient, 450, "4.2.0 Greylisted", "unavailable"),
             (Content, 421, "4.3.2 Shutting down", "unavailable"),
         ] {
-            assert_eq!(Reply { code, lines: vec![text.into()] }.error(step, "it").kind(), expected, "{code} {text}");
+            assert_eq!(
+                Reply { code, lines: vec![text.into()] }.error(step, "it").kind(),
+                expected,
+                "{code} {text}"
+            );
         }
     }
 }

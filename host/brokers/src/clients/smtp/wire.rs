@@ -4,7 +4,8 @@ use std::io::{self, ErrorKind};
 
 use rustls::pki_types::ServerName;
 use tokio::io::{
-    AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+    AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite,
+    AsyncWriteExt as _, BufReader,
 };
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -28,8 +29,8 @@ impl Wire {
         Wire { stream: BufReader::new(Box::new(tcp)), last_code: None }
     }
 
-    /// Starts TLS. Bytes that were read ahead are dropped: anyone on the network could have sent them, and they would
-    /// pass for the server's replies (RFC 3207, section 4.2).
+    /// Starts TLS. Bytes that were read ahead are dropped: anyone on the network could have sent
+    /// them, and they would pass for the server's replies (RFC 3207, section 4.2).
     pub(super) async fn encrypted(self, tls: &TlsConnector, host: &str) -> io::Result<Wire> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let encrypted = tls.connect(name, self.stream.into_inner()).await?;
@@ -84,8 +85,12 @@ pub(super) async fn read_reply(from: &mut (impl AsyncBufRead + Unpin)) -> io::Re
             return Err(ErrorKind::UnexpectedEof.into());
         }
         let line = String::from_utf8_lossy(&line);
-        let code = line.get(..3).and_then(|digits| digits.parse().ok()).filter(|code| (200..600).contains(code));
-        let code = code.ok_or_else(|| io::Error::other("the server does not speak SMTP; check the port"))?;
+        let code = line
+            .get(..3)
+            .and_then(|digits| digits.parse().ok())
+            .filter(|code| (200..600).contains(code));
+        let code =
+            code.ok_or_else(|| io::Error::other("the server does not speak SMTP; check the port"))?;
         lines.push(line.get(4..).unwrap_or_default().trim().to_owned());
         if line.get(3..4) != Some("-") {
             return Ok(Reply { code, lines });
@@ -93,7 +98,8 @@ pub(super) async fn read_reply(from: &mut (impl AsyncBufRead + Unpin)) -> io::Re
     }
 }
 
-/// Doubles each dot at the start of a line, and adds the dot that ends an email. `email` ends with CRLF.
+/// Doubles each dot at the start of a line, and adds the dot that ends an email. `email` ends with
+/// CRLF.
 fn dot_stuffed(email: &[u8]) -> Vec<u8> {
     let mut dot_stuffed = Vec::with_capacity(email.len() + 64);
     for line in email.split_inclusive(|byte| *byte == b'\n') {

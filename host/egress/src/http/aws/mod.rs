@@ -36,7 +36,9 @@ impl CallEgress {
         destination: &Destination,
     ) -> Result<Option<AwsSigner>, EgressError> {
         let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-        let Some(arguments) = authorization.and_then(|value| value.strip_prefix(PLACEHOLDER_PREFIX)) else {
+        let Some(arguments) =
+            authorization.and_then(|value| value.strip_prefix(PLACEHOLDER_PREFIX))
+        else {
             return Ok(None);
         };
         // The errors below quote parts of the header, so it must not contain a secret that was
@@ -48,8 +50,8 @@ impl CallEgress {
                 "the header authorization must read {PLACEHOLDER_PREFIX}REGION:SERVICE:KEY_ID:SECRET_KEY}}}}"
             ))
         })?;
-        // The key ID is sent, so it must be granted for this destination. The secret key only signs,
-        // so any grant will do.
+        // The key ID is sent, so it must be granted for this destination. The secret key only
+        // signs, so any grant will do.
         self.check_secret_grant(key_id_name, destination)?;
         if !self.gateway.policy.secrets.contains_key(secret_key_name) {
             let name = safe_text(secret_key_name, 64);
@@ -68,10 +70,12 @@ impl CallEgress {
 /// Parses the placeholder after its prefix: the region, the service, and the names of the secrets
 /// with the key ID and the secret key.
 fn parse_fields(arguments: &str) -> Option<[&str; 4]> {
-    let fields: [&str; 4] = arguments.strip_suffix("}}")?.split(':').collect::<Vec<_>>().try_into().ok()?;
+    let fields: [&str; 4] =
+        arguments.strip_suffix("}}")?.split(':').collect::<Vec<_>>().try_into().ok()?;
     let [region, service, _, _] = fields;
-    let is_word =
-        |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let is_word = |word: &str| {
+        !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    };
     (is_word(region) && is_word(service)).then_some(fields)
 }
 
@@ -82,8 +86,10 @@ pub(crate) async fn sign_request(
 ) -> Result<Request<RequestBody>, EgressError> {
     let (mut head, body) = request.into_parts();
     let body = buffer_body(body).await?;
-    signer
-        .sign(&mut head, &body, SystemTime::now())
-        .map_err(|_| EgressError::Denied("a key id with line breaks or control characters fits in no header".into()))?;
+    signer.sign(&mut head, &body, SystemTime::now()).map_err(|_| {
+        EgressError::Denied(
+            "a key id with line breaks or control characters fits in no header".into(),
+        )
+    })?;
     Ok(Request::from_parts(head, full(body)))
 }

@@ -19,13 +19,29 @@ pub(crate) const VALID_FOR: Duration = Duration::from_secs(900);
 
 pub(crate) fn msk_token(keys: &AwsKeys, region: &str, now: SystemTime) -> SecretString {
     let host = format!("kafka.{region}.{}", aws_domain_of(region));
-    let url = presigned(&host, &[("Action", "kafka-cluster:Connect")], keys, region, "kafka-cluster", now);
-    URL_SAFE_NO_PAD.encode(format!("https://{url}&User-Agent=outboxd%2F{}", env!("CARGO_PKG_VERSION"))).into()
+    let url = presigned(
+        &host,
+        &[("Action", "kafka-cluster:Connect")],
+        keys,
+        region,
+        "kafka-cluster",
+        now,
+    );
+    URL_SAFE_NO_PAD
+        .encode(format!("https://{url}&User-Agent=outboxd%2F{}", env!("CARGO_PKG_VERSION")))
+        .into()
 }
 
 /// Returns the password for `user` at the RDS database `server`, which is `host:port`.
-pub(crate) fn rds_token(keys: &AwsKeys, region: &str, server: &str, user: &str, now: SystemTime) -> SecretString {
-    presigned(server, &[("Action", "connect"), ("DBUser", user)], keys, region, "rds-db", now).into()
+pub(crate) fn rds_token(
+    keys: &AwsKeys,
+    region: &str,
+    server: &str,
+    user: &str,
+    now: SystemTime,
+) -> SecretString {
+    presigned(server, &[("Action", "connect"), ("DBUser", user)], keys, region, "rds-db", now)
+        .into()
 }
 
 /// Returns a presigned URL without its scheme.
@@ -50,8 +66,12 @@ fn presigned(
         ("X-Amz-Expires", &expires),
         ("X-Amz-SignedHeaders", "host"),
     ]);
-    pairs.extend(keys.session_token.as_ref().map(|token| ("X-Amz-Security-Token", token.expose_secret())));
-    let pair = |(name, value): (&str, &str)| format!("{name}={}", percent::encoded(value.as_bytes(), b"-._~"));
+    pairs.extend(
+        keys.session_token.as_ref().map(|token| ("X-Amz-Security-Token", token.expose_secret())),
+    );
+    let pair = |(name, value): (&str, &str)| {
+        format!("{name}={}", percent::encoded(value.as_bytes(), b"-._~"))
+    };
     let query = pairs.into_iter().map(pair).collect::<Vec<_>>().join("&");
 
     let hash = |text: &str| hex::encode(Sha256::digest(text));
@@ -60,7 +80,8 @@ fn presigned(
     let secret = format!("AWS4{}", keys.secret_key.expose_secret().trim()).into_bytes();
     // The signing key is a chain of HMACs over the parts of the scope.
     let key = scope.split('/').fold(secret, |key, part| mac(&key, part));
-    let signature = hex::encode(mac(&key, &format!("{ALGORITHM}\n{time}\n{scope}\n{}", hash(&request))));
+    let signature =
+        hex::encode(mac(&key, &format!("{ALGORITHM}\n{time}\n{scope}\n{}", hash(&request))));
     format!("{host}/?{query}&X-Amz-Signature={signature}")
 }
 
@@ -73,12 +94,15 @@ pub fn aws_domain_of(region: &str) -> &'static str {
     }
 }
 
-/// The region in a name such as `b-1.shop.c2.kafka.eu-west-1.amazonaws.com` or `db.x.eu-west-1.rds.amazonaws.com`.
+/// The region in a name such as `b-1.shop.c2.kafka.eu-west-1.amazonaws.com` or
+/// `db.x.eu-west-1.rds.amazonaws.com`.
 pub fn aws_region_of(host: &str) -> Option<&str> {
-    let subdomains =
-        [".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu"].iter().find_map(|domain| host.strip_suffix(domain))?;
-    let is_region =
-        |label: &&str| label.matches('-').count() >= 2 && label.ends_with(|char: char| char.is_ascii_digit());
+    let subdomains = [".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu"]
+        .iter()
+        .find_map(|domain| host.strip_suffix(domain))?;
+    let is_region = |label: &&str| {
+        label.matches('-').count() >= 2 && label.ends_with(|char: char| char.is_ascii_digit())
+    };
     subdomains.rsplit('.').take(2).find(is_region)
 }
 

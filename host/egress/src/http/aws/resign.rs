@@ -27,17 +27,27 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    /// Reads the scope from a request's own signature or placeholder, or else from the grant. Fails unless the grant
-    /// lists the service.
-    pub(crate) fn of(headers: &HeaderMap, grant: &CredentialGrant, manifest: &ManifestName) -> Result<Scope, String> {
+    /// Reads the scope from a request's own signature or placeholder, or else from the grant. Fails
+    /// unless the grant lists the service.
+    pub(crate) fn of(
+        headers: &HeaderMap,
+        grant: &CredentialGrant,
+        manifest: &ManifestName,
+    ) -> Result<Scope, String> {
         let name = &grant.name;
         // Errors quote the service, so the header must not contain a secret that was filled in.
         let header = headers.get(AUTHORIZATION).filter(|value| !value.is_sensitive());
         let header = header.and_then(|value| value.to_str().ok()).unwrap_or_default();
         if header.starts_with("AWS4-ECDSA") {
-            return Err(format!("credential {name:?} cannot sign with SigV4a; use a regional endpoint"));
+            return Err(format!(
+                "credential {name:?} cannot sign with SigV4a; use a regional endpoint"
+            ));
         }
-        let (region, service) = match (parse_scope(header), &grant.region, grant.services.as_slice()) {
+        let (region, service) = match (
+            parse_scope(header),
+            &grant.region,
+            grant.services.as_slice(),
+        ) {
             (Some(scope), _, _) => scope,
             (None, Some(region), [service]) => (region.as_str(), service.as_str()),
             (None, _, _) => {
@@ -57,7 +67,8 @@ impl Scope {
 
 /// Whether the text can be the name of a region or a service.
 pub fn is_aws_name(text: &str) -> bool {
-    (1..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+    (1..=64).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
 /// Parses the region and the service from an `authorization` header. It is either our placeholder
@@ -70,7 +81,8 @@ pub(crate) fn parse_scope(authorization: &str) -> Option<(&str, &str)> {
             (fields.next()?, fields.next()?)
         }
         None => {
-            let credential = authorization.strip_prefix("AWS4-HMAC-SHA256")?.split_once("/aws4_request")?.0;
+            let credential =
+                authorization.strip_prefix("AWS4-HMAC-SHA256")?.split_once("/aws4_request")?.0;
             let mut fields_from_end = credential.rsplit('/');
             let service = fields_from_end.next()?;
             let region = fields_from_end.next()?;
@@ -88,7 +100,8 @@ pub(crate) fn sign(
     scope: &Scope,
     now: SystemTime,
 ) -> Result<(), EgressError> {
-    let invalid = |_| EgressError::Denied("an AWS key contains a line break or a control character".into());
+    let invalid =
+        |_| EgressError::Denied("an AWS key contains a line break or a control character".into());
     head.headers.remove(SESSION_TOKEN);
     if let Some(token) = &keys.session_token {
         let mut token = HeaderValue::from_str(token.expose_secret()).map_err(invalid)?;
@@ -96,14 +109,23 @@ pub(crate) fn sign(
         head.headers.insert(SESSION_TOKEN, token);
     }
     let Scope { region, service } = scope.clone();
-    let signer = AwsSigner { region, service, key_id: keys.key_id.clone(), secret_key: keys.secret_key.clone() };
+    let signer = AwsSigner {
+        region,
+        service,
+        key_id: keys.key_id.clone(),
+        secret_key: keys.secret_key.clone(),
+    };
     signer.sign(head, body, now).map_err(invalid)
 }
 
-/// Turns an `aws-chunked` upload into a plain one, with its trailing checksum as a header. The chunks may carry
-/// signatures made with the dummy key, and the whole body is known here anyway.
-pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result<Bytes, EgressError> {
-    // A chunked upload has a marker such as `STREAMING-UNSIGNED-PAYLOAD-TRAILER` in place of a hash.
+/// Turns an `aws-chunked` upload into a plain one, with its trailing checksum as a header. The
+/// chunks may carry signatures made with the dummy key, and the whole body is known here anyway.
+pub(crate) fn decode_aws_chunked(
+    headers: &mut HeaderMap,
+    body: Bytes,
+) -> Result<Bytes, EgressError> {
+    // A chunked upload has a marker such as `STREAMING-UNSIGNED-PAYLOAD-TRAILER` in place of a
+    // hash.
     let hash = headers.get(CONTENT_HASH).map_or(&[][..], HeaderValue::as_bytes);
     if !hash.starts_with(b"STREAMING-") {
         return Ok(body);
@@ -111,7 +133,11 @@ pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result
     if hash.ends_with(b"-EVENTS") {
         return Err(EgressError::Denied("the relay cannot sign AWS event streams".into()));
     }
-    let malformed = || EgressError::Malformed("the body is not in the aws-chunked encoding that it announces".into());
+    let malformed = || {
+        EgressError::Malformed(
+            "the body is not in the aws-chunked encoding that it announces".into(),
+        )
+    };
     let (content, trailers) = decode_chunks(&body).ok_or_else(malformed)?;
     let length = headers.remove("x-amz-decoded-content-length");
     if length.is_some_and(|length| length != HeaderValue::from(content.len())) {
@@ -121,7 +147,8 @@ pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result
     // Turn the checksum trailers into headers.
     headers.remove("x-amz-trailer");
     for (name, value) in trailers.lines().filter_map(|line| line.split_once(':')) {
-        if let (Ok(name), Ok(value)) = (name.trim().parse::<HeaderName>(), HeaderValue::from_str(value.trim()))
+        if let (Ok(name), Ok(value)) =
+            (name.trim().parse::<HeaderName>(), HeaderValue::from_str(value.trim()))
             && name.as_str().starts_with("x-amz-checksum-")
         {
             headers.insert(name, value);
@@ -129,8 +156,12 @@ pub(crate) fn decode_aws_chunked(headers: &mut HeaderMap, body: Bytes) -> Result
     }
 
     // Remove `aws-chunked` from the content encodings, and keep the others.
-    let encodings = headers.get_all(CONTENT_ENCODING).iter().filter_map(|value| value.to_str().ok());
-    let encodings = encodings.flat_map(|value| value.split(',')).map(str::trim).filter(|name| *name != "aws-chunked");
+    let encodings =
+        headers.get_all(CONTENT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    let encodings = encodings
+        .flat_map(|value| value.split(','))
+        .map(str::trim)
+        .filter(|name| *name != "aws-chunked");
     let encodings = encodings.collect::<Vec<_>>().join(",");
     headers.remove(CONTENT_ENCODING);
     if !encodings.is_empty() {
@@ -164,7 +195,10 @@ mod tests {
     use super::*;
 
     fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
-        pairs.iter().map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect()
+        pairs
+            .iter()
+            .map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()))
+            .collect()
     }
 
     #[test]
@@ -173,18 +207,31 @@ mod tests {
             let services = vec!["s3".into()];
             let region = region.map(str::to_owned);
             let grant = CredentialGrant { services, region, ..CredentialGrant::default() };
-            let scope = Scope::of(&headers(&[("authorization", authorization)]), &grant, &ManifestName::default());
+            let scope = Scope::of(
+                &headers(&[("authorization", authorization)]),
+                &grant,
+                &ManifestName::default(),
+            );
             scope.map_or_else(|error| error, |scope| scope.region)
         };
-        let signed =
-            |service| format!("AWS4-HMAC-SHA256 Credential=a/b/20300101/auto/{service}/aws4_request, Signature=0");
+        let signed = |service| {
+            format!(
+                "AWS4-HMAC-SHA256 Credential=a/b/20300101/auto/{service}/aws4_request, Signature=0"
+            )
+        };
 
         assert_eq!(scope(&signed("s3"), Some("other")), "auto");
         assert_eq!(scope("{{aws-sigv4:eu-west-1:s3:ID:KEY}}", None), "eu-west-1");
         assert_eq!(scope("", Some("us-east-2")), "us-east-2");
-        assert!(scope(&signed("sts"), Some("us-east-2")).contains("not granted for the AWS service \"sts\""));
+        assert!(
+            scope(&signed("sts"), Some("us-east-2"))
+                .contains("not granted for the AWS service \"sts\"")
+        );
         assert!(scope("Bearer x", None).contains("no AWS signature"));
-        assert!(scope("AWS4-ECDSA-P256-SHA256 Credential=a/20300101/s3/aws4_request", None).contains("SigV4a"));
+        assert!(
+            scope("AWS4-ECDSA-P256-SHA256 Credential=a/20300101/s3/aws4_request", None)
+                .contains("SigV4a")
+        );
     }
 
     #[test]
@@ -200,14 +247,21 @@ mod tests {
 
         assert_eq!(decode_aws_chunked(&mut sent, body.into()).unwrap(), "a\r\nbc");
         sent.remove(CONTENT_HASH);
-        assert_eq!(sent, headers(&[("content-encoding", "gzip"), ("x-amz-checksum-crc32", "AAAA")]));
+        assert_eq!(
+            sent,
+            headers(&[("content-encoding", "gzip"), ("x-amz-checksum-crc32", "AAAA")])
+        );
     }
 
     #[test]
     fn a_truncated_chunked_body_is_not_uploaded() {
-        for body in ["", "3\r\nab", "3\r\nabc\r\n", "ffffffffffffffffff\r\n", "2\r\nab\r\n0\r\n\r\n"] {
-            let mut sent =
-                headers(&[(CONTENT_HASH, "STREAMING-UNSIGNED-PAYLOAD-TRAILER"), ("x-amz-decoded-content-length", "3")]);
+        for body in
+            ["", "3\r\nab", "3\r\nabc\r\n", "ffffffffffffffffff\r\n", "2\r\nab\r\n0\r\n\r\n"]
+        {
+            let mut sent = headers(&[
+                (CONTENT_HASH, "STREAMING-UNSIGNED-PAYLOAD-TRAILER"),
+                ("x-amz-decoded-content-length", "3"),
+            ]);
 
             assert!(decode_aws_chunked(&mut sent, body.into()).is_err(), "{body:?}");
         }

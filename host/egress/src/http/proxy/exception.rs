@@ -8,7 +8,8 @@ use ipnet::IpNet;
 
 use crate::guard::destination::{Host, parse_port, split_port};
 
-/// `*`, a domain with its subdomains, an address or a network. A domain or an address may have a port.
+/// `*`, a domain with its subdomains, an address or a network. A domain or an address may have a
+/// port.
 #[derive(Clone, Debug)]
 pub struct ProxyException {
     /// The entry as the operator wrote it, for display.
@@ -52,7 +53,9 @@ impl ProxyException {
                 .strip_suffix(domain.as_str())
                 .is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.')),
             (Hosts::Network(network), Host::Ip(ip)) => network.contains(&ip.to_canonical()),
-            (Hosts::Domain(_), Host::Ip(_)) | (Hosts::Network(_), Host::Name(_)) | (Hosts::None, _) => false,
+            (Hosts::Domain(_), Host::Ip(_))
+            | (Hosts::Network(_), Host::Name(_))
+            | (Hosts::None, _) => false,
         };
         is_host && self.port.is_none_or(|own_port| own_port == port)
     }
@@ -62,7 +65,8 @@ fn parse(text: &str) -> Option<(Hosts, Option<u16>)> {
     if text == "*" {
         return Some((Hosts::All, None));
     }
-    if let Ok(network) = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
+    if let Ok(network) = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from))
+    {
         return Some((Hosts::Network(network), None));
     }
     let (host, port) = split_port(text).ok()?;
@@ -99,7 +103,8 @@ mod tests {
             ("::1", "[::1]", true),
             ("[::1]:443", "[::1]", true),
         ] {
-            let matches = ProxyException::parse(exception).unwrap().matches(&Host::parse(host).unwrap(), 443);
+            let matches =
+                ProxyException::parse(exception).unwrap().matches(&Host::parse(host).unwrap(), 443);
 
             assert_eq!(matches, expected, "{exception} {host}");
         }

@@ -41,11 +41,19 @@ impl Proxies {
         let Host::Name(name) = &destination.host else { return None };
         // Localhost names are never passed on. The relay needs no name server for them, and they
         // could lead to its own listener.
-        if self.resolves_names && !is_localhost(name) { self.for_destination(destination) } else { None }
+        if self.resolves_names && !is_localhost(name) {
+            self.for_destination(destination)
+        } else {
+            None
+        }
     }
 
     /// Returns the proxy for one checked address of the destination, or `None` to connect directly.
-    pub(crate) fn for_address(&self, destination: &Destination, address: SocketAddr) -> Option<&Proxy> {
+    pub(crate) fn for_address(
+        &self,
+        destination: &Destination,
+        address: SocketAddr,
+    ) -> Option<&Proxy> {
         let proxy = self.for_destination(destination)?;
         let ip = address.ip().to_canonical();
         // Through a proxy on another machine, a link-local or loopback address would lead to that
@@ -53,7 +61,8 @@ impl Proxies {
         // and a loopback address unless the proxy is on this machine.
         let is_this_machine = ip.is_loopback() || ip.is_unspecified();
         let is_wrong_through_proxy = is_this_machine && !is_loopback(&proxy.host);
-        let is_excepted = self.except.iter().any(|exception| exception.matches(&Host::Ip(ip), address.port()));
+        let is_excepted =
+            self.except.iter().any(|exception| exception.matches(&Host::Ip(ip), address.port()));
         if is_link_local(ip) || is_wrong_through_proxy || is_excepted { None } else { Some(proxy) }
     }
 
@@ -63,7 +72,10 @@ impl Proxies {
             Scheme::Http => self.http.as_ref()?,
             Scheme::Https => self.https.as_ref()?,
         };
-        let is_excepted = self.except.iter().any(|exception| exception.matches(&destination.host, destination.port));
+        let is_excepted = self
+            .except
+            .iter()
+            .any(|exception| exception.matches(&destination.host, destination.port));
         if is_excepted { None } else { Some(proxy) }
     }
 }

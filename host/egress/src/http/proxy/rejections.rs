@@ -10,7 +10,8 @@ use tokio::time::Instant;
 /// The most targets with a backoff of their own. Further targets share one, under the empty key.
 const TARGETS_MAX: usize = 16;
 
-/// Each target has its own backoff, because a proxy may reject a valid password only for some of them.
+/// Each target has its own backoff, because a proxy may reject a valid password only for some of
+/// them.
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
     /// The `Proxy-Authorization` value that was rejected. Another value starts without a backoff.
@@ -24,7 +25,8 @@ impl Rejections {
     /// rejected.
     pub(super) fn recent(&self, authorization: &str, target: &str, now: Instant) -> Option<u16> {
         let (status, backoff) = self.targets.get(self.key(target))?;
-        (self.authorization.expose_secret() == authorization && !backoff.allows(now)).then_some(*status)
+        (self.authorization.expose_secret() == authorization && !backoff.allows(now))
+            .then_some(*status)
     }
 
     pub(super) fn note(&mut self, authorization: &str, target: &str, status: u16, now: Instant) {
@@ -43,7 +45,11 @@ impl Rejections {
     }
 
     fn key<'a>(&self, target: &'a str) -> &'a str {
-        if self.targets.len() < TARGETS_MAX || self.targets.contains_key(target) { target } else { "" }
+        if self.targets.len() < TARGETS_MAX || self.targets.contains_key(target) {
+            target
+        } else {
+            ""
+        }
     }
 }
 

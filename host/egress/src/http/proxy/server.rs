@@ -38,10 +38,12 @@ impl Proxy {
             ));
         }
         let (user_info, authority) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let (host, port) = split_port(authority.trim_end_matches('/')).map_err(|_| EXPECTED_FORM)?;
+        let (host, port) =
+            split_port(authority.trim_end_matches('/')).map_err(|_| EXPECTED_FORM)?;
         let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
-        let decoded =
-            |text: &str| (!text.is_empty()).then(|| percent_decode_str(text).decode_utf8_lossy().into_owned());
+        let decoded = |text: &str| {
+            (!text.is_empty()).then(|| percent_decode_str(text).decode_utf8_lossy().into_owned())
+        };
         Ok(Proxy {
             host: Host::parse(host).map_err(|_| EXPECTED_FORM)?,
             port: port.map_or(Ok(80), parse_port).map_err(|_| EXPECTED_FORM)?,
@@ -119,7 +121,9 @@ mod tests {
 
     #[test]
     fn an_error_does_not_quote_the_url() {
-        for url in ["socks5://u:canary@a:1", "https://a", "http://u:canary", "http://a:1/canary", ""] {
+        for url in
+            ["socks5://u:canary@a:1", "https://a", "http://u:canary", "http://a:1/canary", ""]
+        {
             assert!(!Proxy::parse(url).unwrap_err().contains("canary"), "{url}");
         }
     }

@@ -1,5 +1,5 @@
-//! Asks a proxy for a tunnel with `CONNECT`. The proxy's response never reaches the plugin, which could mistake it for
-//! the target's.
+//! Asks a proxy for a tunnel with `CONNECT`. The proxy's response never reaches the plugin, which
+//! could mistake it for the target's.
 
 use std::fmt::Display;
 
@@ -37,26 +37,39 @@ impl From<ConnectFailure> for EgressError {
     }
 }
 
-/// Turns a new connection to `proxy` into one to `target`, which is `host:port`. Returns None if the proxy closes the
-/// connection without a response.
-pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Result<Option<TcpStream>, ConnectFailure> {
+/// Turns a new connection to `proxy` into one to `target`, which is `host:port`. Returns None if
+/// the proxy closes the connection without a response.
+pub(crate) async fn open(
+    proxy: &Proxy,
+    mut tcp: TcpStream,
+    target: &str,
+) -> Result<Option<TcpStream>, ConnectFailure> {
     let authorization = proxy.authorization();
     let rejected = |status| {
-        let problem = if authorization.is_some() { "rejected the credentials" } else { "requires credentials" };
+        let problem = if authorization.is_some() {
+            "rejected the credentials"
+        } else {
+            "requires credentials"
+        };
         let advice = "set user and password in [proxy] for Basic authentication";
         ConnectFailure::of_proxy(proxy, format_args!("{problem} (status {status}); {advice}"))
     };
     // If the proxy has just rejected these credentials, back off instead of sending them again.
-    let recent_rejection =
-        authorization.as_ref().and_then(|value| proxy.rejections.lock().recent(value, target, Instant::now()));
+    let recent_rejection = authorization
+        .as_ref()
+        .and_then(|value| proxy.rejections.lock().recent(value, target, Instant::now()));
     if let Some(status) = recent_rejection {
         return Err(rejected(status));
     }
-    let authorization_line =
-        authorization.as_ref().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
-    let request =
-        format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{authorization_line}\r\n");
-    let response = exchange(&mut tcp, &request).await.map_err(|why| ConnectFailure::of_proxy(proxy, why))?;
+    let authorization_line = authorization
+        .as_ref()
+        .map(|value| format!("Proxy-Authorization: {value}\r\n"))
+        .unwrap_or_default();
+    let request = format!(
+        "CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{authorization_line}\r\n"
+    );
+    let response =
+        exchange(&mut tcp, &request).await.map_err(|why| ConnectFailure::of_proxy(proxy, why))?;
     let Some(status) = response else { return Ok(None) };
     match status {
         200..300 => {
@@ -70,13 +83,21 @@ pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Res
             }
             Err(rejected(status))
         }
-        500.. => Err(target_failure(proxy, format_args!("cannot reach {target} (status {status})"))),
+        500.. => {
+            Err(target_failure(proxy, format_args!("cannot reach {target} (status {status})")))
+        }
         _ => {
             let is_address = target.parse::<std::net::SocketAddr>().is_ok();
-            let by_name =
-                if is_address { r#", or set resolve = "proxy" in [proxy] if it allows only names"# } else { "" };
+            let by_name = if is_address {
+                r#", or set resolve = "proxy" in [proxy] if it allows only names"#
+            } else {
+                ""
+            };
             let advice = format!("allow that host and port on the proxy{by_name}");
-            Err(target_failure(proxy, format_args!("refused CONNECT {target} (status {status}); {advice}")))
+            Err(target_failure(
+                proxy,
+                format_args!("refused CONNECT {target} (status {status}); {advice}"),
+            ))
         }
     }
 }
@@ -84,7 +105,9 @@ pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Res
 /// Whether the proxy responds, with any status, to a request that involves no target.
 pub(crate) async fn responds(proxy: &Proxy, mut tcp: TcpStream) -> bool {
     let host = format!("{}:{}", proxy.host, proxy.port);
-    let request = format!("OPTIONS * HTTP/1.1\r\nHost: {host}\r\nUser-Agent: {AGENT}\r\nMax-Forwards: 0\r\n\r\n");
+    let request = format!(
+        "OPTIONS * HTTP/1.1\r\nHost: {host}\r\nUser-Agent: {AGENT}\r\nMax-Forwards: 0\r\n\r\n"
+    );
     matches!(exchange(&mut tcp, &request).await, Ok(Some(_)))
 }
 
@@ -121,7 +144,11 @@ pub(crate) fn status(bytes: &[u8]) -> Result<Option<u16>, &'static str> {
     if !is_head_complete {
         return if bytes.len() > HEAD_BYTES_MAX { Err(NOT_A_PROXY) } else { Ok(None) };
     }
-    text.split_ascii_whitespace().nth(1).and_then(|code| code.parse().ok()).map(Some).ok_or(NOT_A_PROXY)
+    text.split_ascii_whitespace()
+        .nth(1)
+        .and_then(|code| code.parse().ok())
+        .map(Some)
+        .ok_or(NOT_A_PROXY)
 }
 
 #[cfg(test)]
@@ -135,6 +162,9 @@ mod tests {
         assert_eq!(status(b"HTTP/1.0 200\r\n\r\n"), Ok(Some(200)));
         assert_eq!(status(b"HTTP/1.1 407 No\nVia: a\n\n<html>"), Ok(Some(407)));
         assert_eq!(status(b"SSH-2.0"), Err(NOT_A_PROXY));
-        assert_eq!(status(&[b"HTTP/1.1 200 ", &[b'a'; HEAD_BYTES_MAX][..]].concat()), Err(NOT_A_PROXY));
+        assert_eq!(
+            status(&[b"HTTP/1.1 200 ", &[b'a'; HEAD_BYTES_MAX][..]].concat()),
+            Err(NOT_A_PROXY)
+        );
     }
 }

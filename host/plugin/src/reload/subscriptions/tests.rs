@@ -6,7 +6,8 @@ use super::*;
 
 /// A manifest without settings. `_NAME` is a disabled one.
 fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
-    let subscriptions = subscribe.iter().map(|topic| Subscription(TopicPattern::parse(topic).unwrap())).collect();
+    let subscriptions =
+        subscribe.iter().map(|topic| Subscription(TopicPattern::parse(topic).unwrap())).collect();
     let declaration = Declaration {
         event_types: None,
         name: name.into(),
@@ -18,11 +19,18 @@ fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
         former_names: vec![],
     };
     let target_config = Some(TargetConfig { settings: BTreeMap::new(), hosts: vec![] });
-    ManifestFile { path: name.into(), flaw: None, declaration, identity: Some((1, inode, 0, 0, 0)), target_config }
+    ManifestFile {
+        path: name.into(),
+        flaw: None,
+        declaration,
+        identity: Some((1, inode, 0, 0, 0)),
+        target_config,
+    }
 }
 
 fn webhook(name: &str, inode: u64, url: &str) -> ManifestFile {
-    let target_config = Some(TargetConfig { settings: [("url".into(), url.into())].into(), hosts: vec![] });
+    let target_config =
+        Some(TargetConfig { settings: [("url".into(), url.into())].into(), hosts: vec![] });
     ManifestFile { target_config, ..file(name, inode, &["orders"]) }
 }
 
@@ -57,15 +65,22 @@ impl Scans {
 
     /// Scans a second later, and returns the subscribers, each as `FORMER>NAME`.
     fn next(&mut self, files: Vec<ManifestFile>, code: &[(&str, u8)]) -> String {
-        let (disabled, manifests): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.name().starts_with('_'));
-        let disabled = disabled.iter().map(|file| (file.name()[1..].into(), file.identity.unwrap())).collect();
+        let (disabled, manifests): (Vec<_>, Vec<_>) =
+            files.into_iter().partition(|file| file.name().starts_with('_'));
+        let disabled =
+            disabled.iter().map(|file| (file.name()[1..].into(), file.identity.unwrap())).collect();
         let code = code.iter().map(|(name, byte)| (*name, [*byte; 32])).collect();
         self.now += Duration::from_secs(1);
-        self.subscriptions.update(&Listing { manifests: &manifests, disabled: &disabled, code_hashes: code }, self.now);
+        self.subscriptions.update(
+            &Listing { manifests: &manifests, disabled: &disabled, code_hashes: code },
+            self.now,
+        );
         self.subscriptions.expire(self.now);
-        let subscribers = self.subscriptions.declarations().into_iter().filter(Declaration::may_subscribe);
+        let subscribers =
+            self.subscriptions.declarations().into_iter().filter(Declaration::may_subscribe);
         let names = subscribers.map(|subscriber| {
-            String::from_iter(subscriber.former_names.into_iter().map(|former| former.name + ">")) + &subscriber.name
+            String::from_iter(subscriber.former_names.into_iter().map(|former| former.name + ">"))
+                + &subscriber.name
         });
         Vec::from_iter(names).join(" ")
     }
@@ -95,7 +110,13 @@ fn a_backup_does_not_turn_a_deploy_into_an_unsubscribe() {
     let backup = || file("_crm", 2, &[]);
 
     assert_eq!(
-        subscribers([vec![crm(), backup()], vec![], vec![backup()], vec![backup()], vec![backup()]]),
+        subscribers([
+            vec![crm(), backup()],
+            vec![],
+            vec![backup()],
+            vec![backup()],
+            vec![backup()]
+        ]),
         ["crm"; 5]
     );
 }
@@ -107,7 +128,10 @@ fn a_replaced_subscription_overlaps_with_its_successor() {
 
     let patterns = [(); 3].map(|()| {
         scans.next(vec![file("crm", 1, &["orders.*"])], &[]);
-        Vec::from_iter(scans.subscriptions.declarations()[0].subscriptions.iter().map(ToString::to_string)).join(" ")
+        Vec::from_iter(
+            scans.subscriptions.declarations()[0].subscriptions.iter().map(ToString::to_string),
+        )
+        .join(" ")
     });
 
     assert_eq!(patterns, ["orders orders.*", "orders orders.*", "orders.*"]);
@@ -121,16 +145,21 @@ fn an_invalid_manifest_never_ends_a_subscription() {
 
 #[test]
 fn a_slow_save_whose_first_lines_are_valid_keeps_the_subscription() {
-    let saves = [invalid("crm", 1), file("crm", 1, &[]), file("crm", 1, &[]), crm(), file("crm", 1, &[])];
+    let saves =
+        [invalid("crm", 1), file("crm", 1, &[]), file("crm", 1, &[]), crm(), file("crm", 1, &[])];
 
     assert_eq!(subscribers(saves.map(|file| vec![file])), ["crm"; 5]);
 }
 
 #[test]
 fn a_new_subscriber_with_the_same_subscriptions_and_settings_is_a_rename() {
-    let folders = [vec![], vec![sales()], vec![sales()], vec![webhook("leads", 3, "/crm")], vec![crm()]];
+    let folders =
+        [vec![], vec![sales()], vec![sales()], vec![webhook("leads", 3, "/crm")], vec![crm()]];
 
-    assert_eq!(subscribers(folders), ["crm", "crm>sales", "crm>sales", "crm>sales>leads", "crm>sales>leads>crm"]);
+    assert_eq!(
+        subscribers(folders),
+        ["crm", "crm>sales", "crm>sales", "crm>sales>leads", "crm>sales>leads>crm"]
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! One attempt of an endpoint copy: load and check its endpoint, call the plugin, and record the endpoint's health.
+//! One attempt of an endpoint copy: load and check its endpoint, call the plugin, and record the
+//! endpoint's health.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,8 +10,8 @@ use outboxd_base::endpoints::{Endpoints, Recipient};
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::failure::{Dependency, Previous};
 use outboxd_core::{
-    Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCopy, EndpointPolicy, FailingEndpoints, HealthChange,
-    Outcome, Reason, Target, one_line,
+    Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCopy, EndpointPolicy,
+    FailingEndpoints, HealthChange, Outcome, Reason, Target, one_line,
 };
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -29,7 +30,12 @@ pub(crate) struct EndpointDelivery {
 
 #[async_trait]
 impl Handler for EndpointDelivery {
-    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+    async fn attempt(
+        &self,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        call: CallControl,
+    ) -> CallResult {
         let Some(endpoints) = call.endpoints.clone() else {
             return CallResult::from(released(NO_OUTBOX.into()));
         };
@@ -38,7 +44,8 @@ impl Handler for EndpointDelivery {
             Err(refused) => return CallResult::from(*refused),
         };
         // The plugin sees the copy with the original's ID, topic and key.
-        let restored = Arc::new(Claim { message: EndpointCopy::restore(&claim.message), ..**claim });
+        let restored =
+            Arc::new(Claim { message: EndpointCopy::restore(&claim.message), ..**claim });
         let call = CallControl { recipient: Some(endpoint.clone()), ..call };
         let mut result = self.inner.attempt(&restored, previous, call).await;
         if result.paced.is_held_back() {
@@ -48,8 +55,9 @@ impl Handler for EndpointDelivery {
         // `contact` is the result of the call's last request to the endpoint. `contacts` is
         // unrelated: it lists the dependencies that the call used, whose failures the relay counts.
         let contact = *endpoint.contact.lock();
-        // A request that the SSRF protection refused is unanswered too, but has not marked the target
-        // as failed. Do that here, so that the circuit breaker opens as for any unreachable endpoint.
+        // A request that the SSRF protection refused is unanswered too, but has not marked the
+        // target as failed. Do that here, so that the circuit breaker opens as for any unreachable
+        // endpoint.
         let asked_for_pause = matches!(handled.target, Target::AsksForRest(_));
         if contact == Contact::Unanswered && !asked_for_pause {
             handled.target = Target::Failed;
@@ -58,10 +66,19 @@ impl Handler for EndpointDelivery {
         // Two durations decide whether to disable the endpoint. `failing_for`, from its row, is the
         // time since its failures began. The second is how much of that time this relay has kept
         // calling it, so that one failure weeks ago and another now don't look like a long outage.
-        let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
+        let attempt = EndpointAttempt {
+            claim,
+            outcome: &handled.outcome,
+            contact,
+            failing_for: endpoint.failing_for,
+        };
         let observed_by_this_relay = self.observe_failing_time(&endpoint);
         let max_attempts = self.version.manifest.retry.max_attempts;
-        let change = attempt.health_change_after(observed_by_this_relay, self.policy.disable_after, max_attempts);
+        let change = attempt.health_change_after(
+            observed_by_this_relay,
+            self.policy.disable_after,
+            max_attempts,
+        );
         if let Some(change) = change.or_else(|| self.change_for_new_error(&endpoint, attempt)) {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
         }
@@ -77,26 +94,39 @@ impl EndpointDelivery {
     /// Returns `inner` itself if the version has no `endpoints`.
     pub(crate) fn around(inner: Arc<dyn Handler>, version: &Arc<Version>) -> Arc<dyn Handler> {
         let Some(policy) = version.manifest.endpoints.clone() else { return inner };
-        Arc::new(EndpointDelivery { inner, version: version.clone(), policy, failing_endpoints: Mutex::default() })
+        Arc::new(EndpointDelivery {
+            inner,
+            version: version.clone(),
+            policy,
+            failing_endpoints: Mutex::default(),
+        })
     }
 
-    /// Loads the copy's endpoint anew for each attempt, so that a new URL, a rotation and a deletion apply to waiting copies.
-    /// The error is the attempt's result if the copy can't be sent.
-    async fn load(&self, endpoints: &dyn Endpoints, claim: &Claim) -> Result<Recipient, Box<Handled>> {
+    /// Loads the copy's endpoint anew for each attempt, so that a new URL, a rotation and a
+    /// deletion apply to waiting copies. The error is the attempt's result if the copy can't be
+    /// sent.
+    async fn load(
+        &self,
+        endpoints: &dyn Endpoints,
+        claim: &Claim,
+    ) -> Result<Recipient, Box<Handled>> {
         // The key of an endpoint copy is its endpoint's ID.
         let id = claim.message.key.as_deref().unwrap_or_default();
         let endpoint = endpoints.load(id).await.map_err(released)?;
         let id = one_line(id, 80);
         let (reason, error) = match endpoint {
             None => (Reason::NoEndpoint, format!("endpoint {id:?} was deleted, or never existed")),
-            Some(endpoint) if !self.policy.tenant.owns(&claim.message, &endpoint.tenant) => {
-                (Reason::NoEndpoint, format!("endpoint {id:?} does not belong to the message's tenant"))
-            }
+            Some(endpoint) if !self.policy.tenant.owns(&claim.message, &endpoint.tenant) => (
+                Reason::NoEndpoint,
+                format!("endpoint {id:?} does not belong to the message's tenant"),
+            ),
             Some(endpoint) if !endpoint.is_enabled => {
                 let tenant = one_line(&endpoint.tenant, 80);
                 (
                     Reason::EndpointDisabled,
-                    format!("tenant {tenant:?} has a disabled endpoint, {id:?}; enable it, and resend what it missed"),
+                    format!(
+                        "tenant {tenant:?} has a disabled endpoint, {id:?}; enable it, and resend what it missed"
+                    ),
                 )
             }
             Some(endpoint) => return Ok(endpoint),
@@ -111,7 +141,11 @@ impl EndpointDelivery {
 
     /// Returns the change that stores this attempt's error, if it differs from the endpoint's last
     /// one. The row of a failing endpoint is written again only then.
-    fn change_for_new_error(&self, endpoint: &Recipient, attempt: EndpointAttempt<'_>) -> Option<HealthChange> {
+    fn change_for_new_error(
+        &self,
+        endpoint: &Recipient,
+        attempt: EndpointAttempt<'_>,
+    ) -> Option<HealthChange> {
         // Treat the attempt as a first failure, because that change, `StartsFailing`, stores the
         // error. A first failure ignores `disable_after` and `max_attempts`, so any values will do.
         let as_first_failure = EndpointAttempt { failing_for: None, ..attempt };
@@ -119,7 +153,8 @@ impl EndpointDelivery {
         let max_attempts = u32::MAX;
         let change = as_first_failure.health_change(disable_after, max_attempts)?;
         let (_, error, _) = attempt.outcome.parts();
-        let is_new_error = self.failing_endpoints.lock().has_new_error(&endpoint.id, error.unwrap_or_default());
+        let is_new_error =
+            self.failing_endpoints.lock().has_new_error(&endpoint.id, error.unwrap_or_default());
         is_new_error.then_some(change)
     }
 
@@ -163,7 +198,9 @@ impl EndpointDelivery {
     ) -> Result<bool, String> {
         let Recipient { id, tenant, .. } = endpoint;
         let reason = cause.as_str();
-        let disabled = endpoints.disable(endpoint, reason, cause.notification(id, tenant, &self.policy.tenant)).await?;
+        let disabled = endpoints
+            .disable(endpoint, reason, cause.notification(id, tenant, &self.policy.tenant))
+            .await?;
         if disabled {
             counter!("outboxd_endpoints_disabled_total", "reason" => reason).increment(1);
             tracing::warn!(endpoint = %id, reason, "endpoint {id:?} of tenant {tenant:?} was disabled: {reason}");

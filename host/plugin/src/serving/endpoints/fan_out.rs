@@ -7,10 +7,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use metrics::counter;
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
-use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, ENDPOINTS_PER_TENANT_MAX, TENANT_HEADER, TEST_TOPIC};
+use outboxd_core::endpoint_rules::{
+    ENDPOINT_HEADER, ENDPOINTS_PER_TENANT_MAX, TENANT_HEADER, TEST_TOPIC,
+};
 use outboxd_core::failure::{Previous, is_dead_letter_event};
 use outboxd_core::{
-    Claim, EndpointCopy, FollowUp, Lineage, Original, Outcome, Reason, TenantSource, endpoint_wants, one_line,
+    Claim, EndpointCopy, FollowUp, Lineage, Original, Outcome, Reason, TenantSource,
+    endpoint_wants, one_line,
 };
 
 use super::{NO_OUTBOX, dead_letter};
@@ -39,7 +42,8 @@ impl EndpointFanOut {
         let plugin = &*self.version.name;
         let message = &claim.message;
         if is_dead_letter_event(message) {
-            let response_excerpt = Some("a dead-letter event is never sent to customer endpoints".into());
+            let response_excerpt =
+                Some("a dead-letter event is never sent to customer endpoints".into());
             return Handled { response_excerpt, ..Handled::new(Outcome::Success) };
         }
         // If this message is a subscriber's copy, this is the topic of its original.
@@ -75,29 +79,36 @@ impl EndpointFanOut {
             let max = ENDPOINTS_PER_TENANT_MAX;
             return dead_letter(
                 Reason::TooLarge,
-                format!("tenant {tenant:?} has more than {max} endpoints; delete some, and redrive"),
+                format!(
+                    "tenant {tenant:?} has more than {max} endpoints; delete some, and redrive"
+                ),
             );
         }
 
-        // Make the copies. With `subscribe`, this message is itself a copy. The endpoint copies then
-        // refer to its original, and also name this message, so that cancelling it cancels them.
+        // Make the copies. With `subscribe`, this message is itself a copy. The endpoint copies
+        // then refer to its original, and also name this message, so that cancelling it cancels
+        // them.
         let own_id = message.id.to_string();
         let (mut original, subscriber_copy) = match Lineage::of(message) {
             Lineage::Copy { of, .. } if of.topic == topic => (of, Some(message.id)),
             _ => (Original { id: &own_id, topic, key }, None),
         };
-        // For a test event, put the tenant where other messages have it, since the plugin's settings
-        // may refer to it there. If the message already names a tenant there, keep it. Any producer
-        // can forge a test event, and `TenantSource::owns` rejects a copy that names two tenants.
+        // For a test event, put the tenant where other messages have it, since the plugin's
+        // settings may refer to it there. If the message already names a tenant there, keep it. Any
+        // producer can forge a test event, and `TenantSource::owns` rejects a copy that names two
+        // tenants.
         let mut tenant_header = None;
         if tenant_in_usual_place.is_none() {
             match &self.tenant {
                 TenantSource::Key => original.key = Some(tenant),
-                TenantSource::Header(name) => tenant_header = Some((name.clone(), tenant.to_owned())),
+                TenantSource::Header(name) => {
+                    tenant_header = Some((name.clone(), tenant.to_owned()))
+                }
             }
         }
         let copy_for = |endpoint: &str| {
-            let mut copy = EndpointCopy::new(plugin, endpoint, tenant, original).via(subscriber_copy);
+            let mut copy =
+                EndpointCopy::new(plugin, endpoint, tenant, original).via(subscriber_copy);
             copy.headers.extend(tenant_header.clone());
             FollowUp::EndpointCopy(copy)
         };
@@ -107,15 +118,21 @@ impl EndpointFanOut {
         // after retention has deleted the delivered original.
         let follow_ups: Vec<FollowUp> = endpoints
             .iter()
-            .filter(|endpoint| only_endpoint.is_none_or(|only_endpoint| only_endpoint == endpoint.id))
+            .filter(|endpoint| {
+                only_endpoint.is_none_or(|only_endpoint| only_endpoint == endpoint.id)
+            })
             .filter(|endpoint| is_test || endpoint_wants(&endpoint.topics, event_type))
             .map(|endpoint| copy_for(&endpoint.id))
             .collect();
         let mut response_excerpt = None;
         if follow_ups.is_empty() {
-            counter!("outboxd_endpoint_unmatched_total", "plugin" => plugin.to_owned()).increment(1);
+            counter!("outboxd_endpoint_unmatched_total", "plugin" => plugin.to_owned())
+                .increment(1);
             let matched_by = if types.is_some() { "type" } else { "topic" };
-            response_excerpt = Some(format!("tenant {:?} has no endpoint for this {matched_by}", one_line(tenant, 80)));
+            response_excerpt = Some(format!(
+                "tenant {:?} has no endpoint for this {matched_by}",
+                one_line(tenant, 80)
+            ));
         }
         Handled { follow_ups, response_excerpt, ..Handled::new(Outcome::Success) }
     }

@@ -1,10 +1,11 @@
 //! Delivery to customer endpoints, for a plugin whose manifest has `endpoints`.
 //!
-//! The host handles such a plugin's messages itself, by making a copy for each endpoint ([`fan_out`]). The plugin is
-//! called only for those copies ([`delivery`]). With `subscribe`, this follows the ordinary fan-out, so a message without a
-//! tenant fails for this plugin alone.
+//! The host handles such a plugin's messages itself, by making a copy for each endpoint
+//! ([`fan_out`]). The plugin is called only for those copies ([`delivery`]). With `subscribe`, this
+//! follows the ordinary fan-out, so a message without a tenant fails for this plugin alone.
 //!
-//! A disabled endpoint still gets copies, as dead letters. Resending is then a redrive, whatever the retention.
+//! A disabled endpoint still gets copies, as dead letters. Resending is then a redrive, whatever
+//! the retention.
 
 mod delivery;
 mod fan_out;

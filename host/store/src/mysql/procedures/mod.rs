@@ -62,13 +62,20 @@ impl Status {
 }
 
 /// Checks all procedures, for `doctor` and for a relay's start.
-pub(super) async fn examine(session: &mut Session<'_>, table: &TableName) -> Result<Finding, StoreError> {
+pub(super) async fn examine(
+    session: &mut Session<'_>,
+    table: &TableName,
+) -> Result<Finding, StoreError> {
     const CHECK: &str = "procedures";
     let mut problems = Vec::new();
     let mut summary = "up to date";
     for procedure in PROCEDURES {
         let status = read_status(session, table, procedure).await?;
-        problems.extend(status.problem().map(|problem| format!("procedure {} {problem}", procedure.name(table))));
+        problems.extend(
+            status
+                .problem()
+                .map(|problem| format!("procedure {} {problem}", procedure.name(table))),
+        );
         if status == Status::Hidden {
             summary = "up to date at the last migration; this account cannot see whether they still exist";
         } else if status == Status::Unreadable {
@@ -83,7 +90,8 @@ pub(super) async fn examine(session: &mut Session<'_>, table: &TableName) -> Res
     })
 }
 
-/// Creates missing procedures and replaces outdated or changed ones, as far as this account can without losing a grant.
+/// Creates missing procedures and replaces outdated or changed ones, as far as this account can
+/// without losing a grant.
 pub(super) async fn install(
     session: &mut Session<'_>,
     table: &TableName,
@@ -105,7 +113,8 @@ pub(super) async fn install(
             Status::Missing | Status::Hidden | Status::Unrecorded => true,
             // MariaDB replaces a procedure without dropping it.
             Status::Outdated | Status::Interrupted => is_mariadb || drops == Drops::Allowed,
-            // Only `outboxd migrate` allows drops. A starting relay repairs nothing, even on MariaDB.
+            // Only `outboxd migrate` allows drops. A starting relay repairs nothing, even on
+            // MariaDB.
             Status::Changed => drops == Drops::Allowed,
         };
         if !should_install {
@@ -120,13 +129,16 @@ pub(super) async fn install(
         };
         // An unrecorded procedure is hidden from this account, which therefore doesn't drop it. The
         // replacement is left to the administrator.
-        let to_run = if before == Status::Unrecorded { script.create() } else { replacement.clone() };
+        let to_run =
+            if before == Status::Unrecorded { script.create() } else { replacement.clone() };
         let rejection = try_execute(session, to_run).await?;
         let may_have_dropped = !is_mariadb && matches!(before, Status::Outdated | Status::Changed);
         if may_have_dropped && let Some(error) = &rejection {
-            let is_old_one_intact = read_visible_status(session, table, procedure).await? == Some(before);
+            let is_old_one_intact =
+                read_visible_status(session, table, procedure).await? == Some(before);
             if !is_old_one_intact {
-                let advice = "producers cannot call it until an administrator runs \"outboxd migrate\"";
+                let advice =
+                    "producers cannot call it until an administrator runs \"outboxd migrate\"";
                 return Err(StoreError::Broken(format!(
                     "replacing procedure {name} stopped halfway: {error}; {advice}"
                 )));
@@ -138,20 +150,29 @@ pub(super) async fn install(
         let after = read_status(session, table, procedure).await?;
         if let Some(problem) = after.problem() {
             let rejection = rejection.map(|error| format!(": {error}")).unwrap_or_default();
-            reasons.push(format!("procedure {name} {problem}, and this account cannot install it{rejection}"));
-            pending_sql += &format!("{replacement};\n{};\n\n", record_revision(session.sql, table, procedure));
+            reasons.push(format!(
+                "procedure {name} {problem}, and this account cannot install it{rejection}"
+            ));
+            pending_sql +=
+                &format!("{replacement};\n{};\n\n", record_revision(session.sql, table, procedure));
         } else if after != Status::Hidden {
             installed.push(name);
         }
     }
     record_missing_revisions(session, table).await?;
     let pending_sql = with_sql_mode(session.sql, table, &pending_sql);
-    let pending = PendingProcedures { reason: reasons.join("; "), statements: for_command_line(&pending_sql) };
+    let pending = PendingProcedures {
+        reason: reasons.join("; "),
+        statements: for_command_line(&pending_sql),
+    };
     Ok(Procedures { installed, pending: (!reasons.is_empty()).then_some(pending) })
 }
 
 /// Records the revisions of the installed procedures, for accounts that can't see them.
-async fn record_missing_revisions(session: &mut Session<'_>, table: &TableName) -> Result<(), StoreError> {
+async fn record_missing_revisions(
+    session: &mut Session<'_>,
+    table: &TableName,
+) -> Result<(), StoreError> {
     for procedure in PROCEDURES {
         if !is_recorded(session, procedure).await? {
             try_execute(session, record_revision(session.sql, table, procedure)).await?;
@@ -161,7 +182,10 @@ async fn record_missing_revisions(session: &mut Session<'_>, table: &TableName) 
 }
 
 /// Runs statements on a writable server, and returns the server's error if it rejects one.
-pub(super) async fn try_execute(session: &mut Session<'_>, statements: Sql) -> Result<Option<StoreError>, StoreError> {
+pub(super) async fn try_execute(
+    session: &mut Session<'_>,
+    statements: Sql,
+) -> Result<Option<StoreError>, StoreError> {
     session.require_writable();
     match session.execute(statements).await {
         Err(error) if server_error(&error).is_none() => Err(error.into()),
@@ -169,7 +193,11 @@ pub(super) async fn try_execute(session: &mut Session<'_>, statements: Sql) -> R
     }
 }
 
-async fn read_status(session: &mut Session<'_>, table: &TableName, procedure: &Procedure) -> sqlx::Result<Status> {
+async fn read_status(
+    session: &mut Session<'_>,
+    table: &TableName,
+    procedure: &Procedure,
+) -> sqlx::Result<Status> {
     let has_backup = revision(session, table, &procedure.backup(table)).await?.is_some();
     if has_backup {
         return Ok(Status::Interrupted);
@@ -181,7 +209,9 @@ async fn read_status(session: &mut Session<'_>, table: &TableName, procedure: &P
     // The call has no arguments, so it always fails. The error says that the procedure is missing
     // only if this account would be allowed to run it.
     let called = session.execute(fill!(format!("call {}()", table.in_mysql(&name)))).await;
-    if called.is_err_and(|error| server_error(&error).is_some_and(|error| error.number() == PROCEDURE_MISSING)) {
+    if called.is_err_and(|error| {
+        server_error(&error).is_some_and(|error| error.number() == PROCEDURE_MISSING)
+    }) {
         return Ok(Status::Missing);
     }
     Ok(if is_recorded(session, procedure).await? { Status::Hidden } else { Status::Unrecorded })
@@ -211,7 +241,8 @@ async fn read_visible_status(
     };
     let mut expected = procedure.definition(table).to_string();
     // A server stores an executable comment that applies to it as plain code.
-    let (is_mariadb_11_6_2_or_later,): (bool,) = session.row(fill!("select 0 /*M!110602 + 1 */")).await?;
+    let (is_mariadb_11_6_2_or_later,): (bool,) =
+        session.row(fill!("select 0 /*M!110602 + 1 */")).await?;
     if is_mariadb_11_6_2_or_later {
         expected = expected.replace("/*M!110602", "").replace(" for */", " for");
     }
@@ -229,9 +260,15 @@ fn body(definition: &str) -> Option<String> {
 
 /// Returns a procedure's revision, or `None` if this account can't see it. A procedure without
 /// a revision in its comment has revision 1.
-async fn revision(session: &mut Session<'_>, table: &TableName, name: &str) -> sqlx::Result<Option<u32>> {
+async fn revision(
+    session: &mut Session<'_>,
+    table: &TableName,
+    name: &str,
+) -> sqlx::Result<Option<u32>> {
     let comment = session.column::<Text>(comment_of(session.sql, table, name)).await?.pop();
-    Ok(comment.map(|comment| comment.0.strip_prefix("outboxd revision ").and_then(|n| n.parse().ok()).unwrap_or(1)))
+    Ok(comment.map(|comment| {
+        comment.0.strip_prefix("outboxd revision ").and_then(|n| n.parse().ok()).unwrap_or(1)
+    }))
 }
 
 async fn is_recorded(session: &mut Session<'_>, procedure: &Procedure) -> sqlx::Result<bool> {

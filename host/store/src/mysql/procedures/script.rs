@@ -80,25 +80,31 @@ impl<'a> Script<'a> {
         Script { sql, table, procedure }
     }
 
-    /// Creates the procedure. If it exists, MariaDB replaces it and keeps its grants, and MySQL changes nothing.
+    /// Creates the procedure. If it exists, MariaDB replaces it and keeps its grants, and MySQL
+    /// changes nothing.
     pub(super) fn create(&self) -> Sql {
         fill!(self.procedure.definition(self.table).trim_end_matches([';', '\n']))
     }
 
-    /// Drops and creates the procedure, which revokes its grants unless `automatic_sp_privileges` is off.
+    /// Drops and creates the procedure, which revokes its grants unless `automatic_sp_privileges`
+    /// is off.
     pub(super) fn replace(&self) -> Sql {
         fill!("?1;\n?2", self.drop(&self.procedure.name(self.table)), self.create())
     }
 
-    /// Replaces the procedure and restores its grants. They are copied to a backup first, so an account that cannot read or
-    /// grant them fails before the drop, and a second run completes an interrupted one.
+    /// Replaces the procedure and restores its grants. They are copied to a backup first, so an
+    /// account that cannot read or grant them fails before the drop, and a second run completes an
+    /// interrupted one.
     pub(super) fn replace_keeping_grants(&self) -> Sql {
         let name = self.procedure.name(self.table);
         let backup = self.procedure.backup(self.table);
         // The backup only holds grants. Its body, `do 0`, does nothing.
-        let create_backup =
-            fill!("create procedure /*!80029 if not exists */ ?1() sql security invoker do 0", self.quoted(&backup));
-        // Copying builds the list of accounts with `group_concat`, whose default limit is too short.
+        let create_backup = fill!(
+            "create procedure /*!80029 if not exists */ ?1() sql security invoker do 0",
+            self.quoted(&backup)
+        );
+        // Copying builds the list of accounts with `group_concat`, whose default limit is too
+        // short.
         fill!(
             "set group_concat_max_len = 16777216;\n?1;\n?2;\n?3;\n?4;\n?5",
             create_backup,
@@ -141,7 +147,11 @@ impl<'a> Script<'a> {
 
 /// Selects the comment of a procedure.
 pub(super) fn comment_of(sql: &Statements, table: &TableName, name: &str) -> Sql {
-    fill!(sql.procedure_comment.trim_end(), table.schema().map(readable_literal), readable_literal(name))
+    fill!(
+        sql.procedure_comment.trim_end(),
+        table.schema().map(readable_literal),
+        readable_literal(name)
+    )
 }
 
 /// Records a procedure's revision in the versions table, if that revision is installed. This is for
@@ -152,7 +162,10 @@ pub(super) fn record_revision(sql: &Statements, table: &TableName, procedure: &P
 
 /// The statements that record the revisions of all procedures.
 pub(in crate::mysql) fn record_revisions(sql: &Statements, table: &TableName) -> String {
-    PROCEDURES.iter().map(|procedure| format!("{};\n", record_revision(sql, table, procedure))).collect()
+    PROCEDURES
+        .iter()
+        .map(|procedure| format!("{};\n", record_revision(sql, table, procedure)))
+        .collect()
 }
 
 pub(in crate::mysql) fn definitions(table: &TableName) -> String {
@@ -161,7 +174,11 @@ pub(in crate::mysql) fn definitions(table: &TableName) -> String {
 
 /// Wraps statements so that they run in outboxd's SQL mode. The session's own mode is restored
 /// afterwards, since a migration tool may share the application's connection pool.
-pub(in crate::mysql) fn with_sql_mode(sql: &Statements, table: &TableName, statements: &str) -> String {
+pub(in crate::mysql) fn with_sql_mode(
+    sql: &Statements,
+    table: &TableName,
+    statements: &str,
+) -> String {
     // `export_mode.sql` looks up one procedure, to find out whether any are installed already.
     let find_procedure = comment_of(sql, table, &PROCEDURES[0].name(table));
     let set_mode = fill!(include_str!("../sql/schema/export_mode.sql"), find_procedure);
@@ -179,7 +196,8 @@ set character_set_client = @outboxd_client, character_set_results = @outboxd_res
 set @outboxd_client = null, @outboxd_results = null, @outboxd_collation = null;
 ";
 
-/// Adapts statements to the `mysql` and `mariadb` programs, which would end a procedure at its first semicolon.
+/// Adapts statements to the `mysql` and `mariadb` programs, which would end a procedure at its
+/// first semicolon.
 pub(in crate::mysql) fn for_command_line(statements: &str) -> String {
     let mut text = String::from(SET_NAMES);
     for line in statements.lines() {
@@ -207,8 +225,15 @@ mod tests {
     #[test]
     fn each_definition_states_its_revision() {
         for procedure in PROCEDURES {
-            assert!(procedure.definition.contains(&format!("comment 'outboxd revision {}'", procedure.revision)));
-            assert_eq!(PROCEDURES.iter().filter(|other| other.revision == procedure.revision).count(), 1);
+            assert!(
+                procedure
+                    .definition
+                    .contains(&format!("comment 'outboxd revision {}'", procedure.revision))
+            );
+            assert_eq!(
+                PROCEDURES.iter().filter(|other| other.revision == procedure.revision).count(),
+                1
+            );
         }
     }
 }

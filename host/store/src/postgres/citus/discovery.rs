@@ -89,7 +89,10 @@ pub async fn shards(options: &StoreOptions) -> Result<Shards, StoreError> {
         let mut transaction = connection.begin().await?;
         require_citus(&mut transaction).await?;
         let sql = Names::postgres(&options.table).render(include_str!("sql/shards.sql"));
-        let rows = sqlx::query_as(AssertSqlSafe(sql)).persistent(false).fetch_all(&mut *transaction).await?;
+        let rows = sqlx::query_as(AssertSqlSafe(sql))
+            .persistent(false)
+            .fetch_all(&mut *transaction)
+            .await?;
         transaction.rollback().await?;
         let _ = connection.close().await;
         Ok(rows)
@@ -97,14 +100,18 @@ pub async fn shards(options: &StoreOptions) -> Result<Shards, StoreError> {
     .await?;
     if rows.is_empty() {
         let table = &options.table;
-        return Err(StoreError::Broken(format!("there is no distributed table {table}; run \"outboxd migrate\"")));
+        return Err(StoreError::Broken(format!(
+            "there is no distributed table {table}; run \"outboxd migrate\""
+        )));
     }
     Ok(classify(&rows))
 }
 
 pub(super) async fn require_citus(connection: &mut PgConnection) -> Result<(), StoreError> {
-    let version: Option<String> =
-        sqlx::raw_sql(include_str!("sql/citus_version.sql")).fetch_one(connection).await?.try_get(0)?;
+    let version: Option<String> = sqlx::raw_sql(include_str!("sql/citus_version.sql"))
+        .fetch_one(connection)
+        .await?
+        .try_get(0)?;
     let missing = "the database has no Citus extension; correct the URL, or remove the citus key";
     version.map(drop).ok_or_else(|| StoreError::Broken(missing.into()))
 }
@@ -134,7 +141,9 @@ fn placement(replicas: &[ShardRow]) -> Result<Placement, String> {
     // A node without metadata is neither locked nor updated when a shard moves away, so it would
     // keep reporting that it has the shard.
     if !row.has_metadata {
-        return Err(format!("node {node} is disabled or receives no metadata; run citus_activate_node() for it"));
+        return Err(format!(
+            "node {node} is disabled or receives no metadata; run citus_activate_node() for it"
+        ));
     }
     let shard = Shard { id: row.id, keys, interventions, tallies, control };
     Ok(Placement { shard, node: (!row.is_here).then_some(node) })
@@ -151,7 +160,17 @@ mod tests {
         let control = Some(99);
         let host = host.to_owned();
         let port = 5432;
-        ShardRow { id, keys, interventions, tallies, control, host, port, is_here: false, has_metadata: true }
+        ShardRow {
+            id,
+            keys,
+            interventions,
+            tallies,
+            control,
+            host,
+            port,
+            is_here: false,
+            has_metadata: true,
+        }
     }
 
     #[test]
@@ -159,7 +178,10 @@ mod tests {
         let shards = classify(&[row(1, "w1"), ShardRow { is_here: true, ..row(2, "localhost") }]);
 
         let shard = Shard { id: 1, keys: 11, interventions: 21, tallies: 31, control: 99 };
-        assert_eq!(shards.placed[0], Placement { shard, node: Some(Node { host: "w1".into(), port: 5432 }) });
+        assert_eq!(
+            shards.placed[0],
+            Placement { shard, node: Some(Node { host: "w1".into(), port: 5432 }) }
+        );
         assert_eq!(shards.placed[1].node, None);
         assert_eq!(shards.rejected, []);
     }
@@ -168,13 +190,19 @@ mod tests {
     fn a_shard_that_could_be_delivered_twice_is_rejected_and_the_others_stay() {
         for (unsafe_rows, expected) in [
             (vec![row(2, "w1"), row(2, "w2")], "is replicated"),
-            (vec![ShardRow { has_metadata: false, ..row(2, "w2") }], "node \"w2\" port 5432 is disabled"),
+            (
+                vec![ShardRow { has_metadata: false, ..row(2, "w2") }],
+                "node \"w2\" port 5432 is disabled",
+            ),
             (vec![ShardRow { keys: None, ..row(2, "w2") }], "not co-located"),
         ] {
             let shards = classify(&[vec![row(1, "w1")], unsafe_rows, vec![row(3, "w1")]].concat());
 
             assert_eq!(Vec::from_iter(shards.placed.iter().map(|placed| placed.shard.id)), [1, 3]);
-            assert!(matches!(&shards.rejected[..], [(2, why)] if why.contains(expected)), "{shards:?}");
+            assert!(
+                matches!(&shards.rejected[..], [(2, why)] if why.contains(expected)),
+                "{shards:?}"
+            );
         }
     }
 }

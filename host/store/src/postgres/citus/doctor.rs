@@ -16,30 +16,41 @@ use crate::{StoreError, StoreOptions};
 const CHECK: &str = "citus";
 
 /// Checks on the coordinator that the outbox is co-located with the application's table.
-pub async fn examine_cluster(options: &StoreOptions, colocate_with: &TableName) -> Result<Finding, StoreError> {
+pub async fn examine_cluster(
+    options: &StoreOptions,
+    colocate_with: &TableName,
+) -> Result<Finding, StoreError> {
     const CHECK: &str = "co-location";
     let table = &options.table;
     let names = names_with_colocation(&options.table, colocate_with);
     let row: Option<(Option<bool>,)> = with_timeout(options.client_timeout(), async {
         let mut connection = connector(options)?.open().await?.connection;
-        let row =
-            session::fetch_in_transaction(&mut connection, names.render(include_str!("sql/is_colocated.sql"))).await;
+        let row = session::fetch_in_transaction(
+            &mut connection,
+            names.render(include_str!("sql/is_colocated.sql")),
+        )
+        .await;
         let _ = connection.close().await;
         row
     })
     .await?;
     // There is no row if the outbox is missing, and a null if `colocate_with` is not distributed.
-    let (is_colocated,) = row.ok_or_else(|| StoreError::Broken(format!("there is no distributed table {table}")))?;
+    let (is_colocated,) =
+        row.ok_or_else(|| StoreError::Broken(format!("there is no distributed table {table}")))?;
     Ok(match is_colocated {
         Some(true) => Finding::ok(CHECK, format!("{table} is co-located with {colocate_with}")),
         Some(false) => Finding::warn(
             CHECK,
-            format!("{table} is not co-located with {colocate_with}, so transactions may need a two-phase commit"),
+            format!(
+                "{table} is not co-located with {colocate_with}, so transactions may need a two-phase commit"
+            ),
             "co-locate the outbox's four distributed tables with it again, or correct citus.colocate_with",
         ),
         None => Finding::fail(
             CHECK,
-            format!("{colocate_with} is not a distributed table, so a crash can keep a message and lose its row"),
+            format!(
+                "{colocate_with} is not a distributed table, so a crash can keep a message and lose its row"
+            ),
             "distribute it, or correct citus.colocate_with",
         ),
     })
@@ -56,13 +67,16 @@ pub(crate) async fn examine(
     }
     let names = names(&options.table);
     // `pg_dist_partition` is the catalog in which Citus lists its tables.
-    let has_citus =
-        sqlx::query_scalar("select has_table_privilege(to_regclass('pg_dist_partition'), 'select') is true");
+    let has_citus = sqlx::query_scalar(
+        "select has_table_privilege(to_regclass('pg_dist_partition'), 'select') is true",
+    );
     if !has_citus.persistent(false).fetch_one(&mut *connection).await? {
         return Ok(None);
     }
-    let tables = sqlx::query_as(AssertSqlSafe(names.render(include_str!("sql/distributed_tables.sql"))));
-    let (distributed_tables, manages_outbox) = tables.persistent(false).fetch_one(connection).await?;
+    let tables =
+        sqlx::query_as(AssertSqlSafe(names.render(include_str!("sql/distributed_tables.sql"))));
+    let (distributed_tables, manages_outbox) =
+        tables.persistent(false).fetch_one(connection).await?;
     Ok(Some(plain_outbox_finding(distributed_tables, manages_outbox)))
 }
 
@@ -75,7 +89,11 @@ pub(crate) async fn examine(
 fn plain_outbox_finding(distributed_tables: i64, manages_outbox: bool) -> Finding {
     if manages_outbox {
         let found = "Citus manages the outbox table, and relays cannot claim from it through the coordinator";
-        return Finding::fail(CHECK, found, "configure it with the citus key; see docs/guides/citus.md");
+        return Finding::fail(
+            CHECK,
+            found,
+            "configure it with the citus key; see docs/guides/citus.md",
+        );
     }
     if distributed_tables == 0 {
         return Finding::ok(CHECK, "no table is distributed");

@@ -23,7 +23,8 @@ use crate::postgres::Session;
 use crate::{Pooler, StoreError, StoreOptions, UrlReader};
 
 /// Creates the connections to a node, without opening one yet.
-pub(crate) type Connect = Box<dyn Fn(&StoreOptions) -> Result<Connections<Session>, StoreError> + Send + Sync>;
+pub(crate) type Connect =
+    Box<dyn Fn(&StoreOptions) -> Result<Connections<Session>, StoreError> + Send + Sync>;
 
 type Pool = Arc<Connections<Session>>;
 
@@ -51,10 +52,16 @@ enum NodeResult {
 }
 
 impl Guard {
-    pub(crate) fn new(options: &StoreOptions, shard: &Shard, begin: Arc<str>, connect: Connect) -> Self {
+    pub(crate) fn new(
+        options: &StoreOptions,
+        shard: &Shard,
+        begin: Arc<str>,
+        connect: Connect,
+    ) -> Self {
         Guard {
             begin,
-            lock: names(&options.table).render(&format!("select * from {{lock_shard}}({})", shard.id)),
+            lock: names(&options.table)
+                .render(&format!("select * from {{lock_shard}}({})", shard.id)),
             options: options.clone(),
             connect,
             moved: Mutex::default(),
@@ -63,7 +70,11 @@ impl Guard {
     }
 
     /// Runs `work` as one transaction. `home` leads to the node where the shard was discovered.
-    pub(crate) async fn run(&self, home: &Connections<Session>, work: Job<PgConnection>) -> Result<Output, StoreError> {
+    pub(crate) async fn run(
+        &self,
+        home: &Connections<Session>,
+        work: Job<PgConnection>,
+    ) -> Result<Output, StoreError> {
         let starts_at_home = self.starts_at_home.load(Relaxed);
         let new_node_connections = match &*self.moved.lock() {
             Some((_, connections)) if !starts_at_home => Some(connections.clone()),
@@ -91,7 +102,9 @@ impl Guard {
         let connections = self.connections_to(node)?;
         match self.try_on(&connections, work).await? {
             NodeResult::Done(output) => Ok(output),
-            NodeResult::Moved(node, _) => Err(StoreError::Unavailable(format!("the shard is moving to node {node}"))),
+            NodeResult::Moved(node, _) => {
+                Err(StoreError::Unavailable(format!("the shard is moving to node {node}")))
+            }
         }
     }
 
@@ -109,9 +122,15 @@ impl Guard {
                 let begin = format!("{}; {lock}", session.begin(&begin));
                 let connection = &mut session.connection;
                 Box::pin(async move {
-                    let elsewhere = sqlx::raw_sql(AssertSqlSafe(begin)).fetch_all(&mut *connection).await?.pop();
+                    let elsewhere = sqlx::raw_sql(AssertSqlSafe(begin))
+                        .fetch_all(&mut *connection)
+                        .await?
+                        .pop();
                     let result = match elsewhere {
-                        Some(row) => NodeResult::Moved(Node { host: row.try_get(0)?, port: row.try_get(1)? }, work),
+                        Some(row) => NodeResult::Moved(
+                            Node { host: row.try_get(0)?, port: row.try_get(1)? },
+                            work,
+                        ),
                         None => NodeResult::Done(work(&mut *connection).await?),
                     };
                     sqlx::raw_sql("commit").execute(&mut *connection).await?;

@@ -25,7 +25,10 @@ const LIMITS: &str = concat!(
 const _: () = assert!(VERSION == 8, "a new schema version needs a migration for Citus too");
 
 /// Creates the outbox, co-located with the distributed table `colocate_with`, or upgrades it.
-pub async fn migrate(options: &StoreOptions, colocate_with: &TableName) -> Result<Migrated, StoreError> {
+pub async fn migrate(
+    options: &StoreOptions,
+    colocate_with: &TableName,
+) -> Result<Migrated, StoreError> {
     within_a_minute(async {
         let mut connection = connector(options)?.open().await?.connection;
         require_supported_server(connection.server_version_num())?;
@@ -53,8 +56,10 @@ async fn apply(
         .await?;
     // Only the migration for Citus creates the function `lock_shard`.
     let find_lock_shard = names.render("select to_regproc({lock_shard_literal}) is not null");
-    let is_ours: bool =
-        sqlx::query_scalar(AssertSqlSafe(find_lock_shard)).persistent(false).fetch_one(&mut *transaction).await?;
+    let is_ours: bool = sqlx::query_scalar(AssertSqlSafe(find_lock_shard))
+        .persistent(false)
+        .fetch_one(&mut *transaction)
+        .await?;
     if !is_ours && table_exists(&mut transaction, &names, "{table}").await? {
         return Err(StoreError::Broken(format!(
             "table {table} already exists, and outboxd did not create it for Citus; choose another name with the table key"
@@ -62,7 +67,8 @@ async fn apply(
     }
     let plan = plan(read_schema_version(&mut transaction, &names).await?, table)?;
     if plan.from < plan.to {
-        let statements = format!("{}{}", transaction_settings(), migrations_after(plan.from, names));
+        let statements =
+            format!("{}{}", transaction_settings(), migrations_after(plan.from, names));
         sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *transaction).await?;
     }
     transaction.commit().await?;
@@ -73,7 +79,9 @@ async fn apply(
 pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Printed) -> String {
     let statements = migrations_after(0, names_with_colocation(table, colocate_with));
     match printed {
-        Printed::Transaction => format!("begin;\n\n{}{statements}\ncommit;\n", transaction_settings()),
+        Printed::Transaction => {
+            format!("begin;\n\n{}{statements}\ncommit;\n", transaction_settings())
+        }
         Printed::Statements => statements,
     }
 }
@@ -82,11 +90,14 @@ pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Pr
 fn migrations_after(version: i64, mut names: Names) -> String {
     // A migration's `{is_new}` marks steps that are only safe if no older relay uses the outbox.
     names.set("is_new", (version == 0).to_string());
-    let missing =
-        [(7, MIGRATION), (8, LIMITS)].into_iter().filter(|(migration_version, _)| *migration_version > version);
+    let missing = [(7, MIGRATION), (8, LIMITS)]
+        .into_iter()
+        .filter(|(migration_version, _)| *migration_version > version);
     Vec::from_iter(missing.map(|(_, text)| names.render(text))).join("\n")
 }
 
 fn transaction_settings() -> String {
-    format!("set local client_min_messages = warning;\nset local lock_timeout = '{LOCK_TIMEOUT}';\n\n")
+    format!(
+        "set local client_min_messages = warning;\nset local lock_timeout = '{LOCK_TIMEOUT}';\n\n"
+    )
 }

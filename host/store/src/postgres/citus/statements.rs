@@ -32,8 +32,16 @@ const SLOTS: [(&str, &str, &str); 15] = [
     ("original_dedup_key", "o.dedup_key", "{tenant_key}(o.tenant::text, o.dedup_key)"),
     // Rows of the audit log and the rollups need a tenant, and any tenant of the shard will do.
     // They reuse that of the existing rows, so that their upserts find those rows.
-    ("audit_tenant", "", "coalesce((select tenant from {interventions} where id = $1 limit 1), {any_tenant}), "),
-    ("rollup_tenant", "", "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), "),
+    (
+        "audit_tenant",
+        "",
+        "coalesce((select tenant from {interventions} where id = $1 limit 1), {any_tenant}), ",
+    ),
+    (
+        "rollup_tenant",
+        "",
+        "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), ",
+    ),
     // On a shard, `true` replaces the SQL that makes a claim commit asynchronously. A shard move
     // waits only for WAL that has been written, so it could miss such a claim.
     ("async_commit", include_str!("../sql/fragments/async_commit.sql"), "true"),
@@ -59,7 +67,8 @@ pub(crate) fn set_plain_slots(names: &mut Names) {
 /// The names of the distributed tables, and of the objects that only Citus has.
 pub(super) fn names(table: &TableName) -> Names {
     let mut names = Names::postgres(table);
-    for slot in ["tenant_key", "tenant_in", "insert", "publish_for", "publish_citus", "unsupported"] {
+    for slot in ["tenant_key", "tenant_in", "insert", "publish_for", "publish_citus", "unsupported"]
+    {
         names.set(slot, qualified(table, &table.derived(slot)));
     }
     names.set("last_index", quoted(&table.derived("last")));
@@ -118,7 +127,11 @@ fn shard_names(table: &TableName, shard: &Shard) -> Names {
 /// The names of a shard's indexes, given those of a plain outbox. On Citus there is also the index
 /// `last`, which finds a key's highest `seq`.
 pub(crate) fn indexes(table: &TableName, shard: &Shard, plain: Vec<String>) -> Vec<String> {
-    plain.into_iter().chain([table.derived("last")]).map(|name| format!("{name}_{}", shard.id)).collect()
+    plain
+        .into_iter()
+        .chain([table.derived("last")])
+        .map(|name| format!("{name}_{}", shard.id))
+        .collect()
 }
 
 /// Returns the statements for one shard. Those of features that Citus doesn't support do nothing,
@@ -127,11 +140,15 @@ pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
     let mut sql = Statements::new(&shard_names(table, shard));
     let common = &mut sql.common;
     // These only serve cancel and replace.
-    for statement in [&mut sql.record_long_lease, &mut common.purge_replace_keys, &mut common.erase_replace_keys] {
+    for statement in
+        [&mut sql.record_long_lease, &mut common.purge_replace_keys, &mut common.erase_replace_keys]
+    {
         statement.replace("select where false");
     }
     // The function `unsupported` raises an error that names the feature.
-    for statement in [&mut common.list_schedules, &mut common.register_schedule, &mut common.record_tick] {
+    for statement in
+        [&mut common.list_schedules, &mut common.register_schedule, &mut common.record_tick]
+    {
         statement.replace("select {unsupported}('schedules')");
     }
     for statement in [
@@ -170,9 +187,17 @@ mod tests {
     fn a_claim_uses_only_its_shards_tables_and_a_pause_goes_through_citus() {
         let sql = statements();
 
-        let tables = sql.claim_by_key.split("\"shop\".").skip(1).filter_map(|rest| rest.split('"').nth(1));
-        assert_eq!(BTreeSet::from_iter(tables), BTreeSet::from(["outbox_1", "outbox_control_5", "outbox_keys_2"]));
-        assert!(sql.pause_topic.contains(r#"insert into "shop"."outbox_control" as"#), "{}", *sql.pause_topic);
+        let tables =
+            sql.claim_by_key.split("\"shop\".").skip(1).filter_map(|rest| rest.split('"').nth(1));
+        assert_eq!(
+            BTreeSet::from_iter(tables),
+            BTreeSet::from(["outbox_1", "outbox_control_5", "outbox_keys_2"])
+        );
+        assert!(
+            sql.pause_topic.contains(r#"insert into "shop"."outbox_control" as"#),
+            "{}",
+            *sql.pause_topic
+        );
     }
 
     #[test]

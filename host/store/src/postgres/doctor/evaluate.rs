@@ -13,7 +13,11 @@ pub(super) fn server(server: &Server, took: Duration) -> Finding {
     const CHECK: &str = "database";
     let found = format!("PostgreSQL {}, responded in {} ms", server.version, took.as_millis());
     if is_old(server) {
-        return Finding::fail(CHECK, found, format!("upgrade it: outboxd needs PostgreSQL {SERVER_MIN} or later"));
+        return Finding::fail(
+            CHECK,
+            found,
+            format!("upgrade it: outboxd needs PostgreSQL {SERVER_MIN} or later"),
+        );
     }
     if server.standby {
         let advice = "connect to the primary, or to a proxy or service that always routes to it";
@@ -28,7 +32,8 @@ pub(super) fn server(server: &Server, took: Duration) -> Finding {
 
 pub(super) fn encoding(server: &Server) -> Option<Finding> {
     let found = "the database's encoding is SQL_ASCII: it stores invalid UTF-8, and one such topic stops all delivery";
-    let advice = "use a database with the encoding UTF8, or make sure that every producer sends UTF-8";
+    let advice =
+        "use a database with the encoding UTF8, or make sure that every producer sends UTF-8";
     (!server.checks_encoding).then(|| Finding::warn("encoding", found, advice))
 }
 
@@ -40,16 +45,21 @@ pub(super) fn is_old(server: &Server) -> bool {
 pub(super) fn durability(server: &Server) -> Finding {
     const CHECK: &str = "durability";
     if !server.fsync {
-        let advice = "set fsync = on: a crash of the machine may lose or corrupt committed messages";
+        let advice =
+            "set fsync = on: a crash of the machine may lose or corrupt committed messages";
         return Finding::fail(CHECK, "fsync is off", advice);
     }
     if ["off", "local"].contains(&server.synchronous_commit.as_str()) {
-        let advice =
-            "set it to on for producers and relay: a crash can lose messages that were already reported as committed";
-        return Finding::warn(CHECK, format!("synchronous_commit is {}", server.synchronous_commit), advice);
+        let advice = "set it to on for producers and relay: a crash can lose messages that were already reported as committed";
+        return Finding::warn(
+            CHECK,
+            format!("synchronous_commit is {}", server.synchronous_commit),
+            advice,
+        );
     }
     if !server.asynchronous_roles.is_empty() {
-        let found = format!("synchronous_commit is weakened for {}", server.asynchronous_roles.join(", "));
+        let found =
+            format!("synchronous_commit is weakened for {}", server.asynchronous_roles.join(", "));
         let advice = "\"alter role … reset synchronous_commit\" where such a role publishes: a crash loses what it committed last";
         return Finding::warn(CHECK, found, advice);
     }
@@ -87,7 +97,9 @@ pub(super) fn unused_indexes(table: &Table) -> Finding {
 pub(super) fn vacuum(server: &Server, table: &Table, relay_vacuum: RelayVacuum) -> Finding {
     const CHECK: &str = "vacuum";
     const DEAD_MAX: i64 = 50_000;
-    let last_vacuum = table.vacuumed_ago_s.map_or("never".into(), |ago| format!("{} ago", format_seconds(ago as f64)));
+    let last_vacuum = table
+        .vacuumed_ago_s
+        .map_or("never".into(), |ago| format!("{} ago", format_seconds(ago as f64)));
     let (note, extra_advice) = match relay_vacuum {
         RelayVacuum::Yes => ("", ""),
         RelayVacuum::Unknown => ("; could not find out whether relays vacuum it", ""),
@@ -100,9 +112,13 @@ pub(super) fn vacuum(server: &Server, table: &Table, relay_vacuum: RelayVacuum) 
             ", and lower autovacuum_naptime or let relays do it (set listen_database to a direct connection)",
         ),
     };
-    let found = format!("{} live and {} dead rows, last vacuum {last_vacuum}{note}", table.live, table.dead);
+    let found = format!(
+        "{} live and {} dead rows, last vacuum {last_vacuum}{note}",
+        table.live, table.dead
+    );
     if !server.autovacuum {
-        let advice = "set autovacuum and track_counts to on: a queue's dead rows slow every claim down";
+        let advice =
+            "set autovacuum and track_counts to on: a queue's dead rows slow every claim down";
         return Finding::fail(CHECK, format!("autovacuum is off; {found}"), advice);
     }
     if !table.autovacuum {
@@ -111,8 +127,9 @@ pub(super) fn vacuum(server: &Server, table: &Table, relay_vacuum: RelayVacuum) 
     }
     let is_bloated = table.dead > DEAD_MAX && table.dead > 2 * table.live;
     if is_bloated {
-        let advice =
-            format!("see \"snapshot\" for a transaction that blocks vacuum; else vacuum the table{extra_advice}");
+        let advice = format!(
+            "see \"snapshot\" for a transaction that blocks vacuum; else vacuum the table{extra_advice}"
+        );
         return Finding::warn(CHECK, found, advice);
     }
     if relay_vacuum == RelayVacuum::Unknown {
@@ -124,7 +141,11 @@ pub(super) fn vacuum(server: &Server, table: &Table, relay_vacuum: RelayVacuum) 
 
 /// Warns if the oldest snapshot is older than `age_max`, since it stops vacuum from removing dead
 /// rows.
-pub(super) fn snapshot(holder: Option<&SnapshotHolder>, sees_all_sessions: bool, age_max: Duration) -> Finding {
+pub(super) fn snapshot(
+    holder: Option<&SnapshotHolder>,
+    sees_all_sessions: bool,
+    age_max: Duration,
+) -> Finding {
     const CHECK: &str = "snapshot";
     let Some(holder) = holder else { return Finding::ok(CHECK, "none is open") };
     let age_and_holder = holder.told();
@@ -137,9 +158,11 @@ pub(super) fn snapshot(holder: Option<&SnapshotHolder>, sees_all_sessions: bool,
         // A replication slot or a standby has an age only if messages were delivered since its
         // snapshot. Without an age, it is expected to advance by itself.
         None if !is_session => Finding::ok(CHECK, found),
-        None if !sees_all_sessions => {
-            Finding::warn(CHECK, found, "grant pg_read_all_stats to this role, to see its owner and age")
-        }
+        None if !sees_all_sessions => Finding::warn(
+            CHECK,
+            found,
+            "grant pg_read_all_stats to this role, to see its owner and age",
+        ),
         None => Finding::ok(CHECK, found),
     }
 }
@@ -182,7 +205,10 @@ mod tests {
     #[test]
     fn an_encoding_that_accepts_any_bytes_causes_a_warning() {
         assert_eq!(encoding(&healthy()), None);
-        assert_eq!(encoding(&Server { checks_encoding: false, ..healthy() }).unwrap().verdict, Verdict::Warn);
+        assert_eq!(
+            encoding(&Server { checks_encoding: false, ..healthy() }).unwrap().verdict,
+            Verdict::Warn
+        );
     }
 
     #[test]
@@ -203,7 +229,10 @@ mod tests {
     fn the_notify_queue_is_reported_before_it_is_full() {
         let verdict = |usage| notify_queue(&Server { notify_queue: usage, ..healthy() }).verdict;
 
-        assert_eq!([verdict(0.1), verdict(0.5), verdict(0.95)], [Verdict::Ok, Verdict::Warn, Verdict::Fail]);
+        assert_eq!(
+            [verdict(0.1), verdict(0.5), verdict(0.95)],
+            [Verdict::Ok, Verdict::Warn, Verdict::Fail]
+        );
     }
 
     #[test]
@@ -216,7 +245,8 @@ mod tests {
             missing_indexes: vec![],
             unused_indexes: vec![],
         };
-        let advice = |relay_vacuum| vacuum(&healthy(), &table, relay_vacuum).advice.expect("advice");
+        let advice =
+            |relay_vacuum| vacuum(&healthy(), &table, relay_vacuum).advice.expect("advice");
 
         assert!(advice(RelayVacuum::Yes).ends_with("else vacuum the table"));
         assert!(advice(RelayVacuum::NotAllowed).contains("grant maintain"));

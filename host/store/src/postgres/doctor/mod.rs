@@ -87,18 +87,30 @@ enum RelayVacuum {
 pub(crate) async fn examine(options: &StoreOptions, snapshot_age_max: Duration) -> Vec<Finding> {
     let started = Instant::now();
     let opening = async { Session::probe(&connector(options)?, application_name()).await };
-    let (mut session, connect_options) = match crate::error::with_timeout(options.client_timeout(), opening).await {
-        Ok(opened) => opened,
-        Err(error) => {
-            let advice = "start it, or correct the URL, its user and password, and pg_hba.conf";
-            return vec![Finding::fail("database", error.to_string(), advice)];
-        }
-    };
+    let (mut session, connect_options) =
+        match crate::error::with_timeout(options.client_timeout(), opening).await {
+            Ok(opened) => opened,
+            Err(error) => {
+                let advice = "start it, or correct the URL, its user and password, and pg_hba.conf";
+                return vec![Finding::fail("database", error.to_string(), advice)];
+            }
+        };
     let mut findings = Vec::new();
-    if let Err(error) =
-        run_checks(&mut session, &connect_options, options, snapshot_age_max, started, &mut findings).await
+    if let Err(error) = run_checks(
+        &mut session,
+        &connect_options,
+        options,
+        snapshot_age_max,
+        started,
+        &mut findings,
+    )
+    .await
     {
-        findings.push(Finding::fail("database", error.to_string(), "the remaining checks were skipped"));
+        findings.push(Finding::fail(
+            "database",
+            error.to_string(),
+            "the remaining checks were skipped",
+        ));
     }
     // The findings are complete, so an error while closing is ignored.
     let _ = timeout(CHECK_TIMEOUT, session.connection.close()).await;
@@ -114,10 +126,15 @@ async fn may_vacuum(
 ) -> Result<RelayVacuum, StoreError> {
     // A group is a set of connections with the same settings. This one runs a single query.
     let connection_age_max = Duration::MAX;
-    let group =
-        Group::new(options, direct, &ConnectionHealth::for_server(connection_age_max, Instant::now()), Purpose::Vacuum);
+    let group = Group::new(
+        options,
+        direct,
+        &ConnectionHealth::for_server(connection_age_max, Instant::now()),
+        Purpose::Vacuum,
+    );
     let query = sqlx::query_as(AssertSqlSafe(vacuum_pages));
-    let (_pages, allowed): (i64, bool) = group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
+    let (_pages, allowed): (i64, bool) =
+        group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
     Ok(if allowed { RelayVacuum::Yes } else { RelayVacuum::NotAllowed })
 }
 
@@ -135,24 +152,32 @@ async fn run_checks(
     let pooler_finding = probes::pooler(session, connect_options, options).await;
     // Behind a pooler, session settings would affect its other clients.
     if options.pooler == Pooler::None {
-        with_check_timeout(async { Ok(session.set_up(settings::session_sql(options, Purpose::Admin)).await?) }).await?;
+        with_check_timeout(async {
+            Ok(session.set_up(settings::session_sql(options, Purpose::Admin)).await?)
+        })
+        .await?;
     }
     let connection = &mut session.connection;
     let sent_at = SystemTime::now();
-    let server: Server =
-        match with_check_timeout(session::fetch_in_transaction(connection, sql.doctor_server.clone())).await {
-            Ok(Some(server)) => server,
-            Ok(None) => return Ok(()),
-            // A pooler may be the cause of the error.
-            Err(error) => {
-                findings.push(pooler_finding);
-                return Err(error);
-            }
-        };
+    let server: Server = match with_check_timeout(session::fetch_in_transaction(
+        connection,
+        sql.doctor_server.clone(),
+    ))
+    .await
+    {
+        Ok(Some(server)) => server,
+        Ok(None) => return Ok(()),
+        // A pooler may be the cause of the error.
+        Err(error) => {
+            findings.push(pooler_finding);
+            return Err(error);
+        }
+    };
     let received_at = SystemTime::now();
     findings.push(evaluate::server(&server, started.elapsed()));
     if evaluate::is_old(&server) {
-        // The other checks do not matter on a server that is too old, and the outbox cannot be there.
+        // The other checks do not matter on a server that is too old, and the outbox cannot be
+        // there.
         return Ok(());
     }
     findings.push(evaluate::durability(&server));
@@ -170,7 +195,8 @@ async fn run_checks(
     // Compare the database with the migrations. That gives a finding about the schema, followed by
     // one about its indexes if they could be checked.
     let mut compared =
-        comparison_findings(with_check_timeout(inspect_schema(connection, &options.table)).await).into_iter();
+        comparison_findings(with_check_timeout(inspect_schema(connection, &options.table)).await)
+            .into_iter();
     let schema_finding = compared.next();
     let indexes_finding = compared.next();
     findings.extend(schema_finding);
@@ -192,9 +218,11 @@ async fn run_checks(
             findings.push(evaluate::unused_indexes(&table));
             let relay_vacuum = match direct_connector(options)? {
                 None => RelayVacuum::OnlyPooler,
-                Some(direct) => with_check_timeout(may_vacuum(direct, options, sql.vacuum_pages.clone()))
-                    .await
-                    .unwrap_or(RelayVacuum::Unknown),
+                Some(direct) => {
+                    with_check_timeout(may_vacuum(direct, options, sql.vacuum_pages.clone()))
+                        .await
+                        .unwrap_or(RelayVacuum::Unknown)
+                }
             };
             findings.push(evaluate::vacuum(&server, &table, relay_vacuum));
         }
@@ -215,19 +243,25 @@ async fn read_table(
     sql: &Statements,
 ) -> Result<Option<Table>, StoreError> {
     let indexes = expected_indexes(options);
-    let query = sqlx::query_as(AssertSqlSafe(sql.doctor_table.clone())).bind(indexes).persistent(false);
+    let query =
+        sqlx::query_as(AssertSqlSafe(sql.doctor_table.clone())).bind(indexes).persistent(false);
     let mut transaction = connection.begin().await?;
     let table = query.fetch_optional(&mut *transaction).await;
     transaction.rollback().await?;
     Ok(table?)
 }
 
-/// Returns the names of the indexes that the outbox table needs. The index of endpoints is optional.
+/// Returns the names of the indexes that the outbox table needs. The index of endpoints is
+/// optional.
 fn expected_indexes(options: &StoreOptions) -> Vec<String> {
     let unquoted = Names::unquoted(&options.table);
     let indexes = OBJECTS
         .iter()
-        .filter(|object| object.kind == Kind::Index && object.table == "{table}" && object.name != "{endpoint_index}")
+        .filter(|object| {
+            object.kind == Kind::Index
+                && object.table == "{table}"
+                && object.name != "{endpoint_index}"
+        })
         .map(|index| unquoted.render(&index.name).to_string())
         .collect();
     match &options.shard {
@@ -237,9 +271,18 @@ fn expected_indexes(options: &StoreOptions) -> Vec<String> {
 }
 
 /// Checks that the sequence is not behind the `seq` values in the table.
-async fn check_sequence(connection: &mut PgConnection, options: &StoreOptions, sql: &Statements) -> Option<Finding> {
+async fn check_sequence(
+    connection: &mut PgConnection,
+    options: &StoreOptions,
+    sql: &Statements,
+) -> Option<Finding> {
     let name = Names::postgres(&options.table).render("{seq}");
-    match with_check_timeout(session::fetch_in_transaction(connection, sql.sequence_position.clone())).await {
+    match with_check_timeout(session::fetch_in_transaction(
+        connection,
+        sql.sequence_position.clone(),
+    ))
+    .await
+    {
         Ok(Some((last_value, highest))) => Some(sequence::finding(last_value, highest, &name)),
         // Citus has no sequence. `Broken` includes a missing privilege, and a relay's role doesn't
         // need the one to read the sequence.
@@ -253,7 +296,9 @@ async fn read_snapshot_holder(
     connection: &mut PgConnection,
     sql: &Statements,
 ) -> Result<Option<SnapshotHolder>, StoreError> {
-    match with_check_timeout(session::fetch_in_transaction(connection, sql.oldest_snapshot.clone())).await {
+    match with_check_timeout(session::fetch_in_transaction(connection, sql.oldest_snapshot.clone()))
+        .await
+    {
         // The statement estimates ages from the outbox, which is missing or may not be read.
         Err(StoreError::Broken(_)) => {
             let without_estimate = sql.oldest_snapshot.with([("snapshot_age", "null".into())]);
@@ -263,6 +308,8 @@ async fn read_snapshot_holder(
     }
 }
 
-async fn with_check_timeout<T>(step: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+async fn with_check_timeout<T>(
+    step: impl Future<Output = Result<T, StoreError>>,
+) -> Result<T, StoreError> {
     crate::error::with_timeout(CHECK_TIMEOUT, step).await
 }

@@ -22,11 +22,18 @@ const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// A pooler in transaction or statement mode *shares* a server connection among clients. In session
 /// mode, the connection is neither shared nor direct.
-pub(super) async fn pooler(session: &mut Session, server: &PgConnectOptions, options: &StoreOptions) -> Finding {
+pub(super) async fn pooler(
+    session: &mut Session,
+    server: &PgConnectOptions,
+    options: &StoreOptions,
+) -> Finding {
     const CHECK: &str = "pooler";
     let detecting = async {
         let is_shared = with_check_timeout(session.is_shared(server)).await?;
-        Ok::<_, StoreError>((is_shared, !is_shared || with_check_timeout(can_begin_transaction(server)).await?))
+        Ok::<_, StoreError>((
+            is_shared,
+            !is_shared || with_check_timeout(can_begin_transaction(server)).await?,
+        ))
     };
     let (is_shared, allows_transactions) = match detecting.await {
         Ok(found) => found,
@@ -43,7 +50,9 @@ pub(super) async fn pooler(session: &mut Session, server: &PgConnectOptions, opt
             "the URL points to a pooler in transaction mode",
             "set pooler = \"transaction\", and listen_database to a URL that connects directly to the server",
         ),
-        (true, Pooler::Transaction) if options.listen_url.is_none() && options.notify == Notify::Listen => {
+        (true, Pooler::Transaction)
+            if options.listen_url.is_none() && options.notify == Notify::Listen =>
+        {
             Finding::warn(
                 CHECK,
                 "in transaction mode, as configured; publishing cannot wake a relay through it",
@@ -51,9 +60,13 @@ pub(super) async fn pooler(session: &mut Session, server: &PgConnectOptions, opt
             )
         }
         (true, Pooler::Transaction) => Finding::ok(CHECK, "in transaction mode, as configured"),
-        (false, _) if !session.is_direct => Finding::ok(CHECK, "in session mode; a direct connection would be faster"),
+        (false, _) if !session.is_direct => {
+            Finding::ok(CHECK, "in session mode; a direct connection would be faster")
+        }
         (false, Pooler::None) => Finding::ok(CHECK, "none"),
-        (false, Pooler::Transaction) => Finding::ok(CHECK, "none was seen; pooler = \"none\" would save round trips"),
+        (false, Pooler::Transaction) => {
+            Finding::ok(CHECK, "none was seen; pooler = \"none\" would save round trips")
+        }
     }
 }
 
@@ -69,7 +82,11 @@ async fn can_begin_transaction(server: &PgConnectOptions) -> Result<bool, StoreE
 
 /// Sends a notification like a producer, and waits for it like a relay. It uses its own channel, so
 /// no relay is woken. `listeners` is the number of relays that listen now, and is only reported.
-pub(super) async fn listener(connection: &mut PgConnection, options: &StoreOptions, listeners: i64) -> Finding {
+pub(super) async fn listener(
+    connection: &mut PgConnection,
+    options: &StoreOptions,
+    listeners: i64,
+) -> Finding {
     const CHECK: &str = "wake-up";
     let relays = match listeners {
         0 => "no relay listens now".into(),
@@ -79,8 +96,10 @@ pub(super) async fn listener(connection: &mut PgConnection, options: &StoreOptio
     if options.notify == Notify::PollOnly {
         return Finding::ok(CHECK, "relay.notify is off: relays poll for messages");
     }
-    let arrives = async { Ok(options.listens() && notification_arrives(connection, options).await?) };
-    match crate::error::with_timeout(options.client_timeout() + NOTIFICATION_TIMEOUT, arrives).await {
+    let arrives =
+        async { Ok(options.listens() && notification_arrives(connection, options).await?) };
+    match crate::error::with_timeout(options.client_timeout() + NOTIFICATION_TIMEOUT, arrives).await
+    {
         Ok(true) => Finding::ok(CHECK, format!("a notification arrives; {relays}")),
         Ok(false) | Err(_) => Finding::warn(
             CHECK,
@@ -90,23 +109,33 @@ pub(super) async fn listener(connection: &mut PgConnection, options: &StoreOptio
     }
 }
 
-async fn notification_arrives(connection: &mut PgConnection, options: &StoreOptions) -> Result<bool, StoreError> {
+async fn notification_arrives(
+    connection: &mut PgConnection,
+    options: &StoreOptions,
+) -> Result<bool, StoreError> {
     let channel = format!("outboxd_doctor_{}", Uuid::new_v4().simple());
-    let mut subscription = Subscription::open(&listen_connector(options)?, "outboxd", &channel).await?;
+    let mut subscription =
+        Subscription::open(&listen_connector(options)?, "outboxd", &channel).await?;
     // `raw_sql` sends a single protocol message, so a pooler passes all of it to one server
     // connection.
     sqlx::raw_sql(AssertSqlSafe(format!("notify {channel}"))).execute(connection).await?;
-    Ok(matches!(timeout(NOTIFICATION_TIMEOUT, subscription.listener.try_recv()).await, Ok(Ok(Some(_)))))
+    Ok(matches!(
+        timeout(NOTIFICATION_TIMEOUT, subscription.listener.try_recv()).await,
+        Ok(Ok(Some(_)))
+    ))
 }
 
 /// Detects a full disk by writing a temporary table and rolling it back, since no query reports the
 /// free space. Other errors, such as a missing privilege, are ignored.
-pub(super) async fn full_disk(connection: &mut PgConnection) -> Result<Option<Finding>, StoreError> {
+pub(super) async fn full_disk(
+    connection: &mut PgConnection,
+) -> Result<Option<Finding>, StoreError> {
     const DISK_FULL: &str = "53100";
     let mut transaction = connection.begin().await?;
-    let written = sqlx::raw_sql("create temporary table outboxd_probe as select generate_series(1, 10000)")
-        .execute(&mut *transaction)
-        .await;
+    let written =
+        sqlx::raw_sql("create temporary table outboxd_probe as select generate_series(1, 10000)")
+            .execute(&mut *transaction)
+            .await;
     transaction.rollback().await?;
     let is_full = matches!(written, Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(DISK_FULL));
     Ok(is_full.then(crate::doctor::full_disk))

@@ -92,7 +92,8 @@ impl<C: DatabaseConnection> ServerPool<C> {
     }
 
     fn grace_period(&self, class: Class) -> Duration {
-        let last_connect_time = self.checks.as_ref().map_or(Duration::ZERO, |checks| checks.lock().last_connect_time);
+        let last_connect_time =
+            self.checks.as_ref().map_or(Duration::ZERO, |checks| checks.lock().last_connect_time);
         let grace_period = (3 * last_connect_time).clamp(GRACE_MIN, GRACE_MAX);
         // A database that has missed checks may just be slow, so it gets more time.
         match class {
@@ -107,7 +108,8 @@ impl<C: DatabaseConnection> ServerPool<C> {
     /// can take longer.
     async fn wait_until_stalled(&self, started: Instant, limit: Duration) {
         loop {
-            let passed_at = self.checks.as_ref().and_then(|checks| checks.lock().passed_at).unwrap_or(started);
+            let passed_at =
+                self.checks.as_ref().and_then(|checks| checks.lock().passed_at).unwrap_or(started);
             let last_progress_at = passed_at.max(started);
             let latest = started + EXTENSION_MAX * limit;
             let until = (last_progress_at + limit).min(latest);
@@ -147,7 +149,10 @@ impl<C: DatabaseConnection> DatabasePool<C> {
         // If somebody else is checking already, an operator's statement fails at once. So a page or
         // command that covers many outboxes doesn't wait for each unresponsive one.
         let is_being_checked = || self.checking.try_lock().is_err();
-        if class == Class::Admin && self.next_check() == Some(Class::Unresponsive) && is_being_checked() {
+        if class == Class::Admin
+            && self.next_check() == Some(Class::Unresponsive)
+            && is_being_checked()
+        {
             return Err(StoreError::Unavailable("it does not respond".into()));
         }
         self.responds(self.client_timeout).await
@@ -168,14 +173,19 @@ impl<C: DatabaseConnection> DatabasePool<C> {
     /// could block other databases. Then polls always do, since they are the first to encounter a
     /// hang, and other statements do unless the database has just responded.
     pub(super) fn needs_check(&self, class: Class) -> bool {
-        let has_just_responded = self.responses.lock().responded_at.is_some_and(|at| at.elapsed() < RECENT);
+        let has_just_responded =
+            self.responses.lock().responded_at.is_some_and(|at| at.elapsed() < RECENT);
         let could_block_others = self.server.uses_checks() && self.databases() > 1;
         could_block_others && (class == Class::Poll || !has_just_responded)
     }
 
     /// Runs a trivial query, on the `idle` connection or else a new one, and returns that
     /// connection. Returns `None` if the caller has to give up its slot.
-    pub(super) async fn check(&self, slot: &Slot, idle: Option<Pooled<C>>) -> Result<Option<Pooled<C>>, StoreError> {
+    pub(super) async fn check(
+        &self,
+        slot: &Slot,
+        idle: Option<Pooled<C>>,
+    ) -> Result<Option<Pooled<C>>, StoreError> {
         let started = Instant::now();
         let deadline = started + self.client_timeout;
         let query = async {

@@ -1,6 +1,6 @@
-//! apalis on PostgreSQL, set up like its example: jobs are fetched 500 at a time, each runs in a task of its own,
-//! results are written in batches, and jobs are not locked one by one. Finished jobs stay in its table, since no
-//! setting deletes them.
+//! apalis on PostgreSQL, set up like its example: jobs are fetched 500 at a time, each runs in a
+//! task of its own, results are written in batches, and jobs are not locked one by one. Finished
+//! jobs stay in its table, since no setting deletes them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -55,12 +55,17 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     while waiting(&pool).await? > 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    println!("{}", serde_json::json!({ "per_second": count as f64 / begun.elapsed().as_secs_f64() }));
+    println!(
+        "{}",
+        serde_json::json!({ "per_second": count as f64 / begun.elapsed().as_secs_f64() })
+    );
     worker.abort();
     Ok(())
 }
 
 /// The number of jobs whose end is not written yet.
 async fn waiting(pool: &PgPool) -> Result<i64, sqlx::Error> {
-    sqlx::query_scalar("select count(*) from apalis.jobs where status <> 'Done'").fetch_one(pool).await
+    sqlx::query_scalar("select count(*) from apalis.jobs where status <> 'Done'")
+        .fetch_one(pool)
+        .await
 }

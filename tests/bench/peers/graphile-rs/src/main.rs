@@ -1,5 +1,5 @@
-//! `graphile-drain DATABASE COUNT URL KEY BODY` sends signed webhooks from the crate graphile_worker, with the settings of that
-//! crate's own benchmark.
+//! `graphile-drain DATABASE COUNT URL KEY BODY` sends signed webhooks from the crate
+//! graphile_worker, with the settings of that crate's own benchmark.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -7,7 +7,9 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use cpu_time::ProcessTime;
-use graphile_worker::{IntoTaskHandlerResult, LocalQueueConfig, TaskHandler, WorkerContext, WorkerOptions};
+use graphile_worker::{
+    IntoTaskHandlerResult, LocalQueueConfig, TaskHandler, WorkerContext, WorkerOptions,
+};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Bytes;
@@ -68,12 +70,16 @@ impl Webhook {
 
     async fn post(&self, id: i64) {
         let now = UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
-        let signature = self.signer.clone().chain_update(format!("{id}.{now}.{}", self.body)).finalize();
+        let signature =
+            self.signer.clone().chain_update(format!("{id}.{now}.{}", self.body)).finalize();
         let request = Request::post(&self.url)
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", now)
-            .header("webhook-signature", format!("v1,{}", BASE64_STANDARD.encode(signature.into_bytes())))
+            .header(
+                "webhook-signature",
+                format!("v1,{}", BASE64_STANDARD.encode(signature.into_bytes())),
+            )
             .body(Full::from(self.body.clone()));
         let response = self.client.request(request.expect("a request")).await.expect("a response");
         response.into_body().collect().await.expect("a body");
@@ -88,7 +94,8 @@ fn argument(position: usize) -> String {
 async fn main() {
     let count: i32 = argument(2).parse().expect("a count");
     LEFT.store(count as usize, Relaxed);
-    let pool = PgPoolOptions::new().max_connections(20).connect(&argument(1)).await.expect("a database");
+    let pool =
+        PgPoolOptions::new().max_connections(20).connect(&argument(1)).await.expect("a database");
     let options = WorkerOptions::default()
         .pg_pool(pool.clone())
         .schema("graphile_worker")

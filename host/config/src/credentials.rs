@@ -14,7 +14,7 @@ use outboxd_egress::credentials::{
 };
 
 use super::environment::Environment;
-use super::secret::{ReadSecret, with_file};
+use super::secret::{ReadSecret, with_file_path};
 
 const KINDS: [&str; 5] = ["bearer", "basic", "oauth2", "aws", "google"];
 /// The fields of a token request that hold secrets, and so must not be written into the
@@ -299,7 +299,9 @@ impl Entry<'_> {
     fn optional_secret(&self, key: &str) -> Option<Option<SecretValue>> {
         let value = (self.context.read_secret)(&self.reader, key, self.context.environment);
         match value {
-            Some(value) => Some(Some(register_for_redaction(with_file(&self.reader, key, value)))),
+            Some(value) => {
+                Some(Some(register_for_redaction(with_file_path(&self.reader, key, value))))
+            }
             None if self.reader.has(key) => None,
             None => Some(None),
         }

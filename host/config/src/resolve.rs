@@ -19,7 +19,8 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 use super::environment::Environment;
 use super::positive::{positive_duration, positive_size};
 use super::secret::{
-    ReadSecret, SecretFiles, read_url_with, secret, secret_file, secret_if_available, secrets,
+    ReadSecret, SecretFiles, read_url_with, rereadable_file_path, secret, secret_if_available,
+    secrets,
 };
 use super::server_credentials::DefinedCredentials;
 use super::{
@@ -159,7 +160,7 @@ pub fn resolve_settings(
             _ => Pooler::None,
         },
         listen_database: read_url_with(read_url, &reader, "listen_database", environment),
-        listen_database_file: secret_file(&reader, "listen_database"),
+        listen_database_file: rereadable_file_path(&reader, "listen_database"),
         sqlite_synchronous: match reader.word("sqlite_synchronous", &["full", "normal"]) {
             Some("normal") => SqliteSynchronous::Normal,
             _ => SqliteSynchronous::Full,
@@ -232,7 +233,7 @@ fn resolve_database(
         return (url, Source::variable("DATABASE_URL"), None);
     }
     let source = Source::of("database", given.as_deref(), reader, environment);
-    let url_file = secret_file(reader, "database");
+    let url_file = rereadable_file_path(reader, "database");
     match given {
         Some(url) => (url, source, None),
         None => (configured_url.unwrap_or_else(|| DATABASE_DEFAULT.into()), source, url_file),

@@ -86,31 +86,28 @@ pub(super) fn file_path(reader: &Reader, key: &str) -> Option<PathBuf> {
     reader.table(key)?.string("file").map(PathBuf::from)
 }
 
-/// Like [`file_path`], but only for a regular file, which can be read again. A pipe can be read
-/// only once.
-pub(super) fn secret_file(reader: &Reader, key: &str) -> Option<PathBuf> {
+/// Returns the path in `key = { file = "…" }` if it is a regular file, which can be read again. A
+/// pipe can be read only once.
+pub(super) fn rereadable_file_path(reader: &Reader, key: &str) -> Option<PathBuf> {
     file_path(reader, key).filter(|path| path.is_file())
 }
 
 /// Reads a URL as a string, or, since it may hold a password, from `{ env = "…" }` or
 /// `{ file = "…" }`.
-pub(super) fn secret_or_string(
-    reader: &Reader,
-    key: &str,
-    environment: &Environment,
-) -> Option<String> {
+pub(super) fn read_url(reader: &Reader, key: &str, environment: &Environment) -> Option<String> {
     read_url_with(secret, reader, key, environment)
 }
 
-/// Like [`secret_or_string`], with `read` as the function that reads a secret.
+/// Reads a URL as [`read_url`] does. The caller passes the function that reads a secret, and so
+/// decides whether a missing value is an error.
 pub(super) fn read_url_with(
-    read: ReadSecret,
+    read_secret: ReadSecret,
     reader: &Reader,
     key: &str,
     environment: &Environment,
 ) -> Option<String> {
     if reader.is_table(key) {
-        return read(reader, key, environment)
+        return read_secret(reader, key, environment)
             .map(|url| url.expose_secret().trim_end_matches(['\r', '\n']).to_owned());
     }
     reader.string(key)
@@ -119,22 +116,27 @@ pub(super) fn read_url_with(
 /// Either [`secret`] or [`secret_if_available`].
 pub(super) type ReadSecret = fn(&Reader, &str, &Environment) -> Option<SecretString>;
 
-/// Reads every secret of the `[secrets]` table. One that has no value is still declared by name.
-pub(super) fn secrets(reader: &Reader, environment: &Environment, read: ReadSecret) -> Secrets {
+/// Reads every secret of the `[secrets]` table. The names of those without a value are kept too, so
+/// that a command that sends nothing can give them dummy values.
+pub(super) fn secrets(
+    reader: &Reader,
+    environment: &Environment,
+    read_secret: ReadSecret,
+) -> Secrets {
     let value = |name: String| {
-        let secret = read(reader, &name, environment)?;
+        let secret = read_secret(reader, &name, environment)?;
         Some((name, secret.expose_secret().to_owned()))
     };
     Secrets::from_iter(reader.keys().into_iter().filter_map(value)).declaring(reader.keys())
 }
 
 /// Adds the path of `key = { file = "…" }` to a secret that was read from `key`.
-pub(super) fn with_file(reader: &Reader, key: &str, value: SecretString) -> SecretValue {
+pub(super) fn with_file_path(reader: &Reader, key: &str, value: SecretString) -> SecretValue {
     SecretValue { value, file: file_path(reader, key) }
 }
 
-/// The secrets that come from files, which a running relay reads again. Credentials and brokers
-/// track their own.
+/// The secrets that come from files, which a running relay reads again. A path here may be a pipe,
+/// which [`SecretValue`] skips when it reads again. Credentials and brokers track their own files.
 #[derive(Clone, Debug, Default)]
 pub struct SecretFiles {
     pub secrets: BTreeMap<String, SecretValue>,
@@ -151,7 +153,7 @@ impl SecretFiles {
         admin_read_only_token: Option<SecretString>,
     ) -> SecretFiles {
         let if_from_file = |reader: &Reader, key: &str, value: Option<SecretString>| {
-            Some(with_file(reader, key, value?)).filter(|secret| secret.file.is_some())
+            Some(with_file_path(reader, key, value?)).filter(|secret| secret.file.is_some())
         };
         let mut from_files = BTreeMap::new();
         for name in secrets.names() {

@@ -13,6 +13,16 @@
 //! - A *near* poll, the usual kind, looks back one second.
 //! - A *far* poll looks back fifteen seconds, and runs less often.
 //! - A *sweep* reads everything. While sweeps are cheap, every poll is a sweep.
+//!
+//! The store repeats this cycle:
+//!
+//! 1. [`DueBounds::plan`] chooses the depth of the next [`Poll`].
+//! 2. The store runs it, and passes the result to [`DueBounds::polled`], which moves the bounds.
+//! 3. A claim reads from [`DueBounds::starts`], and reports to [`DueBounds::claimed`]. That is how
+//!    a topic becomes known as busy.
+//!
+//! Two rules deal with very slow sweeps. A background task runs them, so that they don't delay
+//! claims. And after a poll has timed out, sweeps are *long*: they get a longer timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +33,8 @@ use uuid::Uuid;
 use crate::MessageId;
 use crate::failure::Position;
 
-/// How far a near and a far poll look back from their time in [`TopicState::polled_at_us`]. Indexed
+/// How far a poll looks back from the last poll that was at least as deep. The first value is for
+/// a near poll, and the second for a far one. A sweep reads everything, and needs none. Indexed
 /// by [`Depth`]. Microseconds.
 const LOOK_BACK_US: [i64; 2] = [1_000_000, 15_000_000];
 /// The interval between far polls, and between sweeps, is this multiple of the time that they cost,
@@ -51,13 +62,14 @@ const CLAIMS_FOR_BOUND: u32 = 1000;
 /// The most topics that are tracked.
 const TOPICS_MAX: usize = 1024;
 
-/// The position at which each topic is read. A topic without one is read from its start.
+/// A position for each topic. Usually it is where reading starts, and a topic without one is read
+/// from its start. In [`Polled::oldest`], it is what a poll has found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Starts(pub BTreeMap<Arc<str>, Position>);
 
 impl Starts {
-    /// The position that stands for the start of a topic. Reading from it finds every message, even
-    /// those that are due before 1970.
+    /// The position that stands for the start of a topic. The store reads its time of 0 as "no
+    /// lower limit", so it also finds messages that are due before 1970.
     pub const FIRST: Position = position_at(0);
 
     pub fn of(&self, topic: &str) -> Position {
@@ -73,8 +85,8 @@ enum Depth {
     Sweep,
 }
 
-/// The plan for one poll. Unless it is a sweep, the poll may omit those messages of the topics in
-/// `starts` that are due in more than a second.
+/// The plan for one poll. A topic in `starts` is read from its position there, and the store may
+/// stop at one second from now. All other topics are read in full. A sweep has no `starts`.
 #[derive(Clone, Debug)]
 pub struct Poll {
     depth: Depth,
@@ -131,13 +143,13 @@ pub struct DueBounds {
 
 #[derive(Debug)]
 struct TopicState {
-    /// How many messages were claimed, which estimates the dead entries. It stops at
-    /// [`CLAIMS_FOR_BOUND`].
-    claimed_messages: u32,
-    /// Where reading starts, once [`TopicState::is_bounded`] is true.
+    /// An estimate of the topic's dead entries, which stops at [`CLAIMS_FOR_BOUND`]. It counts this
+    /// relay's claimed messages. Signs of other relays' claims, and a timeout, raise it too.
+    dead_entries: u32,
+    /// Where reading starts, once [`TopicState::needs_bound`] is true.
     bound: Position,
-    /// The database's time at the last poll of any depth, and at the last far poll or sweep.
-    /// Indexed by [`Depth`].
+    /// The database's time at the last poll of any depth (index `Depth::Near`), and at the last far
+    /// poll or sweep (index `Depth::Far`).
     polled_at_us: [i64; 2],
     /// A claim has had the chance to take the message at `bound`.
     was_offered_to_claim: bool,
@@ -146,7 +158,8 @@ struct TopicState {
 impl DueBounds {
     /// Returns the next poll.
     pub fn plan(&self, now: Instant) -> Poll {
-        // The time that bounds save is the time that a sweep costs in addition to a near poll.
+        // A sweep costs the time that it takes longer than a near poll. The more it costs, the less
+        // often it runs.
         let sweep_cost = self.time_saved_by_bounds();
         let sweep_interval = (INTERVAL_FACTOR * sweep_cost).min(SWEEP_EVERY_MAX);
         let is_sweep_due = self.swept_at.is_none_or(|at| now >= at + sweep_interval);
@@ -157,7 +170,7 @@ impl DueBounds {
             return self.sweep();
         }
         let is_far_poll_due = self.next_far_poll_at.is_none_or(|at| now >= at);
-        self.poll_at(if is_far_poll_due { Depth::Far } else { Depth::Near })
+        self.poll_of_depth(if is_far_poll_due { Depth::Far } else { Depth::Near })
     }
 
     /// Returns a sweep for a background task, which doesn't delay claims. As long as this is called
@@ -167,6 +180,7 @@ impl DueBounds {
         self.sweep()
     }
 
+    /// Returns [`Poll::sweep`], with the long timeout if an earlier poll has timed out.
     fn sweep(&self) -> Poll {
         Poll { is_long: self.timed_out_after.is_some(), ..Poll::sweep() }
     }
@@ -174,6 +188,8 @@ impl DueBounds {
     /// Notes that a poll hit the statement timeout `after` this time.
     #[doc(hidden)]
     pub fn timed_out(&mut self, poll: &Poll, after: Duration) {
+        // Only the usual timeout is recorded, since later sweeps are compared with it to decide
+        // whether they still need the long one.
         if !poll.is_long {
             self.timed_out_after = Some(after);
         }
@@ -182,11 +198,11 @@ impl DueBounds {
     /// Returns a poll for a caller that doesn't claim. It may miss late commits, which
     /// [`DueBounds::plan`] finds.
     pub fn cheapest(&self) -> Poll {
-        self.poll_at(Depth::Near)
+        self.poll_of_depth(Depth::Near)
     }
 
     /// Returns a near or a far poll, or a sweep if bounds wouldn't help.
-    fn poll_at(&self, depth: Depth) -> Poll {
+    fn poll_of_depth(&self, depth: Depth) -> Poll {
         if self.time_saved_by_bounds() < SAVING_MIN || self.bounded_topics().next().is_none() {
             return self.sweep();
         }
@@ -222,7 +238,7 @@ impl DueBounds {
         self.count_changed_topics(oldest);
         for (name, topic) in &mut self.topics {
             // Another poll may have moved the bound back to an older message meanwhile. If this one
-            // started after the bound, it can't have seen that message, so the bound must stay.
+            // read from a later position, it can't have seen that message, so the bound must stay.
             let has_read_bound = poll.is_sweep()
                 || poll.starts.0.get(name).is_some_and(|start| *start <= topic.bound);
             if has_read_bound {
@@ -243,11 +259,11 @@ impl DueBounds {
         // Count it as a background sweep, so that `plan` leaves the next one to that task.
         self.background_sweep_at = Some(began);
         for name in oldest.0.keys() {
-            self.add_claimed_messages(name, CLAIMS_FOR_BOUND);
+            self.add_dead_entries(name, CLAIMS_FOR_BOUND);
         }
     }
 
-    /// Counts one claimed message for each topic whose oldest message has changed since the last
+    /// Counts one dead entry for each topic whose oldest message has changed since the last
     /// poll. Other relays' claims leave dead entries too, and a relay without bounds may be too
     /// slow to ever claim a message before they do.
     fn count_changed_topics(&mut self, oldest: &Starts) {
@@ -259,7 +275,7 @@ impl DueBounds {
         for (name, position) in &oldest.0 {
             let has_changed = last_oldest.0.get(name) != Some(position);
             if has_changed && self.bound_of(name).is_none() {
-                self.add_claimed_messages(name, 1);
+                self.add_dead_entries(name, 1);
             }
         }
     }
@@ -278,25 +294,26 @@ impl DueBounds {
     }
 
     /// Counts a topic's claimed messages. `takes_any` is true if the claim would have taken any due
-    /// message, and false if it was restricted, for example to first attempts.
+    /// message, and false if it was restricted, for example to first attempts. Only an unrestricted
+    /// claim has had the chance to take the message at the bound.
     pub fn claimed(&mut self, name: &Arc<str>, count: u32, takes_any: bool) {
-        if let Some(topic) = self.add_claimed_messages(name, count) {
+        if let Some(topic) = self.add_dead_entries(name, count) {
             topic.was_offered_to_claim |= takes_any;
         }
     }
 
     /// Starts to track the topic if there is room for it, and returns its state if it is tracked.
-    fn add_claimed_messages(&mut self, name: &Arc<str>, count: u32) -> Option<&mut TopicState> {
+    fn add_dead_entries(&mut self, name: &Arc<str>, count: u32) -> Option<&mut TopicState> {
         if !self.topics.contains_key(name) {
             if self.topics.len() >= TOPICS_MAX {
                 // Make room. Keep the topics that have a bound, or that will have one as soon as
                 // sweeps are no longer cheap.
                 let sweep_duration = shortest(&self.sweep_durations).max(SAVING_MIN);
-                self.topics.retain(|_, topic| topic.is_bounded(sweep_duration));
+                self.topics.retain(|_, topic| topic.needs_bound(sweep_duration));
             }
             if count > 0 && self.topics.len() < TOPICS_MAX {
                 let new = TopicState {
-                    claimed_messages: 0,
+                    dead_entries: 0,
                     bound: Starts::FIRST,
                     polled_at_us: [0; 2],
                     was_offered_to_claim: false,
@@ -305,7 +322,7 @@ impl DueBounds {
             }
         }
         let topic = self.topics.get_mut(name)?;
-        topic.claimed_messages = topic.claimed_messages.saturating_add(count).min(CLAIMS_FOR_BOUND);
+        topic.dead_entries = topic.dead_entries.saturating_add(count).min(CLAIMS_FOR_BOUND);
         Some(topic)
     }
 
@@ -324,14 +341,15 @@ impl DueBounds {
     }
 
     fn is_bounded(&self, topic: &TopicState) -> bool {
-        topic.is_bounded(shortest(&self.sweep_durations))
+        topic.needs_bound(shortest(&self.sweep_durations))
     }
 }
 
 impl TopicState {
-    /// Returns whether the topic has had enough claims to get a bound. See [`CLAIMS_FOR_BOUND`].
-    fn is_bounded(&self, sweep_duration: Duration) -> bool {
-        sweep_duration * self.claimed_messages >= SAVING_MIN * CLAIMS_FOR_BOUND
+    /// Returns whether the topic has enough dead entries to get a bound. The slower a sweep is, the
+    /// fewer it needs: 1,000 if a sweep takes 2 ms, and 100 if it takes 20 ms.
+    fn needs_bound(&self, sweep_duration: Duration) -> bool {
+        sweep_duration * self.dead_entries >= SAVING_MIN * CLAIMS_FOR_BOUND
     }
 
     /// Moves the bound to the `oldest` message that a poll has found, but not into the future.

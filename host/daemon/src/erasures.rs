@@ -56,11 +56,11 @@ impl CachedErrors {
         let mut seen_erasures = Vec::new();
         // Logs this task's failures, and lists them among the relay's problems.
         let mut outage = cadence.outage("erasures", "looking for erased messages");
-        // A relay that is stopping checks once more, because writing its last counts for the charts
-        // may store an erased error again. It skips that check if it stops because the outbox
-        // belongs to another environment.
-        let is_own_environment = || self.recent.stop_reasons.environment.borrow().is_none();
-        while is_running || is_own_environment() {
+        // A relay that is stopping checks one last time, because writing its last counts for the
+        // charts may store an erased error again. But if its reason to stop is that the outbox
+        // belongs to another environment, it must not change anything there.
+        let may_change_outbox = || self.recent.stop_reasons.environment.borrow().is_none();
+        while is_running || may_change_outbox() {
             let checked = self.check_audit_log(&*store, since_ms, &mut seen_erasures).await;
             // Schema 4 has no audit log, so a missing table is not reported as a problem.
             let lacks_audit_log = checked.as_ref().is_err_and(StoreError::is_missing_object);
@@ -68,6 +68,7 @@ impl CachedErrors {
                 outage.track(&checked);
             }
             if !is_running {
+                // That was the last check.
                 return;
             }
             let wait = if matches!(checked, Err(StoreError::Broken(_))) {
@@ -75,7 +76,9 @@ impl CachedErrors {
             } else {
                 CHECK_INTERVAL
             };
-            is_running = cadence.next(wait, checked.is_ok()).await;
+            // A failed check is repeated even if the outbox is idle.
+            let waits_for_activity = checked.is_ok();
+            is_running = cadence.next(wait, waits_for_activity).await;
         }
     }
 
@@ -101,16 +104,18 @@ impl CachedErrors {
         self.plugins.forget_last_errors();
 
         // The charts count failures by *cause*, which may quote an error. The erasure could not
-        // clean the counts that this relay had not written yet, so `share` writes them now. Then
-        // remove the quote from each cause that no remaining message has, in memory and in the
-        // database. For example, `cancelled: no user ann` becomes `cancelled (erased)`.
+        // clean the counts that this relay had not written yet, so write them to the database now.
         let counts = &self.recent.tallying;
         counts.share(store).await;
+
+        // A cause is *live* if a remaining message still has it. Remove the quote from all other
+        // causes in memory. For example, `cancelled: no user ann` becomes `cancelled (erased)`.
         let live = LiveCauses::load(store).await?;
         counts.rename_causes(|cause| {
             live.reason_if_erased(cause).map(|reason| format!("{reason} (erased)"))
         });
-        // An error is returned at the end, so that the next step still runs.
+        // Do the same in the database. An error is returned at the end, so that the next step still
+        // runs.
         let erased_in_database = live.erase_others(store).await;
 
         // Forget the recent failures whose messages no longer exist.

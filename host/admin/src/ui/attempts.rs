@@ -1,5 +1,9 @@
 //! Renders the attempts of a message, each with its exchanges: the requests that it sent and their
 //! responses.
+//!
+//! An attempt has two sources. Its *entry* in the message's history is a summary, with the result,
+//! the error, and the last request and response. Its *record* has the exchanges and the log. The
+//! record is empty if an older relay made the attempt, so the entry fills in what the record lacks.
 
 use maud::{Markup, html};
 use outboxd_base::times::span;
@@ -18,8 +22,10 @@ use crate::operations::shown_once::{ShownOnce, without_quoted_response};
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// Lists the attempts, newest first, and marks redrives and replays between them. `records` has one
-/// item for each entry of the message's history. `shown` keeps a long error or response from being
-/// repeated for each attempt.
+/// item for each entry of the message's history.
+///
+/// `shown` remembers each long text that is passed to it. For a repeated one, `shown.text` returns
+/// "(shown above)", and `shown.is_new` returns false.
 pub fn list(message: &MessageDetail, records: &[AttemptRecord], shown: &mut ShownOnce) -> Markup {
     let history = &message.history;
     html! {
@@ -56,6 +62,7 @@ pub fn attempt(
     let entry = &message.history[index];
     let is_latest = index + 1 == message.history.len();
     let response = match entry.http_status {
+        // The last request got no response, so any status belongs to an earlier request.
         _ if entry.unanswered => Some("none".into()),
         Some(status) => Some(format!("{status} {}", entry.response.as_deref().unwrap_or_default())),
         None => entry.response.clone(),
@@ -74,6 +81,7 @@ pub fn attempt(
     html! {
         li {
             div {
+                // An attempt is "routed" if it only made copies for subscribers or endpoints.
                 b { "Attempt " (entry.attempt) } " " (state_tag(if record.was_routed { "routed" } else { &entry.result })) " "
                 span.hint {
                     @if let Some(reason) = reason { (text(reason, 100)) " · " }
@@ -81,10 +89,13 @@ pub fn attempt(
                 }
                 dl.facts {
                     @for recorded in &record.exchanges { (exchange(recorded, is_latest, shown)) }
+                    // Says how many exchanges were left out of the record.
                     (optional_fact("not kept", record.describe_omitted().as_deref()))
+                    // Fall back to the entry. A record can have the request and still lack its
+                    // response.
                     @if record.exchanges.is_empty() { (optional_fact("request", entry.request.as_deref())) }
-                    @if record.lacks_response() { (optional_fact("response", response.as_deref().map(|text| shown.text(text)))) }
-                    (optional_fact("error", error.as_deref().map(|text| shown.text(text))))
+                    @if record.lacks_response() { (optional_fact("response", response.as_deref().map(|response| shown.text(response)))) }
+                    (optional_fact("error", error.as_deref().map(|error| shown.text(error))))
                     @if let Some(log) = record.log.as_ref().filter(|log| shown.is_new(log)) { dt { "log" } dd { pre { (text(log, 4000)) } } }
                     (optional_fact("plugin version", version.as_deref()))
                     (optional_fact("trace", trace_id(message, entry)))

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::database_name::path_of;
 use crate::environment::Environment;
-use crate::secret::{secret_file, secret_or_string};
+use crate::secret::{read_url, rereadable_file_path};
 use crate::server_credentials::DefinedCredentials;
 use crate::source::Source;
 
@@ -140,8 +140,8 @@ pub(crate) fn source(
             Some(_) => Pooler::None,
             None => top_level.pooler,
         },
-        listen_database: secret_or_string(&reader, "listen_database", context.environment),
-        listen_database_file: secret_file(&reader, "listen_database"),
+        listen_database: read_url(&reader, "listen_database", context.environment),
+        listen_database_file: rereadable_file_path(&reader, "listen_database"),
         ..read_connection(&reader, name, context)
     };
     if !reader.has("database") {
@@ -167,7 +167,7 @@ pub(crate) fn source(
 /// Reads the keys that say how to connect to a database. The URL is empty if it is missing or
 /// unreadable. The fields that are not about connecting get defaults.
 fn read_connection(reader: &Reader, name: &str, context: &Context<'_>) -> OutboxConfig {
-    let database = secret_or_string(reader, "database", context.environment);
+    let database = read_url(reader, "database", context.environment);
     if let Some(Err(why)) = database.as_deref().map(DatabaseKind::of) {
         reader.error("database", why);
     }
@@ -177,7 +177,7 @@ fn read_connection(reader: &Reader, name: &str, context: &Context<'_>) -> Outbox
         database_credential: context.credentials.of_database(reader, &database),
         database,
         database_from: Source::key(reader, "database"),
-        database_file: secret_file(reader, "database"),
+        database_file: rereadable_file_path(reader, "database"),
         table: TableName::default().to_string(),
         listen_database: None,
         listen_database_file: None,

@@ -8,6 +8,15 @@
 //!   get. Also search for the recipient's own copies.
 //! - Drop the planned copies that a relay is still going to make.
 //! - Where a planned copy already exists, use that row instead.
+//!
+//! The choices come from these fields of [`Replay`]:
+//!
+//! - `request` is what the operator asked for. `request.terms` has the filters as they were typed,
+//!   and `query` has them parsed. `request.missed` leaves out what the recipient has received.
+//! - `copy_filter` has the filters on plugin and endpoint. They only narrow the search, and never
+//!   cause a new copy.
+//! - `in_doubt` selects only the copies in doubt, which are skipped otherwise.
+//! - `types` says which event types each plugin wants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -250,8 +259,9 @@ impl Replay {
         }
         let stopped_early = is_full(&found);
         if let Some(recipient) = &self.recipient {
-            // The order matters: a message that a relay copies meanwhile is then found by one of
-            // these two calls.
+            // A relay may make a planned copy at any moment. Either the first call sees that the
+            // copy is still to come, or it exists by then and the second call finds it. In the
+            // opposite order, both could miss it, and the recipient would get it twice.
             drop_copies_in_progress(store, recipient, &mut found).await?;
             self.use_existing_copies(store, recipient, &mut found).await?;
         }
@@ -343,8 +353,11 @@ impl Replay {
         } else {
             true
         };
+        // The operator has asked for copies, for example with a filter on plugin or endpoint.
         let includes_copies = self.copy_filter.copies == Copies::All;
         let is_requested = is_filter_narrow_enough || includes_copies || self.has_ids();
+        // An original that fans out is never requeued, since all its recipients would get it again.
+        // If the search includes its copies, they are replayed in its place, so nothing is skipped.
         if is_requested && !message.fans_out(&self.plugins) {
             self.requeue(message, found);
         } else if !includes_copies {
@@ -402,8 +415,12 @@ impl Replay {
 
     /// Adds a step for an existing row, if the replay applies to its state. A message that is in
     /// flight or waits for its first attempt is left alone.
+    ///
+    /// Discarded messages and those in doubt are sent only if the operator asks for them. Otherwise
+    /// they are counted as skipped. Other messages that don't apply are left out without a count.
     fn requeue(&self, message: &Candidate, found: &mut Findings) {
-        if self.is_filtered_out(message) || (self.in_doubt && !message.is_in_doubt) {
+        let fails_in_doubt_filter = self.in_doubt && !message.is_in_doubt;
+        if self.has_unwanted_event_type(message) || fails_in_doubt_filter {
             return;
         }
         let search = &self.query.search;
@@ -462,7 +479,7 @@ impl Replay {
     }
 
     /// Returns whether the message is a copy whose event type its plugin doesn't subscribe to.
-    fn is_filtered_out(&self, copy: &Candidate) -> bool {
+    fn has_unwanted_event_type(&self, copy: &Candidate) -> bool {
         let Some(plugin) = self.types.owner(&copy.topic) else { return false };
         let Some(original) = copy.lineage().original() else { return false };
         self.types.filters_out(plugin, original.topic, &copy.headers)

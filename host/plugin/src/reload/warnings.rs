@@ -1,5 +1,8 @@
 //! Warnings about mistakes in the plugin folder that would otherwise go unnoticed: missing code,
 //! code that isn't loaded, invalid manifests, and overrides that match no plugin.
+//!
+//! An *override* is a table `[plugin.NAME]` in outboxd.toml, which replaces values of that plugin's
+//! manifest. [`Secrets`] carries the overrides, along with the secrets from that file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -22,6 +25,8 @@ pub(super) fn missing_file_warnings(dir: &Path, scan: &Scan) -> BTreeSet<String>
     let names = scan.names();
     let mut warnings = BTreeSet::new();
     for manifest in &scan.manifests_without_code {
+        // The plugin may have a file that isn't usable code, such as a source file that has lost
+        // its handler. That is reported as a broken plugin instead.
         let has_plugin_file =
             names.contains(&*manifest.file_stem().unwrap_or_default().to_string_lossy());
         if has_plugin_file {
@@ -100,25 +105,25 @@ pub(super) fn unloaded_code_warnings(dir: &Path, is_plugin: impl Fn(&str) -> boo
     files.iter().filter_map(describe).collect()
 }
 
-/// Returns warnings about each `[plugin.NAME]` in outboxd.toml that matches no plugin. If the name
-/// is misspelled, the intended plugin runs with another environment's settings.
+/// Returns a warning for each override that matches no plugin. If its name is misspelled, the
+/// intended plugin runs with another environment's settings.
 pub(super) fn unknown_override_warnings<'a>(
     scan: &'a Scan,
     secrets: &'a Secrets,
 ) -> impl Iterator<Item = String> {
     let names = scan.names();
     // An incomplete scan may have missed the plugin.
-    let unknown = secrets
+    let unused = secrets
         .overrides()
         .keys()
         .filter(move |name| !scan.may_be_incomplete && !names.contains(name.as_str()));
-    unknown.map(|name| {
+    unused.map(|name| {
         format!("[plugin.{name}] of outboxd.toml names no plugin in the folder; correct its name, or remove it")
     })
 }
 
-/// The *overrides* (`[plugin.NAME]` in outboxd.toml) that match no plugin. Each is its `NAME`, with
-/// the keys of its `settings`.
+/// The same overrides that [`unknown_override_warnings`] warns about, kept to recognize a renamed
+/// plugin. Each is its `NAME`, with the keys of its `settings`.
 #[derive(Default)]
 pub(super) struct UnusedOverrides(Vec<(String, Vec<String>)>);
 
@@ -134,8 +139,11 @@ impl UnusedOverrides {
         )
     }
 
-    /// Returns the name of the override that `plugin` may have lost by being renamed. That is the
-    /// case if it has no override of its own, and defines all the settings of an unused one.
+    /// Returns the name of the override that `plugin` may have lost by being renamed.
+    ///
+    /// For example, `[plugin.crm]` sets `url`, but there is no plugin `crm`. If `sales` has no
+    /// override, and its `settings` have a `url` too, it may be the former `crm`. A plugin must
+    /// have every setting that the override sets.
     pub(super) fn lost_by(
         &self,
         plugin: &str,
@@ -152,12 +160,14 @@ impl UnusedOverrides {
     }
 }
 
-/// Returns warnings about invalid manifests. Each might be a subscriber, so it gets a copy of every
-/// event that has subscribers. Without any subscriber, there is nothing to warn about.
+/// Warns that invalid manifests collect copies. The relay can't tell what such a manifest is meant
+/// to subscribe to. So that it misses nothing, it gets a copy of every event that is copied for any
+/// other plugin. If no plugin subscribes to anything, there are no copies, and no warnings.
 pub(super) fn invalid_manifest_warnings(scan: &Scan) -> impl Iterator<Item = String> {
     let has_fan_out =
         scan.manifests.iter().any(|manifest| !manifest.declaration.subscriptions.is_empty());
-    // A `Foreign` TOML file seems to belong to another program, so it doesn't count.
+    // Every flaw makes a manifest invalid, except `Foreign`: that file seems to belong to another
+    // program.
     let gets_copies = scan.manifests.iter().filter(move |manifest| {
         has_fan_out && !matches!(manifest.flaw, None | Some(Flaw::Foreign))
     });
@@ -186,12 +196,11 @@ mod tests {
     fn warnings_about_an_empty_folder_and_a_missing_component_have_absolute_paths() {
         let dir = tempfile::tempdir().expect("a folder");
         let found = || {
-            let scan = scan_folder(
-                dir.path(),
-                &Default::default(),
-                (&Default::default(), &Default::default()),
-                |_| false,
-            );
+            let known_files = Default::default();
+            let rules = Default::default();
+            let secrets = Secrets::default();
+            let ran_from_source = |_: &str| false;
+            let scan = scan_folder(dir.path(), &known_files, (&rules, &secrets), ran_from_source);
             missing_file_warnings(dir.path(), &scan.expect("readable"))
         };
         let path = |name: &str| format!("{:?}", dir.path().join(name));

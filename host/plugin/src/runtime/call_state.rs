@@ -3,8 +3,10 @@
 //! The types differ in how long they live:
 //!
 //! - [`CallSetup`] lives as long as a plugin version.
-//! - [`CallState`] is the data of a wasmtime store, and lives as long as an instance.
-//! - [`Call`] lasts for one call, and is built from the setup and a [`CallInput`].
+//! - [`CallState`], despite its name, lives as long as an instance, which may serve many calls. It
+//!   is the data of a wasmtime store, and contains the current [`Call`].
+//! - [`Call`] lasts for one call. It is built from the setup and a [`CallInput`], which has the
+//!   message and the call's [`CallBounds`], such as its deadline.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,8 +83,11 @@ pub(crate) struct CallSetup {
 
 impl CallSetup {
     /// Returns the topic that the handler sees. For a copy that is the original's topic, so that
-    /// the same code works as an owner and as a subscriber. This also holds if the plugin has taken
-    /// over another subscriber's copies, by naming their topic in `topics`.
+    /// the same code works as an owner and as a subscriber.
+    ///
+    /// This also holds for copies that were made for another subscriber. For example, a plugin with
+    /// `topics = ["orders", "crm/orders"]` takes over the copies for `crm`, and sees them as
+    /// `orders`.
     pub(crate) fn shown_topic<'a>(&self, message: &'a Message) -> &'a str {
         let topic = &*message.topic;
         // The message is a copy for one of this plugin's subscriptions.
@@ -309,8 +314,9 @@ impl CallState {
         self.limiter.exceeded_limit = None;
     }
 
-    /// Stops the uploads and requests that the call left running, by dropping what owns them.
+    /// Stops the uploads and requests that the call left running.
     pub(crate) fn end_tasks(&mut self) {
+        // The old hooks own the upload tasks, so replacing them aborts those tasks.
         self.call.wasi_http = EgressHooks::new(self.call.egress.clone());
         drop(self.call.requests.take());
     }
@@ -321,9 +327,11 @@ impl CallState {
     }
 
     /// Returns whether to stop this call to make room for a newer version. That is the case if its
-    /// version was replaced, it has had no effects, and it is only still running because waiting
-    /// for a core has extended its deadline. A version with an endless loop would otherwise keep
-    /// the slots from its fix until each call has used up its CPU limit.
+    /// version was replaced, it is past its original deadline, and it has had no effects.
+    ///
+    /// Time spent waiting for a core extends a deadline. So the calls of a version with an endless
+    /// loop would otherwise keep their slots until each has used up its CPU limit, while the
+    /// version that fixes the loop waits.
     fn delays_next_version(&self) -> bool {
         self.is_replaced.load(Relaxed)
             && self.call.bounds.deadline.needs_extension()
@@ -333,10 +341,11 @@ impl CallState {
     /// Returns why the guest has to stop, if it has to.
     fn reason_to_interrupt(&mut self) -> Option<Interrupt> {
         let Call { bounds, diagnostics, .. } = &self.call;
+        // An interpreter that has spent its CPU budget gets a moment more to report the line that
+        // it is running. `awaits_location` is true during that moment.
         if bounds.stop.is_cancelled() {
             Some(Interrupt::Stop)
         } else if bounds.cpu.is_spent() && !diagnostics.awaits_location(&bounds.cpu) {
-            // An interpreter first gets a moment to report the line that it is running.
             Some(Interrupt::Cpu)
         } else if bounds.deadline.time_left().is_zero() {
             Some(Interrupt::Deadline)
@@ -355,7 +364,8 @@ impl CallState {
         mut store: StoreContextMut<'_, CallState>,
     ) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
-        // Bring the call's CPU time and its waiting time up to date.
+        // The meter measures in slices of time. Starting a new one adds the last one to the call's
+        // CPU time and waiting time, which the checks below read.
         state.call.bounds.cpu.start_slice();
         state.call.interrupted = state.reason_to_interrupt();
         Ok(match state.call.interrupted {
@@ -413,8 +423,8 @@ fn build_wasi(
     // When two versions are compared in a replay, both get the same random numbers. That is safe,
     // because neither sends anything.
     if let CoarseWallClock::Replayed { ms: seed, .. } = *clock {
-        // `Deterministic` repeats these bytes. The extra one makes two requests of the largest size
-        // differ.
+        // `Deterministic` cycles through these bytes. Without the `+ 1`, each request of the
+        // largest size would use exactly one cycle, and so get the same bytes as the one before.
         let mut bytes = vec![0; RANDOM_BYTES_MAX as usize + 1];
         fastrand::Rng::with_seed(seed).fill(&mut bytes);
         wasi.secure_random(Deterministic::new(bytes.clone()))

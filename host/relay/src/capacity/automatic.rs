@@ -3,9 +3,11 @@
 //!
 //! Every call starts in one of the plugin's *own* slots. If the plugin calls several servers
 //! (origins, brokers or customer endpoints), each server has its own limit as well. At its first
-//! request, a call then *moves* to the limit of its server, and frees the plugin's slot. So a slow
-//! server takes no slots from the others, and the plugin as a whole is limited only by its
-//! [`Headroom`].
+//! request, a call then *moves* to the limit of its server. That frees the plugin's slot, as long
+//! as the plugin as a whole stays within its [`Headroom`]. So a slow server takes no slots from the
+//! others.
+//!
+//! A server is identified by a [`Dependency`], which a [`Line`] calls its `destination`.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -74,6 +76,7 @@ impl Server {
 impl AutomaticSlots {
     pub fn new(now: Instant) -> AutomaticSlots {
         AutomaticSlots {
+            // A placeholder. The relay computes the headroom before each claim.
             headroom: Headroom { slots: 0, instances: 0, deadline: Duration::MAX },
             own_limit: Limit::new(now),
             servers: HashMap::new(),
@@ -93,10 +96,11 @@ impl AutomaticSlots {
         self.headroom.slots.min(self.headroom.instances).clamp(CONCURRENCY_START, CONCURRENCY_MAX)
     }
 
-    /// Counts the moved calls that have freed a slot. That is all of them, unless they and
-    /// `own_slots` together would exceed [`AutomaticSlots::slots_max`]. For example, with 16 own
-    /// slots and a maximum of 20, only 4 of 10 moved calls count. The other 6 keep their slots.
-    pub fn moved(&self, own_slots: usize) -> MovedCalls {
+    /// Counts the moved calls that no longer occupy an own slot. That is all of them, unless the
+    /// plugin could then exceed [`AutomaticSlots::slots_max`]. For example, with 16 own slots and a
+    /// maximum of 20, at most 4 calls can be outside those slots. If 10 have moved, the other 6
+    /// still occupy theirs.
+    pub fn moved_out_of_own_slots(&self, own_slots: usize) -> MovedCalls {
         let calls = self.moved.calls.min(self.slots_max().saturating_sub(own_slots));
         MovedCalls { calls, retries: self.moved.retries.min(calls) }
     }
@@ -149,6 +153,9 @@ impl AutomaticSlots {
         };
         let server = self.servers.entry(line.destination).or_insert_with(new_server);
         if server.room(line.is_retry, now) == 0 {
+            // The server is full. Waiting in the slot is preferred, unless the server is slow or
+            // the request has no time left to wait. A batch, or a message that was held back
+            // before, waits even for a slow server (`may_wait_long`).
             let is_too_slow = !caller.may_wait_long && server.call_time(now) >= SLOW_CALL;
             let can_wait = !request.wait_max.is_zero();
             if request.can_hold && (is_too_slow || !can_wait) {
@@ -158,6 +165,7 @@ impl AutomaticSlots {
                 return Err(PacingDecision::AskAgain);
             }
         }
+        // `leave` stops counting the call. Unlike `end`, it doesn't adapt the limit.
         self.own_limit.leave(now);
         server.last_start = now;
         server.retries += usize::from(line.is_retry);
@@ -187,8 +195,9 @@ impl AutomaticSlots {
             limit = &mut server.limit;
         }
         // A retry that times out says more about its message than about the server, so it does not
-        // count as a timeout. The exception is a server that is already known to be overloaded,
-        // since only retries may be left then.
+        // count as a timeout. It does count if the server is already known to be overloaded. All
+        // remaining messages may be retries by then, and nothing else could lower the limit
+        // further.
         let (slots, restraint) = limit.get(now);
         // Only timeouts and refusals push a limit below its initial value. If it wasn't refusals,
         // then earlier calls have timed out.

@@ -1,12 +1,13 @@
 //! Shares one plugin among the outboxes of a relay. It decides whose queued message starts next,
 //! and which outbox may claim next.
 //!
-//! Each outbox has its own queue of claimed messages, and the queues are served round-robin.
+//! Each outbox has its own queue of claimed messages. The queue at the front starts several
+//! messages in a row, and then moves to the back. A new queue joins at the front.
 //!
 //! An outbox that has due messages but gets no slot joins the *wait list*. When slots become free,
-//! only the next outbox on that list is woken. Outboxes with a backlog therefore prefetch one after
-//! another, since a small share for each would make every claim and settle small. An outbox that is
-//! running a statement keeps its place on the list, but others can pass it.
+//! only the next outbox on that list is woken. Outboxes with a backlog therefore make large claims
+//! one after another. Dividing the room among them would make every claim and settle small. An
+//! outbox that is running a statement keeps its place on the list, but others can pass it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -32,7 +33,8 @@ pub struct OutboxAccount {
     pub queued_retries: usize,
     /// The slots that are set aside for a claim in flight.
     pub reserved: usize,
-    /// The number of messages that its latest claim returned.
+    /// The number of messages that its latest claim returned. The plugin's account resets it when
+    /// it reserves slots for the next claim.
     pub last_claim_size: usize,
     /// When a claim last found fewer messages than there was room for, which shows that the outbox
     /// has no backlog. It is cleared when due messages get no slot. [`super::successors`] uses it.
@@ -160,7 +162,9 @@ impl<M> Outboxes<M> {
 
     /// Updates the outbox's entry on the wait list. `Some(true)` means that it waits and can claim
     /// at once, `Some(false)` that it waits but is running a statement, and `None` removes it.
-    /// Returns whether the outbox was ready before and no longer is.
+    ///
+    /// Returns true if the outbox was ready before and no longer is. It may have been the next to
+    /// claim, so the caller then has to consider waking another one.
     pub fn update_wait_list(&mut self, outbox: OutboxId, is_ready: Option<bool>) -> bool {
         let index = self.wait_list.iter().position(|waiter| waiter.outbox == outbox);
         let was_ready = index.is_some_and(|index| self.wait_list[index].is_ready);
@@ -180,8 +184,10 @@ impl<M> Outboxes<M> {
     }
 
     /// Returns the ready outbox that has the fewest claimed messages. If several do, it is the
-    /// first on the wait list. `asking` is an outbox that is about to claim. It counts as ready,
-    /// and as last if it isn't on the list.
+    /// first on the wait list.
+    ///
+    /// An outbox that wants to claim now passes itself as `asking`, to learn whether it is next. It
+    /// then competes even if it isn't marked as ready. If it isn't on the list, it loses a tie.
     ///
     /// Counting messages instead of claims keeps an outbox with slow calls from collecting all the
     /// slots.
@@ -210,6 +216,8 @@ mod tests {
     #[test]
     fn a_quiet_outbox_goes_before_a_backlog_and_backlogs_alternate() {
         let mut outboxes = Outboxes::new();
+        // A message's tens digit is its outbox. Outboxes 0 and 1 have a backlog, and 2 is quiet.
+        let head_start = 2;
         for message in (0..5).chain(10..15).chain([20]) {
             outboxes.push(
                 Queued {
@@ -217,13 +225,15 @@ mod tests {
                     info: MessageInfo { outbox: message / 10, ..MessageInfo::default() },
                     message,
                 },
-                2,
+                head_start,
             );
         }
 
         let order =
             Vec::from_iter(std::iter::from_fn(|| outboxes.pop(true)).map(|queued| queued.message));
 
+        // Each outbox uses its head start, the newest first. Then each backlog starts its other
+        // three.
         assert_eq!(order, [20, 10, 11, 0, 1, 12, 13, 14, 2, 3, 4]);
         assert_eq!(outboxes.total.queued, 0);
     }

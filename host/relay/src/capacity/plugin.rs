@@ -141,7 +141,7 @@ impl<M> PluginAccount<M> {
 
     fn moved(&self) -> MovedCalls {
         if self.is_automatic() {
-            self.automatic.moved(self.own_slots)
+            self.automatic.moved_out_of_own_slots(self.own_slots)
         } else {
             MovedCalls::default()
         }

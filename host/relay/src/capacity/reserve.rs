@@ -12,6 +12,10 @@
 //! several outboxes, one that gets no slot joins the plugin's *wait list*, and is woken when it is
 //! next. A *shared limit* is one that applies to all relays together. A *successor* is the next
 //! message of an ordered key, which a settle may claim without going through [`Capacity::reserve`].
+//!
+//! [`Room`] and [`Reservation`] count messages, while `calls_max` and the relay's slots count
+//! calls. The numbers differ because a batch of messages is one call, and a prefetched message is
+//! none yet.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -63,7 +67,8 @@ pub struct Reservation {
     /// The most messages to claim, including prefetched ones.
     pub slots: usize,
     /// How many of those messages have an idle slot, and so could start immediately. If the store
-    /// finds fewer than this, it searches for more keys.
+    /// finds fewer than this in a topic that is ordered or limited by key, it makes an extra search
+    /// for keys that it can unblock.
     pub idle: usize,
     pub retries: RetryAllowance,
 }
@@ -94,6 +99,8 @@ fn split(slots: usize, topics: usize) -> impl Iterator<Item = u32> {
 impl<M> Capacity<M> {
     /// Divides the free slots, at most `calls_max`, among the plugins with due messages. They stay
     /// reserved until their messages are queued, or until [`Capacity::end_reservation`].
+    ///
+    /// It takes four steps for each plugin, which are numbered below.
     pub fn reserve(
         &mut self,
         outbox: OutboxId,
@@ -103,7 +110,8 @@ impl<M> Capacity<M> {
         mode: ClaimMode,
         now: Instant,
     ) -> ClaimPlan {
-        // Update each plugin's limits, and tell each shared limit which of its plugins are due.
+        // Update each plugin's limits and its *headroom*: how far its automatic concurrency may
+        // grow. Then tell each shared limit which of its plugins are due.
         for demand in &due {
             self.upsert_plugin(&demand.plugin, &demand.limits, now);
             self.update_headroom(&demand.plugin);
@@ -115,12 +123,13 @@ impl<M> Capacity<M> {
 
         let mut plan = ClaimPlan::default();
         for Demand { plugin: name, topics, .. } in self.in_claim_order(due) {
+            // 1. Find out how many messages the plugin has room for.
             let (mut room, bottleneck) =
                 self.room(&RoomRequest { outbox, plugin: &name, calls_max, mode, now });
             let Some(plugin) = self.plugins.get_mut(&name) else { continue };
             let has_room = room.total() > 0;
 
-            // Record what the plugin's messages wait for, if anything.
+            // 2. Record whether its messages wait for a shared limit or a rate limit.
             if let Some(limit) = &plugin.limits.shared
                 && let Some(shared) = self.shared.get_mut(limit)
             {
@@ -148,6 +157,10 @@ impl<M> Capacity<M> {
                 }
                 Bottleneck::Rate | Bottleneck::Relay | Bottleneck::Plugin => {}
             }
+
+            // 3. Decide whether the outbox joins the wait list. Without room, that is all it can
+            //    do.
+            //
             // A `Careful` claim may include messages that have crashed a relay, so it takes no more
             // than the plugin's concurrency. If the plugin could take more, an outbox with a
             // backlog stays on the wait list, and claims more afterwards.
@@ -165,16 +178,18 @@ impl<M> Capacity<M> {
                 continue;
             }
 
-            // Reserve the room, which leaves fewer calls for the remaining plugins.
+            // 4. Reserve the room. The calls that its messages add are no longer available to the
+            // remaining plugins.
             let messages = plugin.messages();
             let added_calls =
                 plugin.relay_slots_for(messages + room.idle) - plugin.relay_slots_for(messages);
             calls_max = calls_max.saturating_sub(added_calls);
+            // Only a plugin with batches can start more messages at once than it has slots.
             plan.prefetches |= room.prefetch > 0 || room.idle > plugin.slots();
             if let Some(claim_size) = plugin.fast_batch_claim_size(now) {
-                // The plugin's batches deliver as fast as a plugin that prefetches, and the store's
-                // search for more keys would only slow them down. The store doesn't search if a
-                // claim has no idle slots, so all messages count as prefetched.
+                // The plugin's batches deliver as fast as a plugin that prefetches. The store's
+                // extra search for keys (see `Reservation::idle`) would only slow them down.
+                // Counting all messages as prefetched, and none as idle, turns that search off.
                 room = Room { idle: 0, prefetch: room.total().min(claim_size) };
                 // Settles may claim successors only for a while after a claim. The next claim has
                 // to end before that time is over.

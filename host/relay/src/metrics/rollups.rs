@@ -1,8 +1,10 @@
 //! Collects the counts for the admin UI's charts.
 //!
-//! A [`Tally`] has the counts of one topic and failure cause. This relay adds up its tallies in
-//! memory, and then *shares* them: it adds them to the *rollups*, which are the sums per interval
-//! of time in a table that all relays write. One statement is sent per [`SHARE_EVERY`], and none if
+//! A [`Tally`] has the counts of one topic and failure cause. A *rollup* is the sum of such tallies
+//! over an interval of time. A chart shows the rollups of a period, which it gets as [`Tallies`].
+//!
+//! [`Tallying`] adds up this relay's tallies in memory. To *share* them is to write them to the
+//! rollup table, which all relays add to. One statement is sent per [`SHARE_EVERY`], and none if
 //! nothing happened.
 
 use std::collections::BTreeMap;
@@ -30,7 +32,8 @@ const WAIT_MS_MIN: i64 = 1000;
 /// How long to stop querying after the database reports a missing table or privilege.
 const PAUSE_AFTER_MISSING: Duration = Duration::from_secs(300);
 
-/// The most topic and cause pairs in one statement. Further failures count under [`OTHER_CAUSES`].
+/// Once the unwritten counts have this many pairs of a topic and a cause, further causes count
+/// under [`OTHER_CAUSES`]. A topic's first cause is always kept.
 const CAUSES_MAX: usize = 20;
 const OTHER_CAUSES: &str = "other causes";
 
@@ -43,7 +46,7 @@ pub struct Tallying {
     unwritten: Mutex<Unwritten>,
     /// Held while counts are written.
     writing: tokio::sync::Mutex<()>,
-    /// This relay's own rollups, which the admin UI shows while the shared ones are unavailable.
+    /// This relay's own rollups in memory, which the admin UI shows while the table is unavailable.
     own: Mutex<TallySheet>,
     /// The last error that said that the table or a privilege is missing, and when it occurred.
     missing: Mutex<Option<(Instant, StoreError)>>,
@@ -73,8 +76,8 @@ impl Tallying {
         let sums = topics.entry(tally.topic.clone()).or_default();
         if tally.failed > 0 && !sums.contains_key(&tally.cause) {
             *causes += 1;
-            // Each topic keeps at least one cause, so that an outage of all topics is attributed in
-            // each.
+            // A topic's first cause may exceed the limit. If 50 topics fail at once, the chart of
+            // each still says why.
             let topic_has_cause = || sums.values().any(|sum| sum.failed > 0);
             if *causes > CAUSES_MAX && topic_has_cause() {
                 tally.cause = OTHER_CAUSES.into();
@@ -115,14 +118,16 @@ impl Tallying {
         snapshot: Arc<ArcSwap<Snapshot>>,
         mut cadence: Cadence,
     ) {
-        // This reports failing writes as one of the relay's problems.
+        // This lists failing writes among the relay's problems. The problem is "on demand": it
+        // expires unless it is reported again, since an idle relay makes no write that could clear
+        // it.
         let mut outage = Outage::reported(
             cadence.reports.add_on_demand("rollups"),
             "writing the counts for the charts",
         );
-        // Each round writes everything, so `cadence` may skip rounds while the outbox is idle.
-        let is_done = true;
-        while cadence.next(SHARE_EVERY, is_done).await {
+        // Each round writes everything, so the next one can wait until the outbox is active again.
+        let waits_for_activity = true;
+        while cadence.next(SHARE_EVERY, waits_for_activity).await {
             for stats in &snapshot.load_full().topics {
                 if let Some(waited_ms) = stats.oldest_due_ms.and_then(|ms| i64::try_from(ms).ok())
                     && waited_ms >= WAIT_MS_MIN
@@ -137,7 +142,8 @@ impl Tallying {
         self.share(store).await;
     }
 
-    /// Returns the rollups of all relays, if the database has them.
+    /// Returns this outbox's rollups from the database, if it has them. "Fleet" here means all the
+    /// relays that write them.
     pub async fn of_fleet(&self, store: &dyn OutboxAdmin, period: Period) -> Option<Tallies> {
         self.query(store.tallies(period)).await.ok()
     }

@@ -41,15 +41,17 @@ impl Postgres {
         starts: &Starts,
     ) -> Result<u64, StoreError> {
         let mut rows = self.read_key_slots(lanes, mode, pick, starts).await?;
-        // The statement also inserts new keys. Those that it gave a head have changed already.
+        // The statement also inserts the keys that have no row yet. It usually gives a new ordered
+        // key its head at once, which counts as a change. A new row without a head stands for a key
+        // that needs more: one in a limited topic, for example, or one with messages to hold.
         let added = rows.iter().filter(|row| row.is_new() && row.head.is_some()).count() as u64;
         let has_unarranged_new_keys = rows.iter().any(|row| row.is_new() && row.head.is_none());
         if has_unarranged_new_keys {
             // The statement can't see its own inserts, so read again to arrange them.
             rows = self.read_key_slots(lanes, mode, pick, starts).await?;
         }
-        // Only each key's oldest held messages were read. Add the first attempts that wait behind
-        // them.
+        // Only each key's oldest held messages were read. In a limited topic, those may be retries,
+        // and hide a first attempt that should get a slot. So read such first attempts too.
         let keys = keys_with_hidden_first_attempts(&rows, lanes);
         rows.extend(self.read_held_first_attempts(keys, per_key_max(lanes)).await?);
         let no_updates = HashMap::new();
@@ -69,6 +71,7 @@ impl Postgres {
     }
 
     /// Reads the keys that have due messages or a free slot, each joined with its first messages.
+    /// It also inserts a row for each such key that has none.
     async fn read_key_slots(
         &self,
         lanes: &[Lane],
@@ -76,21 +79,26 @@ impl Postgres {
         pick: Pick,
         starts: &Starts,
     ) -> Result<Vec<KeyRow>, StoreError> {
-        // Due messages are read from `starts` on. Free keys are read from the position that the
-        // store remembers for each topic, which skips old row versions.
+        // The statement has two scans, and `start_columns` gives each its starting point per topic.
+        // Due messages are read from the due time and ID in `starts`.
         let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
+        // Free keys are read by the time at which they became free. That scan starts at the time
+        // that the store remembers for the topic, which skips old row versions.
         let (_, free_from_us, _) =
             start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
         let due_max = window_size(lanes, mode);
         let free_keys_max = keys_max(lanes);
         let per_key = per_key_max(lanes);
         let are_ordered = are_ordered(lanes);
+        let includes_keys_without_free_slot = mode == ArrangeMode::Idle;
+        let only_first_attempts = pick == Pick::FirstAttempts;
+        // The comment at the top of `read_key_slots.sql` lists the parameters in order.
         let sql = AssertSqlSafe(self.sql.read_key_slots.clone());
         self.claims
             .run(move |connection| {
                 let query = sqlx::query_as(sql).bind(topics).bind(due_max).bind(free_keys_max);
-                let query = query.bind(mode == ArrangeMode::Idle).bind(per_key);
-                let query = query.bind(pick == Pick::FirstAttempts).bind(due_us).bind(ids);
+                let query = query.bind(includes_keys_without_free_slot).bind(per_key);
+                let query = query.bind(only_first_attempts).bind(due_us).bind(ids);
                 Box::pin(query.bind(free_from_us).bind(are_ordered).fetch_all(connection))
             })
             .await

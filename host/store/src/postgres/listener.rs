@@ -7,6 +7,10 @@
 //! The delivery loop reports its waits and claims to [`Listener`], which decides whether the relay
 //! is idle. [`ListenTask`] owns the connection. It receives the notifications, writes the
 //! registration, and reconnects after an error.
+//!
+//! The relay becomes idle when it is about to wait for `WAIT_TO_REGISTER_MIN` or longer. It becomes
+//! busy when it has been claiming for `BUSY_PERIOD_TO_UNREGISTER`. A wait that a new message ends
+//! within `GAP_IN_BUSY_PERIOD_MAX` doesn't interrupt that period.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -112,12 +116,13 @@ impl Listener {
             task.listen()
         };
         let mut listener = Self::with_task(state, new_task);
-        // `with_task` has made a counter that no task reads. Use the one of this task instead.
+        // The listener resets this counter and the task increments it, so they must share it.
         listener.useless_notifications = useless_notifications;
         Ok(listener)
     }
 
-    /// Spawns `task`, and passes it a channel that says whether the relay is idle.
+    /// Spawns `task`, and passes it a channel that says whether the relay is idle. The task is a
+    /// [`ListenTask`], or the one in `shared_listener.rs` if several outboxes share a connection.
     pub(super) fn with_task<F>(
         state: watch::Receiver<Listening>,
         task: impl FnOnce(watch::Receiver<bool>) -> F,
@@ -145,9 +150,9 @@ impl Listener {
             self.tracker().record_wait(Instant::now());
             let has_become_idle = self.set_idle(true);
             if has_become_idle {
-                // The relay must now be busy for `BUSY_PERIOD_TO_UNREGISTER` again before it
-                // unregisters. That limits how often the registration is written, even if its waits
-                // are short.
+                // End the busy period now, since `record_claim` does so only after a long wait.
+                // Otherwise, if this wait were cut short, the next claim would unregister the relay
+                // again at once, and the registration would be written far too often.
                 self.tracker().busy_since = None;
             }
         }
@@ -312,14 +317,15 @@ impl ListenTask {
         self.muted_poll_at = now;
         let mut written_at = now;
         let mut rechecks_left = 0;
-        // Both `raise` and `nudge` make the relay poll, but only `raise` counts as a notification.
+        // Both `raise` and `nudge` wake the relay. Its metrics show the source of the first as
+        // "notify", and that of the second as "poll".
         loop {
             tokio::select! {
                 // This is safe to cancel, since it never consumes part of a notification.
                 received = listener.try_recv() => match received {
                     Ok(Some(_)) => {
                         self.signal.raise();
-                        self.count_notification();
+                        self.mute_if_notified_too_often();
                     }
                     Ok(None) => return Err(StoreError::Unavailable("the connection was closed".into())),
                     Err(error) => return Err(error.into()),
@@ -353,8 +359,9 @@ impl ListenTask {
         }
     }
 
-    /// Mutes the relay if it has had too many notifications within a second, and no claim.
-    fn count_notification(&mut self) {
+    /// Counts a notification, and mutes the relay if it has had too many within a second, and no
+    /// claim.
+    fn mute_if_notified_too_often(&mut self) {
         if self.counting_since.elapsed() > Duration::from_secs(1) {
             self.counting_since = Instant::now();
             self.useless_notifications.store(0, Relaxed);

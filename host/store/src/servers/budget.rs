@@ -26,8 +26,9 @@ pub(crate) struct Budget {
     /// queue.
     pub(super) opens: Semaphore,
     pub(super) migrations: Semaphore,
-    /// One health check of an unresponsive database at a time may keep its slot until it ends, even
-    /// if others wait for it. So a database that is merely slow passes eventually.
+    /// A slow health check is normally interrupted when another database needs its slot (see
+    /// [`Slot::is_wanted`]). The check of an unresponsive database that holds this single permit
+    /// runs to its end instead, so that a database that is merely slow passes eventually.
     pub(super) uninterrupted_check: Semaphore,
 }
 
@@ -107,7 +108,7 @@ impl Slot {
     }
 
     /// Whether a request of another database is waiting, and would be admitted if this slot were
-    /// freed.
+    /// freed. A slow health check asks this to decide whether to give up its slot.
     pub(super) fn is_wanted(&self) -> bool {
         let queue = self.budget.queue.lock();
         let mut other_active = queue.active.clone();

@@ -173,10 +173,15 @@ impl Database for Sqlite {
         let delivered_keys = recipients.delivered_keys(search);
         let uses_key_index =
             !delivered_keys.is_empty() && crate::OutboxAdmin::finds_keys(self).await?;
-        // A wide search includes delivered messages of any age, and so covers most of the table.
+        // The statement normally reads each requested state from that state's index. But a *wide*
+        // search includes delivered messages of any age, which are most of the table. Unless the
+        // key index finds those, it reads messages of all states by their ID, and filters them.
         let scans_all_states = search.is_wide() && !uses_key_index;
         let has_time_range = search.time_ms != Search::ALWAYS;
-        // A text search makes some replacements in each message first. They are parameter 17.
+        // A text search ignores case and JSON escapes, which SQLite can't do itself. In a search
+        // for `ü`, for example, the statement first replaces `Ü` and `\u00fc` in each message with
+        // `ü`. `replacements` is bound as the JSON array `?17`, and the closure is the SQL for one
+        // element.
         let (sql, replacements) =
             search.statement(&self.sql.scan, |index| format!("?17 ->> {index}"));
         // The comment at the top of `scan.sql` lists the parameters in order.
@@ -195,7 +200,7 @@ impl Database for Sqlite {
             .bind(&search.id_end)
             .bind(search.failed)
             .bind(search.not_due)
-            .bind(json!(replacements).to_string())
+            .bind(json!(replacements).to_string()) // ?17
             .bind(uses_key_index)
             .bind(json!(delivered_keys).to_string())
             .bind(json!(recipients.states_of_copies()).to_string())

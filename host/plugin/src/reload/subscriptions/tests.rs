@@ -1,10 +1,15 @@
 //! Tests of when a subscription ends, and of what counts as a rename.
+//!
+//! A test lists the folder's manifests for each scan, and expects the subscribers after each.
+//! `[(); 3].map(|()| files)` is three scans of the same files. Scans are one second apart, so the
+//! grace period of two seconds ends at the third scan that sees a change.
 
 use outboxd_core::{Order, Subscription, TopicPattern};
 
 use super::*;
 
-/// A manifest without settings. `_NAME` is a disabled one.
+/// A manifest without settings. `_NAME` is a disabled one. Manifests with the same `inode` are the
+/// same file, which may have been renamed.
 fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
     let subscriptions =
         subscribe.iter().map(|topic| Subscription(TopicPattern::parse(topic).unwrap())).collect();
@@ -23,6 +28,7 @@ fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
         path: name.into(),
         flaw: None,
         declaration,
+        // The device, inode, size, and time in seconds and nanoseconds.
         identity: Some((1, inode, 0, 0, 0)),
         target_config,
     }
@@ -40,6 +46,7 @@ fn invalid(name: &str, inode: u64) -> ManifestFile {
     file
 }
 
+/// A broken symbolic link in place of a manifest.
 fn dangling(name: &str) -> ManifestFile {
     ManifestFile { identity: None, ..invalid(name, 0) }
 }
@@ -63,7 +70,9 @@ impl Scans {
         Scans { subscriptions: Subscriptions::default(), now: Instant::now() }
     }
 
-    /// Scans a second later, and returns the subscribers, each as `FORMER>NAME`.
+    /// Scans a second later, and returns the subscribers. A renamed one is shown as `FORMER>NAME`.
+    /// `code` lists the plugins whose code has arrived, each with a number that stands for its
+    /// hash.
     fn next(&mut self, files: Vec<ManifestFile>, code: &[(&str, u8)]) -> String {
         let (disabled, manifests): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|file| file.name().starts_with('_'));
@@ -101,12 +110,16 @@ fn a_disabled_or_removed_subscription_ends_after_the_grace_period() {
 
 #[test]
 fn a_missing_subscriber_gets_copies_for_ten_minutes_or_until_it_is_disabled() {
+    // The first scan finds it missing, and the 601st comes ten minutes later.
     assert_eq!(subscribers([(); 601].map(|()| vec![]))[599..], ["crm", ""]);
+    // A subscriber that is already missing gets no grace period when it is disabled.
     assert_eq!(subscribers([vec![], vec![file("_crm", 2, &[])]]), ["crm", ""]);
 }
 
 #[test]
 fn a_backup_does_not_turn_a_deploy_into_an_unsubscribe() {
+    // An operator keeps a backup `_crm.toml` beside `crm.toml`. A deploy deletes both, and restores
+    // the backup first. That must not look as if `crm.toml` had been renamed to disable it.
     let backup = || file("_crm", 2, &[]);
 
     assert_eq!(
@@ -164,6 +177,8 @@ fn a_new_subscriber_with_the_same_subscriptions_and_settings_is_a_rename() {
 
 #[test]
 fn a_rename_in_a_config_map_is_one_swap() {
+    // Kubernetes swaps a ConfigMap's files at once, but leaves a broken link under the former name
+    // for a moment.
     let folders = [vec![dangling("crm"), sales()], vec![dangling("crm"), sales()], vec![sales()]];
 
     assert_eq!(subscribers(folders), ["crm>sales"; 3]);

@@ -1,11 +1,15 @@
 //! Delivery to customer endpoints, for a plugin whose manifest has `endpoints`.
 //!
 //! The host handles such a plugin's messages itself, by making a copy for each endpoint
-//! ([`fan_out`]). The plugin is called only for those copies ([`delivery`]). With `subscribe`, this
-//! follows the ordinary fan-out, so a message without a tenant fails for this plugin alone.
+//! ([`fan_out`]). The plugin is called only for those copies ([`delivery`]).
 //!
-//! A disabled endpoint still gets copies, as dead letters. Resending is then a redrive, whatever
-//! the retention.
+//! A message must name the tenant whose endpoints get it, or it becomes a dead letter. A plugin
+//! with `subscribe` first gets its own copy, like any subscriber, and the endpoints' copies are
+//! made from that. A missing tenant then fails only this plugin's copy, and not those of other
+//! subscribers.
+//!
+//! A disabled endpoint still gets copies, as dead letters. So an operator can redrive them even
+//! after retention has deleted the delivered original.
 
 mod delivery;
 mod fan_out;

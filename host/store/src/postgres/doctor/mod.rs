@@ -118,13 +118,16 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_age_max: Duration) 
 }
 
 /// Checks the privilege on the connection that relays use for vacuums, since the URL that bypasses
-/// a pooler may name another role.
+/// a pooler may name another role. `vacuum_sql` returns the table's size in pages, and whether the
+/// role may vacuum it.
 async fn may_vacuum(
     direct: PgConnector,
     options: &StoreOptions,
-    vacuum_pages: Arc<str>,
+    vacuum_sql: Arc<str>,
 ) -> Result<RelayVacuum, StoreError> {
-    // A group is a set of connections with the same settings. This one runs a single query.
+    // Connect as a relay does for a vacuum: through a `Group`, which is a set of connections with
+    // the same settings. This one runs a single query, so its connection never needs to be
+    // replaced.
     let connection_age_max = Duration::MAX;
     let group = Group::new(
         options,
@@ -132,14 +135,16 @@ async fn may_vacuum(
         &ConnectionHealth::for_server(connection_age_max, Instant::now()),
         Purpose::Vacuum,
     );
-    let query = sqlx::query_as(AssertSqlSafe(vacuum_pages));
+    let query = sqlx::query_as(AssertSqlSafe(vacuum_sql));
     let (_pages, allowed): (i64, bool) =
         group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
     Ok(if allowed { RelayVacuum::Yes } else { RelayVacuum::NotAllowed })
 }
 
-/// Adds the findings of all checks. After an error, `findings` keeps those that were made before
-/// it.
+/// Adds the findings of all checks, in the order in which they are shown. A few are made earlier
+/// than they are added. After an error, `findings` keeps those that were added before it.
+///
+/// `options` is the store's configuration, and `connect_options` is what `session` connected with.
 async fn run_checks(
     session: &mut Session,
     connect_options: &PgConnectOptions,
@@ -149,6 +154,7 @@ async fn run_checks(
     findings: &mut Vec<Finding>,
 ) -> Result<(), StoreError> {
     let sql = Statements::of(options);
+    // This finding is made first, so that it can be shown even if the next query fails.
     let pooler_finding = probes::pooler(session, connect_options, options).await;
     // Behind a pooler, session settings would affect its other clients.
     if options.pooler == Pooler::None {
@@ -166,6 +172,7 @@ async fn run_checks(
     .await
     {
         Ok(Some(server)) => server,
+        // This doesn't happen, since the statement always returns one row.
         Ok(None) => return Ok(()),
         // A pooler may be the cause of the error.
         Err(error) => {
@@ -193,7 +200,8 @@ async fn run_checks(
     findings.push(probes::listener(connection, options, server.listeners).await);
 
     // Compare the database with the migrations. That gives a finding about the schema, followed by
-    // one about its indexes if they could be checked.
+    // one about its indexes if they could be checked. The latter is shown with the table's findings
+    // below.
     let mut compared =
         comparison_findings(with_check_timeout(inspect_schema(connection, &options.table)).await)
             .into_iter();
@@ -228,6 +236,7 @@ async fn run_checks(
         }
         // The check of the schema reports the missing table.
         Ok(None) => {}
+        // The table's facts are mainly for the vacuum check, so the error is shown under its name.
         Err(error) => findings.push(Finding::unknown("vacuum", &error)),
     }
 
@@ -284,8 +293,8 @@ async fn check_sequence(
     .await
     {
         Ok(Some((last_value, highest))) => Some(sequence::finding(last_value, highest, &name)),
-        // Citus has no sequence. `Broken` includes a missing privilege, and a relay's role doesn't
-        // need the one to read the sequence.
+        // Skip the check on Citus, which has no sequence. Also skip it if the role may not read the
+        // sequence, which is reported as `Broken`. A relay doesn't need that privilege.
         Ok(None) | Err(StoreError::Broken(_)) => None,
         Err(error) => Some(Finding::unknown("sequence", &error)),
     }

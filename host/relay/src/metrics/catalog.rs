@@ -172,16 +172,17 @@ mod tests {
 
     #[test]
     fn the_catalog_lists_exactly_the_metrics_that_the_code_records() {
-        let pattern = r#"(counter|gauge|histogram)!\("outboxd_[a-z0-9_]+"#;
+        // With `-z`, a match may span lines, and ends with a NUL.
+        let pattern = r#"(counter|gauge|histogram)!\([[:space:]]*"outboxd_[a-z0-9_]+"#;
         let mut grep = Command::new("grep");
         let output = grep
-            .args(["-rhoE", "--include=*.rs", pattern, "host"])
+            .args(["-rhozE", "--include=*.rs", pattern, "host"])
             .current_dir(repository())
             .output();
         let calls = String::from_utf8(output.unwrap().stdout).unwrap();
 
         let recorded: BTreeSet<&str> =
-            calls.lines().filter_map(|call| call.split('"').nth(1)).collect();
+            calls.split('\0').filter_map(|call| call.split('"').nth(1)).collect();
 
         let listed: BTreeSet<&str> = all().map(Metric::name).collect();
         assert_eq!(recorded, listed);

@@ -32,6 +32,9 @@ pub(crate) fn start(dir: &Path) -> Arc<PluginHost> {
 }
 
 pub(crate) fn start_with(options: PluginOptions) -> Arc<PluginHost> {
+    // `tracing` may disable a log line for good if it first runs while another test installs the
+    // subscriber.
+    crate::harness::watch_logs();
     PluginHost::start(options).unwrap()
 }
 

@@ -33,8 +33,10 @@ pub fn dump(database: &str) -> String {
         Some("sqlite") => {
             "select t.name, c.name from sqlite_schema as t, pragma_table_info(t.name) as c where t.type = 'table'"
         }
+        // A view would repeat its table's rows.
         Some("mysql") => {
-            "select table_name, column_name from information_schema.columns where table_schema = database()"
+            "select table_name, column_name from information_schema.columns where table_schema = database()
+            and table_name not in (select table_name from information_schema.views where table_schema = database())"
         }
         _ => {
             "select table_name::text, column_name::text from information_schema.columns where table_schema = 'public'"

@@ -145,6 +145,29 @@ fn a_restart_does_not_retry_all_bad_messages_at_once() {
     }
 }
 
+/// Once the valid messages are delivered, only bad ones remain, and the target looks down again.
+#[test]
+fn every_ordered_key_resumes_right_after_a_long_outage_despite_bad_messages() {
+    let traffic = Duration::from_secs(1464);
+    let totals = run(Plan {
+        seed: 548_151_604_648_861_256,
+        relays: 2,
+        restart: Restart::Rolling,
+        order: Order::ByKey { on_dead: OnDead::Skip },
+        concurrency: RelayOptions::AUTOMATIC,
+        every: traffic / 264,
+        traffic,
+        bad: Some(Kind::ThrowsLate),
+        incident: Incident::Outage(HOUR),
+        ..Plan::default()
+    });
+
+    assert!(
+        totals.delayed > 0 && totals.longest_recovery <= MINUTE / 6,
+        "a slow recovery: {totals:?}"
+    );
+}
+
 #[test]
 fn a_bad_deploy_dead_letters_nothing_even_with_a_single_attempt() {
     let totals =

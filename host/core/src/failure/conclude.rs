@@ -451,7 +451,7 @@ mod tests {
                 .wait
                 .unwrap();
 
-            assert_eq!((wait.delay_ms, wait.earliest_ms), (600_000, 15_000));
+            assert_eq!((wait.delay_ms, wait.earliest_ms), (600_000, 0));
         }
     }
 

@@ -127,17 +127,15 @@ impl EndedAttempt<'_> {
             return conclusion;
         };
 
-        // Apply that delay.
-        if wait.is_slowed {
-            // The delay was lengthened for an outage. Many messages are failing, so others serve as
-            // probes and this one keeps that delay. A recovery must still be able to wake it,
-            // however far ahead of schedule it is.
-            wait.earliest_ms = wait.earliest_ms.min(milliseconds(probe_after));
-        } else {
+        // Apply that delay, unless the delay was lengthened for an outage. Many messages are
+        // failing then, so others serve as probes.
+        if !wait.is_slowed {
             *after = probe_after;
             wait.delay_ms = milliseconds(probe_after);
-            wait.earliest_ms = milliseconds(required.min(probe_after));
         }
+        // A recovery wakes the message at once, however far ahead of schedule it is. If it had to
+        // wait, bad messages could make the target look down again in the meantime.
+        wait.earliest_ms = milliseconds(required.min(probe_after)).min(wait.delay_ms);
         if uses_no_attempt {
             conclusion.transition = Transition::Released {
                 after: *after,

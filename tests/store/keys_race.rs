@@ -240,7 +240,8 @@ async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_o
 /// A store whose statements wait for a lock as long as it takes.
 async fn store_with_long_timeouts() -> TestStore {
     let patient = |options: &mut StoreOptions| {
-        (options.lock_timeout, options.statement_timeout) = (LEASE, LEASE)
+        options.lock_timeout = LEASE;
+        options.statement_timeout = LEASE;
     };
     TestStore::postgres().await.reconnect(patient).await
 }

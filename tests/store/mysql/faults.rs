@@ -159,7 +159,8 @@ async fn a_message_is_not_claimed_while_it_or_its_key_is_locked() {
 #[ignore = "needs MariaDB"]
 async fn a_transaction_that_loses_a_deadlock_is_tried_again() {
     let patient = |options: &mut StoreOptions| {
-        (options.lock_timeout, options.statement_timeout) = (LONG, LONG)
+        options.lock_timeout = LONG;
+        options.statement_timeout = LONG;
     };
     let store = TestStore::mysql().await.reconnect(patient).await;
     let published = store.publish_keyed(&["a"]).await;

@@ -526,17 +526,24 @@ mod tests {
         };
 
         assert_eq!(
-            pause(|ended| (ended.target, ended.has_error_response) = (Target::Failed, true)),
+            pause(|ended| {
+                ended.target = Target::Failed;
+                ended.has_error_response = true;
+            }),
             (0, 0)
         );
         assert_eq!(pause(|ended| ended.target = Target::Failed), (3, 11));
         assert_eq!(
-            pause(|ended| (ended.target, ended.took) = (Target::Failed, 5 * SECOND)),
+            pause(|ended| {
+                ended.target = Target::Failed;
+                ended.took = 5 * SECOND;
+            }),
             (50, 11)
         );
         let slow_error = pause(|ended| {
-            (ended.target, ended.has_error_response, ended.took) =
-                (Target::Failed, true, 9 * SECOND)
+            ended.target = Target::Failed;
+            ended.has_error_response = true;
+            ended.took = 9 * SECOND;
         });
         assert_eq!(slow_error, (3, 11));
     }

@@ -229,9 +229,10 @@ impl Table {
         let name = (topic.to_owned(), key.to_owned());
         let blocked = self.keys.get(&name).is_some_and(|key| self.is_blocked(key));
         if blocked {
-            self.keys
-                .entry(name)
-                .and_modify(|key| (key.head, key.free_at) = (None, key.free_at.max(now)));
+            self.keys.entry(name).and_modify(|key| {
+                key.head = None;
+                key.free_at = key.free_at.max(now);
+            });
         }
         blocked
     }

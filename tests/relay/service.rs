@@ -1,8 +1,11 @@
 //! The relay as a service: SIGHUP, messages to systemd, and shell completions.
 
+use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixDatagram;
+use std::path::Path;
 
 use outboxd_test_support::process::SIGHUP;
+use outboxd_test_support::receiver::Receiver;
 use outboxd_test_support::wait_for;
 
 use outboxd_test_support::stage::{PATIENCE, Stage};
@@ -19,7 +22,7 @@ pub fn wait_for_notification(socket: &UnixDatagram, text: &str) -> Vec<String> {
     let mut before = Vec::new();
     loop {
         let said = next_notification(socket)
-            .unwrap_or_else(|| panic!("{text:?} was never told, only {before:?}"));
+            .unwrap_or_else(|| panic!("{text:?} was never sent, only {before:?}"));
         if said.starts_with(text) {
             return before;
         }
@@ -85,13 +88,7 @@ fn sighup_with_an_invalid_configuration_changes_nothing_and_logs_one_line() {
     assert!(relay.is_running());
 }
 
-#[test]
-fn sighup_reloads_a_rotated_secret() {
-    use outboxd_test_support::receiver::Receiver;
-    let receiver = Receiver::start();
-    let stage = Stage::sqlite();
-    let secret = stage.path().join("secret");
-    std::fs::write(&secret, "whsec_b25l").expect("written");
+fn install_signed_webhook(stage: &Stage, secret: &Path, receiver: &Receiver) {
     stage.configure(&format!("[secrets]\nSHOP_KEY = {{ file = {secret:?} }}"));
     let manifest = format!(
         "topics = [\"orders\"]\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n\
@@ -99,6 +96,44 @@ fn sighup_reloads_a_rotated_secret() {
         receiver.url("/orders")
     );
     stage.install("webhook", &outboxd_test_support::guests::plugin("webhook"), &manifest);
+}
+
+/// Kubernetes links a secret's file through `..data`, and replaces that link to update it.
+#[test]
+fn a_mounted_kubernetes_secret_is_rotated_without_a_signal() {
+    let receiver = Receiver::start();
+    let stage = Stage::sqlite();
+    let mount = |version: &str, value: &str| {
+        std::fs::create_dir(stage.path().join(version)).expect("created");
+        std::fs::write(stage.path().join(version).join("secret"), value).expect("written");
+        symlink(version, stage.path().join("..data_tmp")).expect("linked");
+        std::fs::rename(stage.path().join("..data_tmp"), stage.path().join("..data"))
+            .expect("renamed");
+    };
+    mount("..first", "whsec_b25l");
+    let secret = stage.path().join("secret");
+    symlink("..data/secret", &secret).expect("linked");
+    install_signed_webhook(&stage, &secret, &receiver);
+    let relay = stage.relay();
+    let signs_with = |value: &str| {
+        let id = stage.publish("orders", "{}");
+        stage.wait_until(&id, "delivered");
+        receiver.received().pop().expect("one").verify(value).is_ok()
+    };
+    assert!(signs_with("whsec_b25l"));
+
+    mount("..second", "whsec_dHdv");
+
+    assert!(wait_for(PATIENCE, || signs_with("whsec_dHdv")), "{}", relay.log());
+}
+
+#[test]
+fn sighup_reloads_a_rotated_secret() {
+    let receiver = Receiver::start();
+    let stage = Stage::sqlite();
+    let secret = stage.path().join("secret");
+    std::fs::write(&secret, "whsec_b25l").expect("written");
+    install_signed_webhook(&stage, &secret, &receiver);
     let relay = stage.relay();
     let delivered = |number: usize| {
         stage.publish("orders", "{}");

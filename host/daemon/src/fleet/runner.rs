@@ -67,21 +67,19 @@ impl OutboxRunner {
         // List the outbox in the metrics and the admin UI, without any figures yet.
         self.shared.metrics.set(name.clone(), None);
         self.update_admin(&outbox, Err("it is being opened".into()));
-        let run = async {
-            let Some(open) = self.open(&outbox, &stop).await else {
-                if !self.shutdown.is_cancelled() {
-                    info!(
-                        "the outbox was removed before it could be opened, so its messages were not counted"
-                    );
-                }
-                return Stopped::Drained;
-            };
-            self.deliver(&name, &outbox, open, stop.clone()).await
-        };
         let unregister = || {
             self.outboxes.remove(&name);
             self.shared.metrics.remove(&name);
             self.names.lock().remove(&name);
+        };
+        let Some(open) = self.open(&outbox, &stop).await else {
+            if !self.shutdown.is_cancelled() {
+                info!(
+                    "the outbox was removed before it could be opened, so its messages were not counted"
+                );
+            }
+            unregister();
+            return Stopped::Drained;
         };
         // A Citus shard that has moved gives up its name as soon as it is stopped. It can then
         // start on its new node at once, like a second relay, while its calls in flight finish
@@ -95,7 +93,9 @@ impl OutboxRunner {
             }
             has_moved
         };
-        let (stopped, is_unregistered) = tokio::join!(biased; run, unregister_moved_shard);
+        // `deliver` must start first, or it could list a shard that has already been unregistered.
+        let deliver = self.deliver(&name, &outbox, open, stop.clone());
+        let (stopped, is_unregistered) = tokio::join!(biased; deliver, unregister_moved_shard);
         if !is_unregistered {
             unregister();
         }

@@ -363,6 +363,32 @@ fn sighup_adds_and_removes_outboxes_and_names_a_changed_one() {
 }
 
 #[test]
+fn an_entry_that_is_added_again_inherits_no_environment_from_its_former_outboxes() {
+    let fleet = Fleet::printing("");
+    let [old, _new] = ["old", "new"].map(|name| fleet.migrated(fleet.sqlite(name)));
+    let mut stamp = fleet.stage.command(&["environment", "stamp", "--database", &old]);
+    assert!(stamp.env("OUTBOXD_ENVIRONMENT", "production").output().unwrap().status.success());
+    let lite = entry("lite", &fleet.sqlite("lite"));
+    let with_tenant = |name: &str| {
+        let tenants = entry("tenants", &fleet.sqlite("{name}"));
+        format!("{lite}{tenants}discover = {{ database = 'CONTROL', query = \"select '{name}'\" }}")
+    };
+    fleet.configure(&with_tenant("old"));
+    let relay =
+        fleet.stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_ENVIRONMENT", "staging")]);
+    relay.wait_for_log("the outbox belongs to the environment");
+    wait_until_open(&relay, "lite");
+
+    fleet.configure(&lite);
+    relay.signal(SIGHUP);
+    relay.wait_for_log("relay{outbox=tenants/old}: the outbox was removed");
+    fleet.configure(&with_tenant("new"));
+    relay.signal(SIGHUP);
+
+    wait_until_open(&relay, "tenants/new");
+}
+
+#[test]
 #[ignore = "needs PostgreSQL"]
 fn run_once_covers_all_outboxes_and_fails_if_one_is_down() {
     let fleet = Fleet::new("");

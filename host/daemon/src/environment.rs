@@ -20,8 +20,8 @@ use tracing::info;
 /// stops waiting when no stamp has been read for this long.
 const SIBLING_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The [`Owner`] of each outbox, by outbox name: whether its stamp is this relay's environment,
-/// another one, or missing. It is `None` until the stamp has been read.
+/// The [`Owner`] of each outbox of one entry, by outbox name: whether its stamp is this relay's
+/// environment, another one, or missing. It is `None` until the stamp has been read.
 #[derive(Clone, Default)]
 pub struct SiblingStamps(watch::Sender<BTreeMap<String, Option<Owner>>>);
 
@@ -60,24 +60,17 @@ impl SiblingStamps {
         });
     }
 
-    /// Returns the owners of all outboxes of the same entry. They are named `ENTRY/NAME`.
-    fn siblings_of(&self, name: &str) -> Vec<Option<Owner>> {
-        let entry = name.split('/').next();
-        self.0
-            .borrow()
-            .iter()
-            .filter(|(other, _)| other.split('/').next() == entry)
-            .map(|(_, owner)| owner.clone())
-            .collect()
+    fn owners(&self) -> Vec<Option<Owner>> {
+        self.0.borrow().values().cloned().collect()
     }
 
     /// Waits until all siblings' stamps have been read, or one of them is this relay's.
-    async fn wait_for_siblings(&self, name: &str) {
+    async fn wait_for_siblings(&self) {
         let mut changes = self.0.subscribe();
         let is_undecided = |siblings: Vec<Option<Owner>>| {
             siblings.contains(&None) && !siblings.contains(&Some(Owner::Us))
         };
-        while is_undecided(self.siblings_of(name))
+        while is_undecided(self.owners())
             && timeout(SIBLING_WAIT_MAX, changes.changed()).await.is_ok()
         {
             // Thousands of outboxes may be waiting. Without this delay, each would scan all the
@@ -125,10 +118,10 @@ impl EnvironmentGuard {
     /// Fails if the outbox belongs to another environment. An outbox without a stamp first waits
     /// for its siblings' stamps.
     pub async fn check_at_start(&self) -> Result<(), StoreError> {
-        if let Some((name, stamps)) = &self.siblings
+        if let Some((_, stamps)) = &self.siblings
             && self.read_owner().await? == Owner::Nobody
         {
-            stamps.wait_for_siblings(name).await;
+            stamps.wait_for_siblings().await;
         }
         self.environment_error().await?.map_or(Ok(()), Err)
     }
@@ -137,8 +130,8 @@ impl EnvironmentGuard {
     /// relay's environment from its siblings, it is stamped.
     pub async fn environment_error(&self) -> Result<Option<StoreError>, StoreError> {
         let mut owner = self.read_owner().await?;
-        if let (Owner::Nobody, Some((name, stamps))) = (&owner, &self.siblings) {
-            owner = Owner::inherited(stamps.siblings_of(name).iter().flatten());
+        if let (Owner::Nobody, Some((_, stamps))) = (&owner, &self.siblings) {
+            owner = Owner::inherited(stamps.owners().iter().flatten());
             // If stamping fails, the siblings' stamps still protect the outbox.
             if owner == Owner::Us && self.store.stamp(self.environment.as_deref()).await.is_ok() {
                 info!("the outbox was stamped with the environment of its siblings");

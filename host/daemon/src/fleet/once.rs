@@ -13,6 +13,7 @@ use tracing::{Instrument as _, error};
 
 use super::shared::{Shared, log_unpublished, span, worse_outcome};
 use crate::delivery::Delivery;
+use crate::environment::SiblingStamps;
 use crate::loading::RequiredPlugins;
 use crate::once::deliver_due;
 use crate::outbox::OpenOutbox;
@@ -97,10 +98,12 @@ async fn run_entry(
     let skips_shards = matches!(source, OutboxSource::Citus(_)) && !watcher.problems().is_empty();
     // A *stamp* is the name of an outbox's environment. An outbox without one inherits it from the
     // entry's other outboxes, so all of them must be registered before any is opened.
-    shared.stamps.update(&changes.added, &[]);
+    let stamps = SiblingStamps::default();
+    stamps.update(&changes.added, &[]);
     let runs = changes.added.into_iter().map(|outbox| {
         let span = span(&outbox.name);
-        tokio::spawn(run_outbox(shared.clone(), outbox, shutdown.clone()).instrument(span))
+        let run = run_outbox(shared.clone(), outbox, stamps.clone(), shutdown.clone());
+        tokio::spawn(run.instrument(span))
     });
     let mut finished = Vec::from_iter(
         join_all(runs).await.into_iter().map(|run| run.unwrap_or_else(|_panic| failed_entry())),
@@ -114,13 +117,14 @@ async fn run_entry(
 async fn run_outbox(
     shared: Arc<Shared>,
     settings: OutboxConfig,
+    stamps: SiblingStamps,
     shutdown: CancellationToken,
 ) -> OutboxRun {
     // This is set outside the block, so that the outbox stays open after an error too.
     let mut outbox = None;
     let result: anyhow::Result<Stopped> = async {
         let open = shared
-            .open(&settings)
+            .open(&settings, &stamps)
             .await
             .with_context(|| format!("cannot open {}", settings.described()))?;
         let open = &*outbox.insert(open);

@@ -23,6 +23,7 @@ use tracing::{Instrument as _, info, warn};
 
 use super::shared::Shared;
 use crate::admin_server::SharedAdminState;
+use crate::environment::SiblingStamps;
 use crate::outbox::OpenOutbox;
 use crate::retention::LiveRetention;
 use crate::tasks::Tasks;
@@ -55,7 +56,12 @@ pub struct OutboxRunner {
 
 impl OutboxRunner {
     /// Runs an outbox until `stop`, which is cancelled by its removal and at shutdown.
-    pub async fn run(&self, outbox: OutboxConfig, stop: CancellationToken) -> Stopped {
+    pub async fn run(
+        &self,
+        outbox: OutboxConfig,
+        stamps: SiblingStamps,
+        stop: CancellationToken,
+    ) -> Stopped {
         let name: Arc<str> = outbox.name.as_str().into();
         // An outbox with this name may just have been removed, and still be finishing its calls.
         // Wait until it has ended.
@@ -72,7 +78,7 @@ impl OutboxRunner {
             self.shared.metrics.remove(&name);
             self.names.lock().remove(&name);
         };
-        let Some(open) = self.open(&outbox, &stop).await else {
+        let Some(open) = self.open(&outbox, &stamps, &stop).await else {
             if !self.shutdown.is_cancelled() {
                 info!(
                     "the outbox was removed before it could be opened, so its messages were not counted"
@@ -103,15 +109,22 @@ impl OutboxRunner {
     }
 
     /// Tries until the outbox is open. Returns `None` if `stop` comes first.
-    async fn open(&self, outbox: &OutboxConfig, stop: &CancellationToken) -> Option<OpenOutbox> {
+    async fn open(
+        &self,
+        outbox: &OutboxConfig,
+        stamps: &SiblingStamps,
+        stop: &CancellationToken,
+    ) -> Option<OpenOutbox> {
         let mut delay = REOPEN_DELAY_MIN;
         let mut logged_kind = None;
         loop {
             // Opening runs in its own task, so that `stop` cannot drop a migration halfway.
             let shared = self.shared.clone();
             let settings = outbox.clone();
-            let opening =
-                tokio::spawn(async move { shared.open(&settings).await }.in_current_span());
+            let stamps = stamps.clone();
+            let opening = tokio::spawn(
+                async move { shared.open(&settings, &stamps).await }.in_current_span(),
+            );
             let error = match stop.run_until_cancelled(opening).await? {
                 Ok(Ok(open)) => return Some(open),
                 Ok(Err(error)) => error,

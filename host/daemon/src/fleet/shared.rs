@@ -32,10 +32,6 @@ pub struct Shared {
     pub metrics: Arc<FleetMetrics>,
     /// Tracks the first load of the plugins.
     pub loading: Loading,
-    /// An outbox's *stamp* is the name of its environment, which is stored in its database. Its
-    /// *siblings* are the other outboxes that the same entry of `[outboxes]` discovers. An outbox
-    /// without a stamp inherits theirs.
-    pub stamps: SiblingStamps,
     plugins: Arc<PluginHost>,
     servers: Servers,
     /// The addresses of the databases, which plugins are not allowed to connect to. Every
@@ -53,7 +49,6 @@ impl Shared {
             handlers: delivery.handlers.clone(),
             metrics: Arc::default(),
             loading: delivery.loading.clone(),
-            stamps: SiblingStamps::default(),
             plugins: delivery.plugins.clone(),
             servers: Servers::new(ServerOptions { connections_max, poll_interval }),
             databases: delivery.databases.clone(),
@@ -101,17 +96,21 @@ impl Shared {
     }
 
     /// Tries once to open the outbox. Its table is created or updated first, if its settings allow
-    /// that.
-    pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
+    /// that. `stamps` has the environments of the outboxes of its entry, its *siblings*.
+    pub async fn open(
+        &self,
+        outbox: &OutboxConfig,
+        stamps: &SiblingStamps,
+    ) -> Result<OpenOutbox, StoreError> {
         let connected = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await;
         // The guard refuses an outbox with another environment's stamp. Siblings without a stamp
         // wait for this one's to be read, and `mark_attempted` ends that wait, even after a failure
         // to connect.
-        let store = connected.inspect_err(|_| self.stamps.mark_attempted(&outbox.name))?;
-        let guard = EnvironmentGuard::new(store.admin.clone(), &self.config)
-            .with_siblings(&self.stamps, outbox);
+        let store = connected.inspect_err(|_| stamps.mark_attempted(&outbox.name))?;
+        let guard =
+            EnvironmentGuard::new(store.admin.clone(), &self.config).with_siblings(stamps, outbox);
         guard.check_before_migrating().await?;
-        self.stamps.mark_attempted(&outbox.name);
+        stamps.mark_attempted(&outbox.name);
         self.prepare_schema(outbox).await?;
         guard.check_at_start().await?;
         self.databases.add(store.addresses.iter().copied());

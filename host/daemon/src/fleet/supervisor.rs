@@ -26,6 +26,7 @@ use super::runner::OutboxRunner;
 use super::shared::{Shared, log_unpublished, span, why_unpublished, worse_outcome};
 use crate::admin_server::SharedAdminState;
 use crate::delivery::Delivery;
+use crate::environment::SiblingStamps;
 use crate::retention::LiveRetention;
 use crate::tasks::Tasks;
 use outboxd_config::{Config, OutboxConfig, OutboxSource};
@@ -140,6 +141,7 @@ impl Supervisor {
     async fn run_entry(self: Arc<Self>, source: OutboxSource, stop: CancellationToken) {
         let entry = source.name();
         let gauge = DiscoveryGauge::new(&source);
+        let stamps = SiblingStamps::default();
         let mut outbox_guards = HashMap::new();
         let mut watcher = match self.runner.shared.watcher(&source) {
             Ok(watcher) => watcher,
@@ -161,7 +163,7 @@ impl Supervisor {
             gauge.update(&watcher);
             // An outbox that isn't stamped with an environment inherits that of the entry's other
             // outboxes. Register all of them before any opens, so that it knows which to wait for.
-            self.runner.shared.stamps.update(&changes.added, &changes.removed);
+            stamps.update(&changes.added, &changes.removed);
             for name in changes.removed {
                 // Dropping the guard stops the outbox.
                 outbox_guards.remove(&name);
@@ -170,7 +172,8 @@ impl Supervisor {
                 let stop = stop.child_token();
                 let span = span(&outbox.name);
                 outbox_guards.insert(outbox.name.clone(), stop.clone().drop_guard());
-                self.running.spawn(self.clone().run_outbox(outbox, stop).instrument(span));
+                let run = self.clone().run_outbox(outbox, stamps.clone(), stop);
+                self.running.spawn(run.instrument(span));
             }
             match watcher.interval() {
                 Some(interval) => _ = stop.run_until_cancelled(sleep(interval)).await,
@@ -181,9 +184,14 @@ impl Supervisor {
     }
 
     /// Runs one outbox, and records how it stopped at shutdown. A panic stops the whole relay.
-    async fn run_outbox(self: Arc<Self>, outbox: OutboxConfig, stop: CancellationToken) {
+    async fn run_outbox(
+        self: Arc<Self>,
+        outbox: OutboxConfig,
+        stamps: SiblingStamps,
+        stop: CancellationToken,
+    ) {
         let shutdown = &self.runner.shutdown;
-        let run = AssertUnwindSafe(self.runner.run(outbox, stop)).catch_unwind();
+        let run = AssertUnwindSafe(self.runner.run(outbox, stamps, stop)).catch_unwind();
         let stopped = run.await.unwrap_or_else(|_| {
             // Otherwise the relay would look healthy while this outbox is never delivered again.
             error!("outboxd itself failed, please report it; the relay stops");

@@ -389,6 +389,34 @@ fn an_entry_that_is_added_again_inherits_no_environment_from_its_former_outboxes
 }
 
 #[test]
+fn doctor_reports_a_relays_problems_only_if_it_serves_a_configured_outbox() {
+    let fleet = Fleet::printing("");
+    let [own, other] = ["own", "other"].map(|name| fleet.migrated(fleet.sqlite(name)));
+    let discover = "discover = { database = 'CONTROL', query = \"select 'acme'\" }\n";
+    let tenants = |file: &str| entry("tenants", &fleet.sqlite(file)) + discover;
+    fleet.migrated(fleet.sqlite("acme"));
+    fleet.configure(&(entry("main", &own) + &tenants("{name}")));
+    let (relay, address) = fleet.relay();
+    wait_until_open(&relay, "main");
+    wait_until_open(&relay, "tenants/acme");
+
+    for (outboxes, is_own) in [
+        (entry("main", &own), true),
+        (entry("elsewhere", &other) + &tenants("{name}"), true),
+        (entry("main", &other), false),
+        (entry("elsewhere", &other), false),
+        (tenants("other-{name}"), false),
+    ] {
+        fleet.configure(&outboxes);
+
+        let report = fleet.stage.outboxd(&["doctor", "--admin", &address]).stdout;
+
+        let is_rejected = report.contains("none with this database URL runs");
+        assert_eq!(is_rejected, !is_own, "{outboxes}{report}");
+    }
+}
+
+#[test]
 #[ignore = "needs PostgreSQL"]
 fn run_once_covers_all_outboxes_and_fails_if_one_is_down() {
     let fleet = Fleet::new("");

@@ -10,15 +10,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::config::Config;
 use crate::config::database_name::canonical_name;
+use crate::config::{Config, OutboxConfig, OutboxSource};
 
 /// The timeout for commands that also work without a relay.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 
 /// Returns the JSON at `path`, or `None` if no relay with this database URL and table runs at the
-/// admin address.
+/// admin address. With `[outboxes]`, the relay must serve one of the entries.
 pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<Option<Value>> {
     let Some(address) = config.admin else { return Ok(None) };
     // A refused connection means that no relay runs there. The request below reports other
@@ -32,13 +32,46 @@ pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<O
     let is_same_outbox = if config.outboxes.is_empty() {
         relay["database"] == canonical_name(&config.database) && relay["table"] == config.table
     } else {
-        // A relay with named outboxes reports no database. Any such relay is accepted.
-        relay["database"] == ""
+        // A relay with named outboxes reports no database.
+        relay["database"] == "" && serves_an_entry(config, address).await
     };
     if !is_same_outbox {
         return Ok(None);
     }
     get(address, path, config.token_for_reading(), TIMEOUT).await.map(Some)
+}
+
+/// Compares the relay's first outbox of each entry with the configuration. If an entry has not
+/// discovered any yet, its name is enough, so that `doctor` can show why.
+async fn serves_an_entry(config: &Config, address: SocketAddr) -> bool {
+    for source in &config.outboxes {
+        let path = format!("/api/outboxes?outbox={}&limit=1", source.name());
+        // This fails if the relay has no such entry.
+        let Ok(page) = get(address, &path, config.token_for_reading(), TIMEOUT).await else {
+            continue;
+        };
+        if page["outboxes"].get(0).is_none_or(|listed| belongs_to(listed, source)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns whether an outbox that a relay has listed is one of the entry's.
+fn belongs_to(listed: &Value, source: &OutboxSource) -> bool {
+    let is_same = |outbox: &OutboxConfig| {
+        listed["database"] == canonical_name(&outbox.database) && listed["table"] == outbox.table
+    };
+    match source {
+        OutboxSource::Fixed(outbox) => is_same(outbox),
+        OutboxSource::Discovered(discovery) => {
+            let name = listed["name"].as_str().unwrap_or_default();
+            let Some((_entry, tenant)) = name.split_once('/') else { return false };
+            discovery.outbox(tenant).is_ok_and(|outbox| is_same(&outbox))
+        }
+        // A shard's URL has its worker's address, which the configuration doesn't contain.
+        OutboxSource::Citus(cluster) => listed["table"] == cluster.coordinator.table,
+    }
 }
 
 /// Returns the JSON at `path` of the API. Fails if that takes longer than `time_limit`.

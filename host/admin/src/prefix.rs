@@ -10,6 +10,9 @@ use tower_service::Service as _;
 
 /// The first path segments of the routes. They are not allowed as a prefix, because the route could
 /// then no longer be requested without the prefix.
+///
+/// `endpoints` and `plugins` are left out, because released versions accept them. With such a
+/// prefix, the pages of that name are only served below it.
 const ROUTES: [&str; 12] = [
     "api", "assets", "changes", "confirm", "do", "failures", "healthz", "keys", "messages",
     "metrics", "readyz", "try",
@@ -82,10 +85,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_is_a_plain_path_that_hides_no_route() {
-        for (text, shown) in
-            [("/", "/"), ("", "/"), ("/outbox/", "/outbox"), ("/api/outbox-1.0", "/api/outbox-1.0")]
-        {
+    fn a_prefix_is_a_plain_path_that_is_not_reserved() {
+        for (text, shown) in [
+            ("/", "/"),
+            ("", "/"),
+            ("/outbox/", "/outbox"),
+            ("/api/outbox-1.0", "/api/outbox-1.0"),
+            ("/endpoints", "/endpoints"),
+            ("/plugins", "/plugins"),
+        ] {
             assert_eq!(text.parse::<Prefix>().unwrap().to_string(), shown);
         }
         for text in [

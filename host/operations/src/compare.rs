@@ -26,7 +26,7 @@ use serde::Serialize;
 
 use super::bulk::BATCH;
 pub use super::differences::Difference;
-use super::differences::{Differences, Output, join_headers};
+use super::differences::{Differences, Output, join_repeated};
 use super::dry_run::{handles, simulated_claim};
 use super::filter::Filter;
 use super::find::Scan;
@@ -381,7 +381,7 @@ fn mock_sends(run: &Run) -> Vec<Output> {
             ("key", message.key),
             ("id", Some(message.id)),
         ],
-        headers: join_headers(message.headers),
+        headers: join_repeated(message.headers),
         body: message.body.map(Into::into),
     }))
 }

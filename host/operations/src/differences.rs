@@ -42,7 +42,7 @@ impl Output {
     pub fn request(
         Received { request: SentRequest { method, url, body, .. }, headers, credential }: Received,
     ) -> Output {
-        let mut headers = join_headers(headers);
+        let mut headers = join_repeated(headers);
         headers.remove("content-length");
         Output {
             title: format!("{method} {url}"),
@@ -53,10 +53,10 @@ impl Output {
     }
 }
 
-/// Joins the values of a repeated header.
-pub(super) fn join_headers(headers: Vec<(String, String)>) -> BTreeMap<String, String> {
+/// Joins the values of a repeated header or form field.
+pub(super) fn join_repeated(pairs: Vec<(String, String)>) -> BTreeMap<String, String> {
     let mut joined = BTreeMap::<String, String>::new();
-    for (name, value) in headers {
+    for (name, value) in pairs {
         joined.entry(name).and_modify(|all| all.extend([", ", &value])).or_insert(value);
     }
     joined
@@ -255,5 +255,7 @@ fn excerpts(values: [Option<String>; 2]) -> [Option<String>; 2] {
 /// Converts a URL-encoded form to a JSON object.
 fn parse_form(body: &[u8]) -> ExactJson {
     let text = String::from_utf8_lossy(body);
-    ExactJson::of(BTreeMap::from_iter(text.split('&').filter_map(|pair| pair.split_once('='))))
+    let pairs = text.split('&').filter_map(|pair| pair.split_once('='));
+    let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    ExactJson::of(join_repeated(pairs.collect()))
 }

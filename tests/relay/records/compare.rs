@@ -65,6 +65,19 @@ fn differences_are_grouped_and_an_idempotency_key_comes_first() {
 }
 
 #[test]
+fn every_value_of_a_repeated_form_field_is_compared() {
+    let old = "const headers = { 'content-type': 'application/x-www-form-urlencoded' };
+        await fetch(url, { method: 'POST', headers, body: 'item=a&item=z&total=1' });";
+    let (stage, _target) = deliver_orders_with(old, json!({}));
+    let new = old.replace("item=a", "item=b").replace("total=1", "total=2");
+
+    assert_contains(
+        &compare(&stage, &new, 1),
+        &["`body.item` differs in 3 of 3", "`body.total` differs in 3 of 3"],
+    );
+}
+
+#[test]
 fn a_truncated_response_is_never_reported_as_the_same() {
     let (stage, _target) = deliver_orders(json!({ "id": 7, "note": "x".repeat(300) }));
 

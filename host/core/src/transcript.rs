@@ -67,7 +67,7 @@ pub struct Exchange {
     /// playback then gives the handler the same stand-in for both.
     #[serde(skip_serializing_if = "is_default")]
     pub masks: Vec<u8>,
-    /// Whether the response was truncated or dropped, or `response_headers` were dropped.
+    /// Whether the response was truncated or dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub cut: bool,
     /// Whether `status` and `response` were left out because the history entry has the same ones.
@@ -78,6 +78,9 @@ pub struct Exchange {
     /// exchange follows, because they may decide what is sent next.
     #[serde(skip_serializing_if = "is_default")]
     pub response_headers: Headers,
+    /// Whether `response_headers` were dropped.
+    #[serde(skip_serializing_if = "is_default")]
+    pub headers_cut: bool,
     /// Only in a full record.
     #[serde(skip_serializing_if = "is_default")]
     pub content: Option<Box<Content>>,
@@ -233,7 +236,7 @@ impl Exchange {
     pub fn drop_content(&mut self) {
         self.content_cut |= self.content.take().is_some();
         let dropped_headers = std::mem::take(&mut self.response_headers);
-        self.cut |= !dropped_headers.is_empty();
+        self.headers_cut |= !dropped_headers.is_empty();
     }
 
     pub fn drop_response(&mut self) {

@@ -152,7 +152,8 @@ impl Playback {
         let has_truncated_header = exchange.response_headers().iter().any(is_truncated_header);
         // `cut` means that the response was truncated or dropped. `content_cut` means that the
         // details which `record = "full"` adds, such as the headers, were dropped.
-        let is_incomplete = exchange.cut || exchange.content_cut || has_truncated_header;
+        let is_incomplete =
+            exchange.cut || exchange.content_cut || exchange.headers_cut || has_truncated_header;
         self.are_incomplete.push(is_incomplete);
     }
 

@@ -144,6 +144,24 @@ fn a_summary_keeps_no_header_with_a_query() {
 }
 
 #[test]
+fn dropped_headers_prevent_a_comparison_but_do_not_mark_the_body_as_truncated() {
+    let stage = Stage::any();
+    let target = Receiver::start();
+    target.answer(|_| Answer::status(201).header("location", "/jobs?id=1").body("{}"));
+    let old = "o.post(url, {}); o.post(url + '/next', {});";
+    manifest(&stage, "plugins/billing", &target, "topics = ['orders']");
+    manifest(&stage, "new", &target, "topics = ['orders']");
+    handler(&stage, "plugins/billing", old);
+    let id = stage.publish("orders", "{}");
+
+    run(&stage, "run --once");
+
+    let first = &exchanges(&stage, &id)[0];
+    assert_eq!(json!([first["response"], first["response_cut"]]), json!(["{}", false]));
+    assert_contains(&compare(&stage, old, 1), &["1 not compared: a response was not recorded"]);
+}
+
+#[test]
 fn an_endpoints_delivery_is_compared_without_its_routing() {
     let stage = Stage::any();
     let target = Receiver::start();

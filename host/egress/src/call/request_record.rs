@@ -302,7 +302,7 @@ impl RequestRecord {
         if position == Position::Earlier && !is_full_record && !exchange.cut {
             exchange.response_headers = self.response_headers(redactor);
             // A URL's query may have a token that no rule recognizes. So if a header may have a
-            // query, drop the headers again, which also marks the response as truncated.
+            // query, drop the headers again.
             if exchange.response_headers.iter().any(|(_, value)| value.contains('?')) {
                 exchange.drop_content();
             }

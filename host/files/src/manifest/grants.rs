@@ -1,7 +1,7 @@
 //! Parses a manifest's `[grants]`, and checks them against the global allowlist in `[sandbox]`.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,6 +140,23 @@ impl Grants {
                 patterns.iter().map(move |pattern| format!("{name}/{pattern}"))
             })
             .collect()
+    }
+
+    /// Warns if `localhost` is granted without a loopback network, so that every connection to it
+    /// is denied. It is not an error, because the plugin may never connect there.
+    pub(super) fn localhost_warning(&self) -> Option<String> {
+        let loopback = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
+        let has_loopback = |network: &IpNet| loopback.iter().any(|ip| network.contains(ip));
+        if self.private_networks.iter().any(has_loopback) {
+            return None;
+        }
+        let hosts = self.hosts.iter().map(ToString::to_string);
+        let mut targets = hosts.chain(self.tcp.iter().map(ToString::to_string));
+        let target =
+            targets.find(|target| target.split(['/', ':']).any(|part| part == "localhost"))?;
+        Some(format!(
+            "cannot reach {target}; add \"127.0.0.0/8\" to private_networks in [grants], and in [sandbox] of outboxd.toml"
+        ))
     }
 
     /// Returns the egress rules that can be checked before DNS resolution.

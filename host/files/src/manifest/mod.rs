@@ -118,9 +118,11 @@ impl Manifest {
         exact.unwrap_or(name)
     }
 
-    /// Returns a warning for each setting that is probably a mistake.
+    /// Returns a warning for each setting or grant that is probably a mistake.
     pub fn warnings(&self) -> Vec<String> {
-        settings::warnings(&self.settings)
+        let mut warnings = settings::warnings(&self.settings);
+        warnings.extend(self.grants.localhost_warning());
+        warnings
     }
 
     /// Returns the manifest key that requires the insert privilege, if there is one.
@@ -454,6 +456,27 @@ mod tests {
         let guard = manifest.grants.guard(&[]);
         assert!(guard.check_for(&destination, "127.0.0.1:9000".parse().unwrap()).is_ok());
         assert!(guard.check("127.0.0.1:9000".parse().unwrap()).is_err());
+    }
+
+    #[test]
+    fn localhost_without_a_loopback_network_gives_a_warning() {
+        let sandbox = Ceiling {
+            private_networks: vec!["0.0.0.0/0".parse().unwrap(), "::/0".parse().unwrap()],
+            tcp: vec![outboxd_egress::TcpPeer::parse("localhost:6379").unwrap()],
+            ..Ceiling::default()
+        };
+        for (grants, count) in [
+            ("hosts = ['http://localhost:9000']", 1),
+            ("hosts = ['https://localhost']\nprivate_networks = ['10.0.0.0/8']", 1),
+            ("tcp = ['localhost:6379']", 1),
+            ("hosts = ['http://localhost:*']\nprivate_networks = ['127.0.0.0/8']", 0),
+            ("hosts = ['http://localhost:*']\nprivate_networks = ['::1/128']", 0),
+            ("hosts = ['http://127.0.0.1:9000', 'https://localhost.example.com']", 0),
+        ] {
+            let manifest = parse_with(&sandbox, &format!("[grants]\n{grants}")).unwrap();
+
+            assert_eq!(manifest.warnings().len(), count, "{grants}");
+        }
     }
 
     #[test]

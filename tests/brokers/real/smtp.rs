@@ -358,6 +358,19 @@ fn a_wrong_password_is_retried_until_its_file_changes() {
 }
 
 #[test]
+fn doctor_fails_without_credentials_only_if_the_server_requires_a_login() {
+    for (options, verdict, words) in [
+        ("tls=none", "fail", "requires a login or TLS (530"),
+        ("tls=none auth=none", "ok", "accepts the connection"),
+    ] {
+        let mail = MailSetup::start(options);
+        mail.stage.broker(&format!("smtp://127.0.0.1:{}", mail.server.port), "tls = false");
+
+        mail.stage.wait_for_finding(verdict, words);
+    }
+}
+
+#[test]
 fn a_local_server_needs_neither_tls_nor_credentials() {
     let mail = MailSetup::start("tls=none auth=none");
     mail.stage.broker(&format!("smtp://127.0.0.1:{}", mail.server.port), "tls = false");

@@ -45,6 +45,8 @@ const THROTTLED_FOR: Duration = Duration::from_secs(10);
 const RESET_TIMEOUT: Duration = Duration::from_secs(1);
 /// The reply with which a server accepts `DATA`.
 const START_CONTENT: u16 = 354;
+/// The reply of a server that accepts no email without a login, or without TLS.
+const LOGIN_REQUIRED: u16 = 530;
 
 pub(super) struct Smtp {
     route: Route,
@@ -250,6 +252,25 @@ impl Connection for Smtp {
     async fn check(&self) -> Result<(), SendError> {
         self.pool.maintain();
         Ok(())
+    }
+
+    /// A server reveals that it requires a login only once an email starts. So without credentials,
+    /// this starts one and abandons it. Any other rejection may be about the empty sender.
+    async fn probe(&self) -> Result<(), SendError> {
+        if self.route.options.current_login().user.is_some() {
+            return Ok(());
+        }
+        let deadline = Instant::now() + self.route.options.timeout;
+        let slot = self.pool.slot(deadline).await?;
+        let mut pooled = self.pool.take(&self.route, slot, deadline).await?;
+        let reply = pooled.connection.wire.command("MAIL FROM:<>").await;
+        close(pooled.connection);
+        match reply {
+            Ok(reply) if reply.code == LOGIN_REQUIRED => Err(SendError::Denied(format!(
+                "the server requires a login or TLS ({reply}); check user, password and tls"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     fn is_lost(&self) -> bool {

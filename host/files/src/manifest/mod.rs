@@ -462,7 +462,7 @@ mod tests {
     fn localhost_without_a_loopback_network_gives_a_warning() {
         let sandbox = Ceiling {
             private_networks: vec!["0.0.0.0/0".parse().unwrap(), "::/0".parse().unwrap()],
-            tcp: vec![outboxd_egress::TcpPeer::parse("localhost:6379").unwrap()],
+            tcp: vec![TcpPeer::parse("localhost:6379").unwrap()],
             ..Ceiling::default()
         };
         for (grants, count) in [

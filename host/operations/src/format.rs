@@ -234,6 +234,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_title_for_a_disabled_endpoint_does_not_blame_only_a_410() {
+        let error = "responded 503 Service Unavailable";
+        let cause = outboxd_core::cause("endpoint-disabled", error, Some(503), &Default::default());
+
+        assert_eq!(cause_title(&cause), "endpoint disabled by a 410 or by lasting failures");
+    }
+
+    #[test]
     fn pretty_json_changes_only_white_space() {
         let text = r#" {"z":[25000000000000000001, 12.50,{ },[]],"a":"\u00fc, \"{ }\\","z":null} "#;
 

@@ -245,6 +245,20 @@ fn doctor_warns_about_a_large_wal_file() {
 }
 
 #[test]
+fn doctor_finds_the_wal_file_beside_the_target_of_a_link() {
+    let stage = Stage::sqlite();
+    let link = stage.path().join("link.db");
+    std::os::unix::fs::symlink(stage.path().join("outbox.db"), &link).expect("linked");
+    let log = std::fs::File::create(stage.path().join("outbox.db-wal")).expect("created");
+    log.set_len(65 << 20).expect("a log that is long and sparse");
+
+    let url = format!("sqlite:{}", link.display());
+    let found = finding_with(&stage, "snapshot", &["--database", &url]);
+
+    assert_says(&found, "warn", "65 MiB wait in the write-ahead log", "lsof");
+}
+
+#[test]
 fn doctor_fails_without_root_certificates() {
     let stage = Stage::sqlite();
     stage.configure("tls_roots = \"native\"");

@@ -151,6 +151,21 @@ fn a_full_record_is_shown_by_every_command_and_makes_a_passing_test_case() {
 }
 
 #[test]
+fn a_dry_run_of_more_than_1000_unrecorded_requests_ends_with_a_report() {
+    let stage = Stage::any();
+    let target = Receiver::start();
+    manifest(&stage, "plugins/billing", &target, "limits.requests = 1001");
+    handler(&stage, "plugins/billing", "o.post(url, {});");
+    let id = stage.publish("billing", "{}");
+    run(&stage, "run --once");
+    handler(&stage, "plugins/billing", "for (let n = 0; n < 1001; n++) o.post(url + '/new', {});");
+
+    let tried = stage.outboxd(&["plugin", "try", "plugins/billing.js", &id]);
+
+    assert!(tried.stdout.contains("of 1 message would be delivered"), "{}", tried.stderr);
+}
+
+#[test]
 fn a_test_case_joins_the_steps_of_several_attempts() {
     let stage = Stage::any();
     let target = Receiver::start();

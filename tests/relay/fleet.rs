@@ -403,9 +403,7 @@ fn doctor_reports_a_relays_problems_only_if_it_serves_a_configured_outbox() {
     for (outboxes, is_own) in [
         (entry("main", &own), true),
         (entry("elsewhere", &other) + &tenants("{name}"), true),
-        (entry("main", &other), false),
         (entry("elsewhere", &other), false),
-        (tenants("other-{name}"), false),
     ] {
         fleet.configure(&outboxes);
 

@@ -10,8 +10,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::config::Config;
 use crate::config::database_name::canonical_name;
-use crate::config::{Config, OutboxConfig, OutboxSource};
 
 /// The timeout for commands that also work without a relay.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,37 +41,16 @@ pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<O
     get(address, path, config.token_for_reading(), TIMEOUT).await.map(Some)
 }
 
-/// Compares the relay's first outbox of each entry with the configuration. If an entry has not
-/// discovered any yet, its name is enough, so that `doctor` can show why.
+/// Returns whether the relay has an entry of the same name. Their URLs may differ, since a command
+/// may use another role than the relay.
 async fn serves_an_entry(config: &Config, address: SocketAddr) -> bool {
     for source in &config.outboxes {
         let path = format!("/api/outboxes?outbox={}&limit=1", source.name());
-        // This fails if the relay has no such entry.
-        let Ok(page) = get(address, &path, config.token_for_reading(), TIMEOUT).await else {
-            continue;
-        };
-        if page["outboxes"].get(0).is_none_or(|listed| belongs_to(listed, source)) {
+        if get(address, &path, config.token_for_reading(), TIMEOUT).await.is_ok() {
             return true;
         }
     }
     false
-}
-
-/// Returns whether an outbox that a relay has listed is one of the entry's.
-fn belongs_to(listed: &Value, source: &OutboxSource) -> bool {
-    let is_same = |outbox: &OutboxConfig| {
-        listed["database"] == canonical_name(&outbox.database) && listed["table"] == outbox.table
-    };
-    match source {
-        OutboxSource::Fixed(outbox) => is_same(outbox),
-        OutboxSource::Discovered(discovery) => {
-            let name = listed["name"].as_str().unwrap_or_default();
-            let Some((_entry, tenant)) = name.split_once('/') else { return false };
-            discovery.outbox(tenant).is_ok_and(|outbox| is_same(&outbox))
-        }
-        // A shard's URL has its worker's address, which the configuration doesn't contain.
-        OutboxSource::Citus(cluster) => listed["table"] == cluster.coordinator.table,
-    }
 }
 
 /// Returns the JSON at `path` of the API. Fails if that takes longer than `time_limit`.

@@ -191,7 +191,7 @@ async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_mes
     let relay = outboxd_store::adapt(store.outbox.clone());
     let id = store.publish_one(draft(TOPIC)).await;
     store.publish(vec![draft(TOPIC).delay(20 * MINUTE); 2600]).await;
-    let carryover = Carryover { held_back: true, throttled: 3, batch_max: None };
+    let carryover = Carryover { held_back: true, throttled: 3, ..Carryover::default() };
     store.release_one(&store.claim_one().await, Duration::ZERO).await;
     for after in [Duration::ZERO, Duration::ZERO, 30 * MINUTE] {
         let held_back =

@@ -169,6 +169,23 @@ fn every_ordered_key_resumes_right_after_a_long_outage_despite_bad_messages() {
 }
 
 #[test]
+fn a_flapping_target_does_not_use_up_the_attempts_of_an_ordered_keys_head() {
+    let totals = run(Plan {
+        seed: 861,
+        relays: 2,
+        order: Order::ByKey { on_dead: OnDead::Skip },
+        jitter: Some(0.35),
+        every: 2 * MINUTE / 67,
+        traffic: 6 * MINUTE,
+        bad: Some(Kind::Rejected),
+        incident: Incident::Flapping,
+        ..Plan::default()
+    });
+
+    assert!(totals.early_calls > 0, "{totals:?}");
+}
+
+#[test]
 fn a_bad_deploy_dead_letters_nothing_even_with_a_single_attempt() {
     let totals =
         run(Plan { incident: Incident::BadDeploy(HOUR), max_attempts: 1, ..Plan::default() });

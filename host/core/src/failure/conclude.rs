@@ -317,7 +317,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::failure::LastAttempt;
+    use crate::failure::{Carryover, LastAttempt};
     use crate::{LeaseId, Message, MessageId, Payload};
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -481,6 +481,27 @@ mod tests {
         );
         let throttled = ended(&head, &past, &outcome).conclude_throttled(9, || Jitter::new(1.0));
         assert_eq!(throttled.unwrap().wait.unwrap().delay_ms, 300_000);
+    }
+
+    #[test]
+    fn a_head_that_was_woken_in_vain_is_not_woken_again_until_that_attempt_was_due() {
+        let head = Claim { order: Order::ByKey { on_dead: crate::OnDead::Block }, ..claim() };
+        let outcome = retry(None);
+        let after_failing_for = |seconds: u64| {
+            let wait = Wait { plain_ms: 1_800_000, failing_ms: seconds * 1000, ..Wait::default() };
+            let past = past_after(wait, Duration::ZERO);
+            let ended = ended(&head, &past, &outcome);
+            let ended = EndedAttempt { attempt: Attempt(14), target: Target::Failed, ..ended };
+            let mut carryover = Carryover { probe_due_ms: 300_000, ..Carryover::default() };
+            let conclusion = ended.conclude(None, || Jitter::new(1.0));
+            let mut conclusion = ended.probe_sooner(conclusion, true);
+            ended.keep_probe_schedule(&mut conclusion, &mut carryover);
+            let wait = conclusion.wait.unwrap();
+            [wait.earliest_ms, wait.delay_ms, carryover.probe_due_ms].map(|ms| ms / 1000)
+        };
+
+        assert_eq!(after_failing_for(300), [0, 150, 450]);
+        assert_eq!(after_failing_for(210), [90, 240, 450]);
     }
 
     #[test]

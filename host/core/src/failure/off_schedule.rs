@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use super::conclude::{Conclusion, EndedAttempt, milliseconds};
-use super::{Dependency, Wait};
+use super::{Carryover, Dependency, Wait};
 use crate::{
     Attempt, Blame, Jitter, KeyPause, Order, Outcome, Reason, RetryPolicy, Target, Transition,
 };
@@ -133,8 +133,8 @@ impl EndedAttempt<'_> {
             *after = probe_after;
             wait.delay_ms = milliseconds(probe_after);
         }
-        // A recovery wakes the message at once, however far ahead of schedule it is. If it had to
-        // wait, bad messages could make the target look down again in the meantime.
+        // A recovery wakes the message at once, however far ahead of its plain schedule it is. If
+        // it had to wait, bad messages could make the target look down again in the meantime.
         wait.earliest_ms = milliseconds(required.min(probe_after)).min(wait.delay_ms);
         if uses_no_attempt {
             conclusion.transition = Transition::Released {
@@ -165,6 +165,36 @@ impl EndedAttempt<'_> {
             wait.earliest_ms = wait.earliest_ms.min(wait.delay_ms);
         }
         conclusion
+    }
+
+    /// Keeps the head of an ordered key at most one attempt ahead of its *probe schedule*: the
+    /// times at which its attempts would run if it probed all along and was never woken.
+    ///
+    /// Otherwise, a target that keeps recovering and failing again would use up the head's attempts
+    /// in minutes. The key would then be blocked until the final attempt, which is never early.
+    pub fn keep_probe_schedule(&self, conclusion: &mut Conclusion, carryover: &mut Carryover) {
+        let (Transition::Pending { after, .. }, Some(wait)) =
+            (&mut conclusion.transition, &mut conclusion.wait)
+        else {
+            return;
+        };
+        if !self.is_head_of_ordered_key() {
+            return;
+        }
+        let ahead = self.ahead_of_schedule();
+        let due = Duration::from_millis(carryover.probe_due_ms);
+        let backoff = Duration::from_millis(wait.plain_ms).saturating_sub(ahead);
+        let interval = backoff.min(PROBE_INTERVAL_MIN.max(due / 2));
+        carryover.probe_due_ms = milliseconds(due + interval);
+
+        // If this attempt was early, the next one can't be woken until this one would have been
+        // due. If nothing wakes it, it runs on schedule.
+        let early_by = due.saturating_sub(self.past.failing_for()).min(ahead);
+        if !early_by.is_zero() {
+            *after = self.cap_before_expiry(early_by + interval).max(*after);
+            wait.delay_ms = milliseconds(*after);
+            wait.earliest_ms = milliseconds(early_by).max(wait.earliest_ms).min(wait.delay_ms);
+        }
     }
 
     /// In an ordered topic, only heads are claimed, so any message with a key is one.

@@ -34,6 +34,10 @@ pub struct Carryover {
     /// bad message may be the reason.
     #[serde(skip_serializing_if = "is_default")]
     pub batch_max: Option<usize>,
+    /// For the head of an ordered key: when its next attempt is due on its probe schedule, counted
+    /// from its first failure. See [`super::EndedAttempt::keep_probe_schedule`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub probe_due_ms: u64,
 }
 
 impl Carryover {

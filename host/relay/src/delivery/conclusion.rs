@@ -78,7 +78,9 @@ pub fn conclude(
         conclusion = ended.probe_sooner(conclusion, result.had_effects);
     }
     // Probes raise the attempt number, which would give the key a very long backoff delay later.
-    (ended.limit_backoff_after_probes(conclusion), is_noisy)
+    conclusion = ended.limit_backoff_after_probes(conclusion);
+    ended.keep_probe_schedule(&mut conclusion, carryover);
+    (conclusion, is_noisy)
 }
 
 /// Returns whether the target has said that it is overloaded, which is no fault of the message.

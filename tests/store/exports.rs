@@ -68,3 +68,23 @@ async fn postgres_keeps_its_sessions_settings() {
 
     assert_eq!(run(settings).await[0].get::<String, _>(0), before);
 }
+
+/// A backup holds such a lock, and producers would queue behind the migration.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn postgres_stops_waiting_for_a_reader_and_restores_the_tools_lock_timeout() {
+    let store = TestStore::postgres().await;
+    let printed = print_migrations(&store.options, Printed::Statements).unwrap();
+    let migration = format!("set lock_timeout = '20s'; set statement_timeout = '15s'; {printed}");
+    let mut reader = store.postgres_connection().await;
+    let mut tool = store.postgres_connection().await;
+    sqlx::raw_sql("begin; select from outbox").execute(&mut reader).await.unwrap();
+
+    let error = sqlx::raw_sql(AssertSqlSafe(&*migration)).execute(&mut tool).await.unwrap_err();
+    assert!(error.to_string().contains("lock timeout"), "{error}");
+
+    sqlx::raw_sql("commit").execute(&mut reader).await.unwrap();
+    let retried = AssertSqlSafe(format!("{migration} show lock_timeout"));
+    let rows = sqlx::raw_sql(retried).fetch_all(&mut tool).await.unwrap();
+    assert_eq!(rows.last().unwrap().get::<String, _>(0), "20s");
+}

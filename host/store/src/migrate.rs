@@ -189,16 +189,13 @@ pub enum Printed {
 /// Returns the SQL of all migrations, for running them by other means. It needs no database
 /// connection.
 pub fn print_migrations(options: &StoreOptions, printed: Printed) -> Result<String, StoreError> {
-    let (statements, settings) = match connect::kind(&options.url)? {
-        DatabaseKind::Postgres => (
-            postgres::print(&options.table),
-            format!("set local lock_timeout = '{}';\n\n", postgres::LOCK_TIMEOUT),
-        ),
+    let statements = match connect::kind(&options.url)? {
+        DatabaseKind::Postgres => postgres::with_lock_timeout(&postgres::print(&options.table)),
         DatabaseKind::MySql => return Ok(mysql::print(&options.table, printed)),
-        DatabaseKind::Sqlite => (sqlite::print(&options.table)?, String::new()),
+        DatabaseKind::Sqlite => sqlite::print(&options.table)?,
     };
     Ok(match printed {
-        Printed::Transaction => format!("begin;\n\n{settings}{statements}\ncommit;\n"),
+        Printed::Transaction => format!("begin;\n\n{statements}\ncommit;\n"),
         Printed::Statements => statements,
     })
 }

@@ -366,6 +366,14 @@ pub(crate) fn print(table: &TableName) -> String {
     exposure::wrap_printed(&format!("{migrations}\n{}", names.render(REPEATABLE)), table)
 }
 
+/// Makes printed statements use [`LOCK_TIMEOUT`] in a transaction that is not ours.
+pub(crate) fn with_lock_timeout(statements: &str) -> String {
+    let set =
+        include_str!("sql/schema/set_lock_timeout.sql").replace("{lock_timeout}", LOCK_TIMEOUT);
+    let restore = include_str!("sql/schema/restore_lock_timeout.sql");
+    format!("{set}\n{statements}\n{restore}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

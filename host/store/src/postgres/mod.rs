@@ -39,7 +39,7 @@ pub(crate) use connect::Postgres;
 pub(crate) use doctor::examine;
 pub(crate) use driver::{addresses, connector};
 pub(crate) use migrate::{
-    LOCK_TIMEOUT, check_version, enable_features, index_keys, migrate, print,
+    LOCK_TIMEOUT, check_version, enable_features, index_keys, migrate, print, with_lock_timeout,
 };
 pub(crate) use repair::repair;
 pub(crate) use session::Session;

@@ -8,7 +8,7 @@ use super::discovery::require_citus;
 use super::statements::names_with_colocation;
 use crate::migrate::within_a_minute;
 use crate::postgres::migrate::{read_schema_version, require_supported_server, table_exists};
-use crate::postgres::{LOCK_TIMEOUT, connector};
+use crate::postgres::{LOCK_TIMEOUT, connector, with_lock_timeout};
 use crate::schema::{VERSION, plan};
 use crate::statement::Names;
 use crate::{Migrated, Printed, StoreError, StoreOptions};
@@ -82,7 +82,7 @@ pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Pr
         Printed::Transaction => {
             format!("begin;\n\n{}{statements}\ncommit;\n", transaction_settings())
         }
-        Printed::Statements => statements,
+        Printed::Statements => with_lock_timeout(&statements),
     }
 }
 

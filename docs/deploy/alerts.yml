@@ -28,7 +28,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "relay {{ $labels.instance }} cannot reach its database; see: outboxd doctor"
+          summary: "relay {{ $labels.instance }} cannot reach its database, or waits for a migration; see: outboxd doctor"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdDeliveryStopped
         expr: outboxd_delivery_stopped == 1 unless outboxd_database_up == 0

@@ -127,8 +127,7 @@ impl Admin {
 
 /// Routes that are served until the database has responded and the first plugin is live.
 pub fn starting(metrics: PrometheusHandle) -> Router {
-    const STARTING: &str =
-        "not ready: the relay is starting; it waits for the database or loads plugins\n";
+    const STARTING: &str = "not ready: the relay is starting; it waits for the database or its migration, or loads plugins\n";
     Router::new()
         .route("/healthz", get(healthy))
         // There are no plugins and no problems to report yet.

@@ -272,3 +272,18 @@ tests:
             exp_annotations:
               summary: "relay a reaches its database but delivers nothing; its /readyz says why"
               page: "http://127.0.0.1:8787/"
+  - name: a dead letter right after a restart raises an alert, though its counter looks unchanged
+    interval: 1m
+    input_series:
+      - { series: 'outboxd_settled_total{instance="a", topic="mail", result="dead"}', values: 1x40 }
+      - { series: 'outboxd_wakes_total{instance="a", source="poll"}', values: 0+60x19 5+60x20 }
+    alert_rule_test:
+      - { alertname: OutboxdDeadLetters, eval_time: 19m, exp_alerts: [] }
+      - alertname: OutboxdDeadLetters
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: { severity: ticket, topic: mail }
+            exp_annotations:
+              summary: "messages of topic mail were dead-lettered; see: outboxd messages list --state dead"
+              page: "http://127.0.0.1:8787/failures?topic=mail"
+      - { alertname: OutboxdDeadLetters, eval_time: 31m, exp_alerts: [] }

@@ -104,6 +104,7 @@ groups:
       - alert: OutboxdDeadLetters
         # A topic's counter first appears with the value 1, which increase() misses, so also alert on new series.
         # One that was missing only because a scrape had failed is not new.
+        # After a restart, the counter may be back at its old value by the next scrape, so all of it is new.
         # The other counters in this file exist from startup. A customer endpoint that is down needs no ticket.
         expr: >-
           sum by (topic) (increase(outboxd_settled_total{result="dead",topic!~".*/@endpoints"}[10m])) > 0
@@ -112,6 +113,10 @@ groups:
             outboxd_settled_total{result="dead",topic!~".*/@endpoints"}
             unless outboxd_settled_total{result="dead"} offset 10m
             unless (last_over_time(outboxd_settled_total{result="dead"}[1d] offset 10m) and on (job, instance) up offset 10m == 0)
+          ) > 0
+          or
+          sum by (topic) (
+            outboxd_settled_total{result="dead",topic!~".*/@endpoints"} and on (job, instance) resets(outboxd_wakes_total[10m]) > 0
           ) > 0
         labels: { severity: ticket }
         annotations:

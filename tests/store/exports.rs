@@ -78,7 +78,7 @@ async fn postgres_stops_waiting_for_a_reader_and_restores_the_tools_lock_timeout
     let migration = format!("set lock_timeout = '20s'; set statement_timeout = '15s'; {printed}");
     let mut reader = store.postgres_connection().await;
     let mut tool = store.postgres_connection().await;
-    sqlx::raw_sql("begin; select from outbox").execute(&mut reader).await.unwrap();
+    sqlx::raw_sql("begin; select from shop.outbox").execute(&mut reader).await.unwrap();
 
     let error = sqlx::raw_sql(AssertSqlSafe(&*migration)).execute(&mut tool).await.unwrap_err();
     assert!(error.to_string().contains("lock timeout"), "{error}");

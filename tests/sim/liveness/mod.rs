@@ -174,9 +174,9 @@ fn a_flapping_target_does_not_use_up_the_attempts_of_an_ordered_keys_head() {
         seed: 861,
         relays: 2,
         order: Order::ByKey { on_dead: OnDead::Skip },
-        jitter: Some(0.35),
-        every: 2 * MINUTE / 67,
-        traffic: 6 * MINUTE,
+        jitter: Some(0.356_839_121_548_641_17),
+        every: Duration::from_nanos(1_790_697_674),
+        traffic: Duration::from_secs(385),
         bad: Some(Kind::Rejected),
         incident: Incident::Flapping,
         ..Plan::default()

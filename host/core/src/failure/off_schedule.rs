@@ -191,7 +191,8 @@ impl EndedAttempt<'_> {
         // due. If nothing wakes it, it runs on schedule.
         let early_by = due.saturating_sub(self.past.failing_for()).min(ahead);
         if !early_by.is_zero() {
-            *after = self.cap_before_expiry(early_by + interval).max(*after);
+            let until_probe = (early_by + interval).min(self.policy.backoff.max);
+            *after = self.cap_before_expiry(until_probe).max(*after);
             wait.delay_ms = milliseconds(*after);
             wait.earliest_ms = milliseconds(early_by).max(wait.earliest_ms).min(wait.delay_ms);
         }

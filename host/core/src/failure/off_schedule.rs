@@ -135,6 +135,7 @@ impl EndedAttempt<'_> {
         }
         // A recovery wakes the message at once, however far ahead of its plain schedule it is. If
         // it had to wait, bad messages could make the target look down again in the meantime.
+        // Only `keep_probe_schedule` delays that, after an attempt that was itself woken early.
         wait.earliest_ms = milliseconds(required.min(probe_after)).min(wait.delay_ms);
         if uses_no_attempt {
             conclusion.transition = Transition::Released {

@@ -228,20 +228,21 @@ async fn reproduce_record(
     let old_run = run_plugin(old, claim, playback, replay).await?;
     // Most runs match the record exactly, and need no control run. So first use the run as its own
     // control, which excuses no value as a timestamp or as random.
-    if check_against_record(&old_run, &old_run, playback).is_err() {
-        // The control run has another clock and attempt number. Its salt is arbitrary, and gives it
-        // other signatures, secrets and stand-ins for masked values.
-        let later = Replay {
-            time_ms: replay.time_ms + CONTROL_DELAY_MS,
-            step_ms: CONTROL_STEP_MS,
-            salt: "z",
-        };
-        let control =
-            run_plugin(old, &Claim { attempt: Attempt(2), ..claim.clone() }, playback, later)
-                .await?;
-        check_against_record(&old_run, &control, playback)?;
+    let mut checked = check_against_record(&old_run, &old_run, playback);
+    // A control run has another clock and attempt number. Its salt is arbitrary, and gives it other
+    // signatures, secrets and stand-ins for masked values. There are two, because a body that
+    // varies has the same checksum in one of 65,536 runs.
+    let mut time_ms = replay.time_ms;
+    for (attempt, salt) in [(Attempt(2), "z"), (Attempt(3), "y")] {
+        if checked.is_ok() {
+            break;
+        }
+        time_ms += CONTROL_DELAY_MS;
+        let later = Replay { time_ms, step_ms: CONTROL_STEP_MS, salt };
+        let control = run_plugin(old, &Claim { attempt, ..claim.clone() }, playback, later).await?;
+        checked = check_against_record(&old_run, &control, playback);
     }
-    Ok(old_run)
+    checked.map(|()| old_run)
 }
 
 /// Calls the plugin with the recorded responses. A made-up *stand-in* replaces each masked value.

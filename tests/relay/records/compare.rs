@@ -1,6 +1,7 @@
 //! `plugin try NEW --against OLD`.
 
 use fastrand::Rng;
+use outboxd_core::transcript::checksum;
 use outboxd_test_support::receiver::Answer;
 use outboxd_test_support::sql::dump;
 use serde_json::json;
@@ -85,6 +86,17 @@ fn a_truncated_response_is_never_reported_as_the_same() {
         &compare(&stage, OLD, 1),
         &["3 not compared: a response was not recorded whole", "0 same"],
     );
+}
+
+#[test]
+fn a_body_that_varies_is_compared_even_if_two_of_its_checksums_are_equal() {
+    let recorded_checksum = |body: &str| checksum(body.as_bytes()) as u16;
+    assert_eq!(recorded_checksum(r#"{"n":953}"#), recorded_checksum(r#"{"n":1600}"#));
+    let (stage, _target) = deliver_orders_with("o.post(url, { n: 0 });", json!({}));
+    let varying = "o.post(url, { n: [953, 1600, 7][message.attempt - 1] });";
+    handler(&stage, "plugins/billing", varying);
+
+    assert_contains(&compare(&stage, varying, 0), &["3 same"]);
 }
 
 #[test]

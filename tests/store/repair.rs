@@ -388,7 +388,7 @@ async fn endpoints_that_row_security_or_a_restore_may_hide_are_an_error_instead_
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
-async fn procedures_that_are_copied_to_another_database_use_its_outbox() {
+async fn mysql_procedures_that_are_copied_to_another_database_use_its_outbox() {
     let source = TestStore::mysql().await;
     let copy = TestStore::mysql().await;
     let table = TableName::parse(&format!("{}.outbox", crate::mysql::database(&source))).unwrap();

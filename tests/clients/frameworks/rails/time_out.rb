@@ -1,4 +1,5 @@
 # A publish that waits too long fails, and the process then gets a new connection.
+require "pg"
 require_relative "config/environment"
 
 holder = PG.connect(ENV.fetch("URL"))

@@ -96,7 +96,15 @@ async fn a_busy_relay_finds_a_lone_message_behind_keys_whose_heads_are_in_flight
     store.fill_keys("busy", 25, 3000).await;
     let lanes = [Lane { idle: 0, ..Lane::new(TOPIC, 100, BLOCK) }];
     let claim = async || store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
-    assert_eq!(claim().await.len(), 25);
+    // Rows of one statement are due in a random order on MySQL and SQLite, so one window may not
+    // have every head.
+    let mut heads = 0;
+    for _ in 0..10 {
+        if heads < 25 {
+            heads += claim().await.len();
+        }
+    }
+    assert_eq!(heads, 25);
     store.publish_keyed(&["lone"]).await;
 
     let deadline = Instant::now() + PATIENCE;

@@ -96,13 +96,13 @@ async fn a_busy_relay_finds_a_lone_message_behind_keys_whose_heads_are_in_flight
     store.fill_keys("busy", 25, 3000).await;
     let lanes = [Lane { idle: 0, ..Lane::new(TOPIC, 100, BLOCK) }];
     let claim = async || store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
-    // Rows of one statement are due in a random order on MySQL and SQLite, so one window may not
-    // have every head.
-    let mut heads = 0;
-    for _ in 0..10 {
-        if heads < 25 {
-            heads += claim().await.len();
-        }
+    // Rows of one statement are due in a random order on MySQL and SQLite, so most heads are beyond
+    // the oldest window there.
+    let deadline = Instant::now() + PATIENCE;
+    let mut heads = claim().await.len();
+    while heads < 25 && Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        heads += claim().await.len();
     }
     assert_eq!(heads, 25);
     store.publish_keyed(&["lone"]).await;

@@ -158,8 +158,7 @@ pub(crate) async fn claim(
     }
 
     // 4. If a lane has idle slots but yielded nothing, and no key changed, then nothing in its
-    //    oldest
-    // window can start. So look further back.
+    //    oldest window can start. So look further back.
     let mut more = keys_changed;
     for lane in lookahead_lanes {
         if lane.idle > 0 && claimed_in(lane) == 0 && !keys_changed {
@@ -171,8 +170,8 @@ pub(crate) async fn claim(
     }
 
     // 5. Report the claims to `bounds`. `takes_any` says that nothing restricted which due messages
-    // this claim could take. If the oldest one is still there at the next poll, claims must be
-    // skipping it, as they do a locked row, so `bounds` moves the topic's start past it.
+    //    this claim could take. If the oldest one is still there at the next poll, claims must be
+    //    skipping it, as they do a locked row, so `bounds` moves the topic's start past it.
     let mut bounds = state.bounds.lock();
     let skips_messages_that_lost_a_lease = terms.lapses_max == 0;
     let skips_some_messages = terms.only_first() || skips_messages_that_lost_a_lease;

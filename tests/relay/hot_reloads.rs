@@ -89,7 +89,7 @@ async fn delivery_stats(database: &str, topic: &str) -> DeliveryStats {
             count(*) filter (where state = 'delivered' and attempts = 1 and troubles = 0) as untroubled,
             coalesce(percentile_disc(0.5) within group (order by took), 0)::float8 as p50,
             coalesce(percentile_disc(0.99) within group (order by took), 0)::float8 as p99,
-            coalesce(array_agg(distinct history -> -1 ->> 'digest') filter (where history <> '[]'), '{}') as digests
+            coalesce(array_agg(distinct history -> -1 ->> 'digest') filter (where state = 'delivered'), '{}') as digests
         from (
             select *, extract(epoch from delivered_at - created_at) * 1000 as took, (
                 select count(*)

@@ -189,6 +189,10 @@ impl TestStore {
         matches!(self.backend, Backend::MySql)
     }
 
+    pub fn is_postgres(&self) -> bool {
+        self.options.url.starts_with("postgres")
+    }
+
     /// Formats an ID as an SQL literal for this database.
     pub fn id_in_sql(&self, id: MessageId) -> String {
         if self.is_mysql() { format!("x'{}'", id.0.simple()) } else { format!("'{id}'") }

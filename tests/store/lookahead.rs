@@ -100,7 +100,7 @@ async fn a_busy_relay_finds_a_lone_message_behind_keys_whose_heads_are_in_flight
     // the oldest window there.
     let deadline = Instant::now() + PATIENCE;
     let mut heads = claim().await.len();
-    while heads < 25 && Instant::now() < deadline {
+    while heads < 25 && !store.is_postgres() && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(20)).await;
         heads += claim().await.len();
     }

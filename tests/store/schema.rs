@@ -25,7 +25,7 @@ async fn a_second_migration_has_nothing_to_do(store: TestStore) {
 
 async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
     let table =
-        outboxd_store::TableName::parse(if is_postgres(&store) { "shop.fresh" } else { "fresh" })
+        outboxd_store::TableName::parse(if store.is_postgres() { "shop.fresh" } else { "fresh" })
             .unwrap();
     let options = StoreOptions { table, ..store.options.clone() };
     let relays: Vec<_> = (0..10)
@@ -85,7 +85,7 @@ async fn invalid_rows_are_rejected_on_insert(store: TestStore) {
         let inserted = store.execute(&format!("insert into outbox {row}")).await;
         assert!(inserted.is_err(), "{row}");
     }
-    let nul = if is_postgres(&store) { "'a' || chr(0)" } else { "'a' || char(0)" };
+    let nul = if store.is_postgres() { "'a' || chr(0)" } else { "'a' || char(0)" };
     for row in [
         format!("(topic, payload) values ({nul}, '{{}}')"),
         format!("(topic, payload, \"key\") values ('a', '{{}}', {nul})"),
@@ -131,7 +131,7 @@ async fn a_table_that_is_missing_says_what_to_do(store: TestStore) {
 }
 
 async fn back_to_version_2(store: &TestStore) {
-    if is_postgres(store) {
+    if store.is_postgres() {
         // The index goes with the column.
         store.execute("alter table outbox_keys drop column is_free").await.unwrap();
         let index =
@@ -320,8 +320,4 @@ async fn a_table_of_version_1_is_ordered_by_id_and_its_relays_may_use_the_new_ta
     .unwrap();
     assert!(allowed);
     store.execute("drop owned by relay_of_version_1; drop role relay_of_version_1").await.unwrap();
-}
-
-fn is_postgres(store: &TestStore) -> bool {
-    store.options.url.starts_with("postgres")
 }

@@ -31,10 +31,6 @@ use crate::faults::Random;
 
 const SAMPLE: usize = 12;
 
-/// How many seeds a new loss is averaged over. Random refusals and backoff can make one seed's
-/// messages ten times as late as another's, so some cells lose twice by chance.
-const AVERAGED_SEEDS: u64 = 9;
-
 /// The most timeouts per message. With more, the relays have kept their target overloaded.
 const TIMEOUTS_MAX: f64 = 1.0;
 
@@ -78,17 +74,6 @@ fn is_later(one: Figures, other: Figures) -> bool {
     one.mean > 1.25 * other.mean + 5.0 || one.p99 > 1.5 * other.p99 + 10.0
 }
 
-/// Returns the figures of the plain queue, and those of the relays.
-fn compare(cell: Cell, seed: u64) -> (Figures, Figures) {
-    (simulate(plain::run(Cell { seed, ..cell })), simulate(run(Cell { seed, ..cell })))
-}
-
-fn is_later_on_average(cell: Cell) -> bool {
-    let (plain, ours): (Vec<_>, Vec<_>) =
-        (1..=AVERAGED_SEEDS).map(|seed| compare(cell, seed)).unzip();
-    is_later(Figures::average(&ours), Figures::average(&plain))
-}
-
 #[test]
 fn messages_are_no_later_than_in_a_plain_queue() {
     let mut cells = Cell::all();
@@ -102,12 +87,13 @@ fn messages_are_no_later_than_in_a_plain_queue() {
     assert!(!cells.is_empty(), "no cell has these words");
     let mut new_losses = Vec::new();
     for cell in cells {
-        let is_known_loss = KNOWN_LOSSES.contains(&format!("\n{cell}:"));
-        let (plain, ours) = compare(cell, 1);
+        let both = |seed| {
+            (simulate(plain::run(Cell { seed, ..cell })), simulate(run(Cell { seed, ..cell })))
+        };
+        let (plain, ours) = both(1);
         // Backoff is random, so a cell is lost only if another seed agrees.
-        let is_lost = is_later(ours, plain)
-            && (2..4).map(|seed| compare(cell, seed)).any(|(plain, ours)| is_later(ours, plain))
-            && (is_known_loss || is_later_on_average(cell));
+        let is_lost =
+            is_later(ours, plain) && (2..4).map(both).any(|(plain, ours)| is_later(ours, plain));
         let verdict = if is_lost {
             "lost"
         } else if is_later(plain, ours) {
@@ -129,7 +115,7 @@ fn messages_are_no_later_than_in_a_plain_queue() {
         );
         println!("{line}");
         let is_overloaded = cell.is_automatic() && ours.timeouts > TIMEOUTS_MAX;
-        if is_overloaded || (is_lost && !is_known_loss) {
+        if is_overloaded || (is_lost && !KNOWN_LOSSES.contains(&format!("\n{cell}:"))) {
             new_losses.push(line);
         }
     }

@@ -75,20 +75,6 @@ pub struct Figures {
     pub timeouts: f64,
 }
 
-impl Figures {
-    pub fn average(runs: &[Figures]) -> Figures {
-        let average =
-            |figure: fn(&Figures) -> f64| runs.iter().map(figure).sum::<f64>() / runs.len() as f64;
-        Figures {
-            mean: average(|run| run.mean),
-            p99: average(|run| run.p99),
-            refusals: average(|run| run.refusals),
-            holds: average(|run| run.holds),
-            timeouts: average(|run| run.timeouts),
-        }
-    }
-}
-
 impl Target {
     pub fn new(cell: Cell) -> Target {
         let messages = cell.messages();

@@ -114,6 +114,11 @@ impl Cell {
         vary(cells, &[1, 3], |cell, relays| Cell { relays, ..cell })
     }
 
+    /// Returns the target's name without its flags.
+    pub fn kind(&self) -> &str {
+        self.target.split('-').next().unwrap_or_default()
+    }
+
     /// Returns whether the target's name has this kind or flag.
     pub fn has(&self, word: &str) -> bool {
         self.target.split('-').any(|part| part == word)

@@ -1,13 +1,14 @@
 //! Simulates the targets that `cell.rs` lists, and measures how late each message arrives.
 
 use std::collections::BTreeMap;
+use std::iter;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::cell::{Cell, Message, Shape};
+use super::cell::{BATCH, Cell, Message, Shape};
 
 /// How long a refusal takes, and also the first request of a handler that sends two.
 pub const FAST_RESPONSE: Duration = Duration::from_millis(20);
@@ -24,9 +25,9 @@ pub struct Target {
 
 pub struct State {
     rng: fastrand::Rng,
-    /// One generator per message, which decides its random refusals. Backoff magnifies bad luck, so
-    /// the relays and the plain queue must get the same refusals.
-    refusal_rngs: Vec<fastrand::Rng>,
+    /// How many more times each message is refused at random. A batch is refused while any of its
+    /// messages has refusals left.
+    refusals_left: Vec<usize>,
     servers: BTreeMap<Option<usize>, Server>,
     /// When the target's behavior changes, which is after a fifth of the messages. In seconds, like
     /// all times here.
@@ -75,15 +76,34 @@ pub struct Figures {
     pub timeouts: f64,
 }
 
+/// Draws how often each message is refused. Backoff magnifies bad luck, so a message must get the
+/// same refusals from the relays and from the plain queue, although they form different batches.
+/// In a backlog, each first batch shares one draw, or else nearly all of them would be refused.
+fn random_refusals(cell: &Cell, messages: usize, mut rng: fastrand::Rng) -> Vec<usize> {
+    let share = match cell.kind() {
+        "third" => 1.0 / 3.0,
+        "half" => 0.5,
+        "most" => 0.8,
+        _ => 0.0,
+    };
+    let draws = iter::repeat_with(|| {
+        let mut rng = rng.fork();
+        iter::repeat_with(|| rng.f64()).take_while(|roll| *roll < share).count()
+    });
+    let has_full_batches = cell.shape == Shape::Batches && !cell.is_stream;
+    let messages_per_draw = if has_full_batches { BATCH } else { 1 };
+    draws.flat_map(|count| iter::repeat_n(count, messages_per_draw)).take(messages).collect()
+}
+
 impl Target {
     pub fn new(cell: Cell) -> Target {
         let messages = cell.messages();
         let mut rng = fastrand::Rng::with_seed(!cell.seed);
-        let mut parent_rng = rng.clone();
+        let refusals_left = random_refusals(&cell, messages.len(), rng.clone());
         let state = State {
             phase: rng.f64(),
             rng,
-            refusal_rngs: messages.iter().map(|_| parent_rng.fork()).collect(),
+            refusals_left,
             servers: BTreeMap::new(),
             onset: f64::INFINITY,
             expected: messages
@@ -198,21 +218,23 @@ impl State {
         }
         let server =
             self.servers.entry(message.key.filter(|_| cell.shape == Shape::Endpoints)).or_default();
-        let kind = cell.target.split('-').next().unwrap_or_default();
+        let kind = cell.kind();
         server.free_at.resize(cell.workers(), 0.0);
         server.check_quota(kind, self.phase, now).map_err(|wait| (429, wait))?;
         let since_onset = now - self.onset;
-        let roll = self.refusal_rngs[numbers[0]].f64();
         let is_refused = match kind {
             "blip" if (0.0..1.0).contains(&since_onset) => return Err((429, 1.0)),
             "outage" => (0.0..240.0).contains(&since_onset),
             "four" => server.free_at[0] > now,
-            "third" => roll < 1.0 / 3.0,
-            "half" => roll < 0.5,
-            "most" => roll < 0.8,
+            "third" | "half" | "most" => {
+                numbers.iter().any(|number| self.refusals_left[*number] > 0)
+            }
             _ => is_bad && !cell.has("hangs"),
         };
         if is_refused {
+            for number in numbers {
+                self.refusals_left[*number] = self.refusals_left[*number].saturating_sub(1);
+            }
             return Err((if cell.has("ra") || cell.has("429") { 429 } else { 503 }, 30.0));
         }
         let is_slower = matches!(kind, "slower" | "chokes") && since_onset >= 0.0;

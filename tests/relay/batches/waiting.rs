@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use outboxd_test_support::receiver::Receiver;
+use outboxd_test_support::http::get;
+use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
 use serde_json::json;
 
@@ -74,4 +75,30 @@ fn the_backlog_of_an_ordered_key_waits_only_once() {
     stage.wait_until_delivered(100);
 
     assert_eq!(sizes(&receiver), [1; 100]);
+}
+
+#[test]
+fn a_batch_with_room_is_held_back_instead_of_waiting_for_a_slowed_destination() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    receiver.answer(|_| Answer::status(429).header("retry-after", "600"));
+    // With one call at a time, no wait is so long that a full batch would be held back too.
+    let keys =
+        "batch = { count = 500, wait = \"1ms\" }\nlimits.concurrency = 1\nretry.max = \"1h\"";
+    install(&stage, &receiver, keys);
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+    let admin = relay.admin();
+    let mut published = 0;
+
+    let was_held_back = wait_for(PATIENCE, || {
+        published += publish(&stage, 1, &[]).len();
+        get(&admin, "/metrics")
+            .lines()
+            .any(|line| line.starts_with("outboxd_held_back_total{") && !line.ends_with(" 0"))
+    });
+
+    assert!(was_held_back, "{:?}", sizes(&receiver));
+    receiver.answer(|_| Answer::status(200));
+    let all_were_sent = wait_for(PATIENCE, || sizes(&receiver).iter().sum::<usize>() == published);
+    assert!(all_were_sent, "{:?} of {published}", sizes(&receiver));
 }

@@ -121,6 +121,7 @@ impl Handler for Plugin {
             .await
             {
                 Some(Err(outcome)) => Handled::new(outcome).into(),
+                _permit if count < BATCH => self.call(&numbers, None, pacing).await,
                 _permit => self.call(&numbers, None, &pacing.for_batch()).await,
             };
             for (number, respond) in numbers.into_iter().zip(senders) {

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::attempt_result::AttemptResult;
-use super::batch_delivery::{Member, deliver};
+use super::batch_delivery::{Fill, Member, deliver};
 use super::version::Version;
 use crate::runtime::Sandbox;
 
@@ -251,7 +251,8 @@ impl Collector {
                     "released because its smaller batch waited too long for a free slot".into();
                 let released =
                     Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
-                for member in self.close(&key, &batch) {
+                let (members, _) = self.close(&key, &batch);
+                for member in members {
                     member.respond(AttemptResult::without_call(released.clone()));
                 }
                 return;
@@ -266,19 +267,21 @@ impl Collector {
             own = self.first_call.acquire() => own,
             shared = self.sandbox.extra_batch_calls.acquire() => shared,
         };
-        let members = self.close(&key, &batch);
+        let (members, fill) = self.close(&key, &batch);
         if !members.is_empty() {
-            deliver(&self.sandbox, &self.version, members, opened).await;
+            deliver(&self.sandbox, &self.version, members, fill, opened).await;
         }
     }
 
     /// Stops the batch from accepting messages, and takes its members.
-    fn close(&self, key: &BatchKey, batch: &Arc<Batch>) -> Vec<Member> {
+    fn close(&self, key: &BatchKey, batch: &Arc<Batch>) -> (Vec<Member>, Fill) {
         let mut open = self.open_batches.lock();
         // If the batch was full, a newer one may have taken its place.
+        let mut fill = Fill::Complete;
         if open.get(key).is_some_and(|current| Arc::ptr_eq(current, batch)) {
             open.remove(key);
+            fill = Fill::HasRoom;
         }
-        std::mem::take(&mut batch.members.lock().all)
+        (std::mem::take(&mut batch.members.lock().all), fill)
     }
 }

@@ -39,8 +39,8 @@ struct LineEnd {
 impl HeldBack {
     /// Decides when a request of a running call may be sent. `slots` is the plugin's concurrency.
     ///
-    /// A waiting call occupies a slot, so it is held back unless the wait is brief. A batch, or a
-    /// message that was held back before (`may_wait_long`), waits for as long as its call allows.
+    /// A waiting call occupies a slot, so it is held back unless the wait is brief. A full batch,
+    /// or a message that was held back before (`may_wait_long`), waits as long as its call allows.
     pub(super) fn take_turn(
         &mut self,
         caller: &Caller,

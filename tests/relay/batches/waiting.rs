@@ -91,7 +91,7 @@ fn a_batch_with_room_is_held_back_instead_of_waiting_for_a_slowed_destination() 
     let mut published = 0;
 
     let was_held_back = wait_for(PATIENCE, || {
-        published += publish(&stage, 1, &[]).len();
+        published += publish(&stage, 1, &[(0, "together")]).len();
         get(&admin, "/metrics")
             .lines()
             .any(|line| line.starts_with("outboxd_held_back_total{") && !line.ends_with(" 0"))

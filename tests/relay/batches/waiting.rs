@@ -78,13 +78,14 @@ fn the_backlog_of_an_ordered_key_waits_only_once() {
 }
 
 #[test]
-fn a_batch_with_room_is_held_back_instead_of_waiting_for_a_slowed_destination() {
+fn a_batch_with_room_is_held_back_if_another_already_waits_for_a_slowed_destination() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(429).header("retry-after", "600"));
-    // With one call at a time, no wait is so long that a full batch would be held back too.
-    let keys =
-        "batch = { count = 500, wait = \"1ms\" }\nlimits.concurrency = 1\nretry.max = \"1h\"";
+    // With two calls at a time, no wait is so long that a full batch would be held back too.
+    let keys = "batch.count = 500
+        limits = { concurrency = 2, deadline = '1m' }
+        retry.max = '1h'";
     install(&stage, &receiver, keys);
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let admin = relay.admin();

@@ -394,7 +394,7 @@ async fn call_until_stopped(
     let first = &part.first()?.control;
     let pacing = match fill {
         // A batch can't grow while it waits for a slowed destination, and small ones would use up
-        // the few requests. So it is held back like a single message, and returns with others.
+        // the few requests. So it doesn't get the long wait of a full one.
         Fill::HasRoom => first.pacing.clone(),
         Fill::Complete => first.pacing.as_ref().map(|pacing| Arc::new(pacing.for_batch())),
     };

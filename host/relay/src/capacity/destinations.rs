@@ -54,7 +54,9 @@ impl<M> Capacity<M> {
             // The server is full, so the request asks again shortly or is held back.
             Err(decision) => return (decision, false),
         };
-        let decision = plugin.held_back.take_turn(caller, request, plugin.slots(), now);
+        let takes_batches = plugin.limits.batch.is_some();
+        let decision =
+            plugin.held_back.take_turn(caller, request, plugin.slots(), takes_batches, now);
         if has_moved && plugin.has_room_for_claim(now) {
             // Let the outboxes that wait for a slot claim again, and the caller's too.
             let except_outbox = None;

@@ -41,18 +41,24 @@ impl HeldBack {
     ///
     /// A waiting call occupies a slot, so it is held back unless the wait is brief. A full batch,
     /// or a message that was held back before (`may_wait_long`), waits as long as its call allows.
+    /// Any other batch waits only if it is next, since the messages behind it fill a larger one.
     pub(super) fn take_turn(
         &mut self,
         caller: &Caller,
         request: PacingRequest,
         slots: usize,
+        takes_batches: bool,
         now: Instant,
     ) -> PacingDecision {
         let line =
             Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
-        let wait =
-            self.paces.next_send(line, now).map_or(Duration::ZERO, |next_send| next_send.at - now);
-        let hold_back_after = if caller.may_wait_long { request.wait_max } else { BRIEF_WAIT };
+        let next_send = self.paces.next_send(line, now);
+        let wait = next_send.map_or(Duration::ZERO, |next_send| next_send.at - now);
+        let hold_back_after = match next_send {
+            _ if caller.may_wait_long => request.wait_max,
+            Some(next_send) if takes_batches => next_send.gap.min(request.wait_max).max(BRIEF_WAIT),
+            _ => BRIEF_WAIT,
+        };
         if request.can_hold && wait > hold_back_after {
             return PacingDecision::HoldBack(line);
         }

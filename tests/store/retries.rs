@@ -24,6 +24,7 @@ on_every_store! {
     repeated_holds_share_one_history_entry_and_are_found_behind_delayed_messages
     a_throttled_repeat_pauses_its_ordered_key
     a_delay_that_an_operator_set_is_not_a_wait
+    a_redriven_message_starts_a_new_retry_schedule
     a_failed_message_that_is_released_frees_its_limited_key
     held_retries_leave_half_of_a_keys_slots_to_first_attempts
     an_unclaimed_retry_leaves_its_keys_slot_to_a_first_attempt
@@ -250,6 +251,18 @@ async fn a_delay_that_an_operator_set_is_not_a_wait(store: TestStore) {
     let [DelayedMessage { last: None, .. }] = &store.delayed_page(None, 9).await[..] else {
         panic!("it could be woken")
     };
+}
+
+async fn a_redriven_message_starts_a_new_retry_schedule(store: TestStore) {
+    let selection = Selection::Ids(vec![store.publish_one(draft(TOPIC)).await]);
+    store.delay_with_wait(&store.claim_one().await, retry(MINUTE)).await;
+    store.admin.discard(&selection, 1).await.unwrap();
+    store.admin.redrive(&selection, 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+
+    let (_, pasts) = store.claim_picking(Pick::OLDEST, 1, Order::None).await;
+
+    let [Past { last: Some(last), .. }] = &pasts[..] else { panic!("{pasts:?}") };
+    assert_eq!(last.wait, None);
 }
 
 async fn a_failed_message_that_is_released_frees_its_limited_key(store: TestStore) {

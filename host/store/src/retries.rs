@@ -8,7 +8,7 @@ use std::time::Duration;
 use outboxd_core::failure::{
     Carryover, DelayedMessage, LastAttempt, Past, Pick, Position, Previous, Wait,
 };
-use outboxd_core::{MessageId, Reason};
+use outboxd_core::{Attempt, MessageId, Reason};
 use serde::Deserialize;
 
 use crate::StoreError;
@@ -84,6 +84,18 @@ impl StoredEntry {
         due_ms.is_some_and(|due_ms| due_ms.abs_diff(position.due_us / 1000) <= SKEW_MS_MAX)
     }
 
+    /// Forgets the retry schedule if the message was redriven since this entry, which shows in an
+    /// `attempt` that the entry had already used. A message that is discarded or expires while it
+    /// waits gets no final entry, so its last one still describes that wait.
+    fn reset_if_redriven(mut self, attempt: Attempt) -> StoredEntry {
+        let attempts_used = self.attempt.saturating_sub(u32::from(self.result == "released"));
+        if attempt.0 <= attempts_used {
+            self.wait = None;
+            self.carryover = Carryover::default();
+        }
+        self
+    }
+
     fn into_last_attempt(self, now_ms: i64) -> LastAttempt {
         // A fault is a failure of the plugin itself, rather than of its target.
         let was_fault = match self.reason.and_then(|reason| reason.parse().ok()) {
@@ -111,14 +123,15 @@ pub(crate) struct MessageTimes {
 }
 
 /// Decodes what a claimed row says about the message's earlier attempts. `is_first` says whether
-/// this is its first attempt, and `last_entry` is JSON.
+/// no plugin has been called with it yet, and `last_entry` is JSON.
 pub(crate) fn decode_previous(
+    attempt: Attempt,
     is_first: bool,
     last_entry: Option<&str>,
     times: MessageTimes,
 ) -> Previous {
     let MessageTimes { created_at_ms, expires_at_ms, now_ms } = times;
-    let entry = StoredEntry::parse(last_entry);
+    let entry = StoredEntry::parse(last_entry).map(|entry| entry.reset_if_redriven(attempt));
     let carryover = entry.as_ref().map(|entry| entry.carryover).unwrap_or_default();
     let last = entry.map(|entry| Box::new(entry.into_last_attempt(now_ms)));
     let past = Past {

@@ -112,7 +112,9 @@ impl ClaimRow {
             expires_at_ms: self.expires_at_ms,
             now_ms: self.now_ms,
         };
+        let attempt = Attempt(count(self.attempts));
         let previous = decode_previous(
+            attempt,
             self.is_first_attempt(),
             optional_string(self.last_entry).as_deref(),
             times,
@@ -132,7 +134,7 @@ impl ClaimRow {
                 created_at_ms: self.created_at_ms.max(0) as u64,
             },
             lease_id: LeaseId(self.lease_id.uuid()?),
-            attempt: Attempt(count(self.attempts)),
+            attempt,
             lapses: count(self.lapses),
             lapsed: self.lapsed,
             // `finish_claims` sets the order.

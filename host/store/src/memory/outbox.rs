@@ -338,7 +338,12 @@ impl MemoryStore {
             expires_at_ms: row.expires_at,
             now_ms: now,
         };
-        let previous = decode_previous(row.is_first_attempt(), row.last_entry().as_deref(), times);
+        let previous = decode_previous(
+            claim.attempt,
+            row.is_first_attempt(),
+            row.last_entry().as_deref(),
+            times,
+        );
         Some((Claim { lapsed, order: lane.order, key_failures, ..claim }, previous))
     }
 

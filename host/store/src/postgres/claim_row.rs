@@ -42,11 +42,12 @@ pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
         now_ms: optional_time_ms(row, 15)?.unwrap_or_default(),
     };
     let is_first_attempt = row.try_get(12)?;
-    let previous = decode_previous(is_first_attempt, last_history_entry.as_deref(), times);
+    let attempt = Attempt(count(row.try_get(8)?));
+    let previous = decode_previous(attempt, is_first_attempt, last_history_entry.as_deref(), times);
     let claim = Claim {
         message,
         lease_id: LeaseId(row.try_get(7)?),
-        attempt: Attempt(count(row.try_get(8)?)),
+        attempt,
         lapses: count(row.try_get(9)?),
         lapsed: row.try_get(10)?,
         expired: row.try_get(11)?,

@@ -25,8 +25,7 @@ pub struct Target {
 
 pub struct State {
     rng: fastrand::Rng,
-    /// How many more times each message is refused at random. A batch is refused while any of its
-    /// messages has refusals left.
+    /// How many more times each message is refused at random. In a batch, the first one decides.
     refusals_left: Vec<usize>,
     servers: BTreeMap<Option<usize>, Server>,
     /// When the target's behavior changes, which is after a fifth of the messages. In seconds, like
@@ -78,7 +77,7 @@ pub struct Figures {
 
 /// Draws how often each message is refused. Backoff magnifies bad luck, so a message must get the
 /// same refusals from the relays and from the plain queue, although they form different batches.
-/// In a backlog, each first batch shares one draw, or else nearly all of them would be refused.
+/// In a backlog, each first batch shares one draw, since its messages are refused together.
 fn random_refusals(cell: &Cell, messages: usize, mut rng: fastrand::Rng) -> Vec<usize> {
     let share = match cell.kind() {
         "third" => 1.0 / 3.0,
@@ -226,9 +225,7 @@ impl State {
             "blip" if (0.0..1.0).contains(&since_onset) => return Err((429, 1.0)),
             "outage" => (0.0..240.0).contains(&since_onset),
             "four" => server.free_at[0] > now,
-            "third" | "half" | "most" => {
-                numbers.iter().any(|number| self.refusals_left[*number] > 0)
-            }
+            "third" | "half" | "most" => self.refusals_left[numbers[0]] > 0,
             _ => is_bad && !cell.has("hangs"),
         };
         if is_refused {

@@ -78,27 +78,26 @@ fn the_backlog_of_an_ordered_key_waits_only_once() {
 }
 
 #[test]
-fn a_batch_with_room_is_held_back_if_another_already_waits_for_a_slowed_destination() {
+fn a_batch_grows_while_an_earlier_one_waits_for_a_slowed_destination() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(429).header("retry-after", "600"));
-    // With two calls at a time, no wait is so long that a full batch would be held back too.
-    let keys = "batch.count = 500
-        limits = { concurrency = 2, deadline = '1m' }
-        retry.max = '1h'";
-    install(&stage, &receiver, keys);
+    // With this many calls, each message could have its own until the wait gets too long.
+    install(&stage, &receiver, "batch.count = 500\nlimits.concurrency = 32\nretry.max = '1h'");
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let admin = relay.admin();
-    let mut published = 0;
+    let mut published = publish(&stage, 1, &[(0, "together")]).len();
+    assert!(wait_for(PATIENCE, || receiver.count() == 1));
 
-    let was_held_back = wait_for(PATIENCE, || {
+    let has_grown = wait_for(PATIENCE, || {
         published += publish(&stage, 1, &[(0, "together")]).len();
-        get(&admin, "/metrics")
-            .lines()
-            .any(|line| line.starts_with("outboxd_held_back_total{") && !line.ends_with(" 0"))
+        sizes(&receiver).iter().any(|size| *size >= 4)
     });
 
-    assert!(was_held_back, "{:?}", sizes(&receiver));
+    assert!(has_grown, "{:?}", sizes(&receiver));
+    let metrics = get(&admin, "/metrics");
+    let mut held_back = metrics.lines().filter(|line| line.starts_with("outboxd_held_back_total"));
+    assert!(held_back.all(|line| line.ends_with(" 0")), "{:?}", sizes(&receiver));
     receiver.answer(|_| Answer::status(200));
     let all_were_sent = wait_for(PATIENCE, || sizes(&receiver).iter().sum::<usize>() == published);
     assert!(all_were_sent, "{:?} of {published}", sizes(&receiver));

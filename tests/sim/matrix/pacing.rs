@@ -91,10 +91,23 @@ fn probes_do_not_lengthen_the_backoff_of_an_ordered_key_once_its_target_accepts_
 
 #[test]
 fn held_back_batches_wait_in_the_table_and_are_sent_as_full_batches() {
-    let figures =
-        simulate(run(Cell { shape: Shape::Batches, messages: 600, ..Cell::of("trickle-ra") }));
+    // With 64 slots, the last batches would have to wait too long, and are held back.
+    for slots in [None, Some(64)] {
+        let cell = Cell { shape: Shape::Batches, slots, messages: 600, ..Cell::of("trickle-ra") };
+        let figures = simulate(run(cell));
 
-    assert!(figures.p99 < 130.0 && figures.holds <= 5.0, "{figures:?}");
+        assert!(figures.p99 < 130.0 && figures.holds <= 5.0, "{figures:?}");
+        assert!(slots.is_none() || figures.holds > 0.0, "{figures:?}");
+    }
+}
+
+#[test]
+fn a_stream_of_messages_fills_its_batches_under_a_low_quota() {
+    let cell =
+        Cell { shape: Shape::Batches, is_stream: true, messages: 400, ..Cell::of("trickle-ra") };
+    let figures = simulate(run(cell));
+
+    assert!(figures.mean < 15.0 && figures.holds < 0.5, "{figures:?}");
 }
 
 #[test]

@@ -110,18 +110,17 @@ impl Handler for Plugin {
                 result = &mut response => return result.expect("a response"),
                 slot = self.batch_calls.acquire(), if collected().iter().any(|(own, _)| *own == number) => slot,
             };
+            let gate = call.batch_gate.as_ref().expect("the plugin takes batches");
+            if collected().iter().any(|(own, _)| *own == number) {
+                gate.wait_for_paced_requests(previous.past.is_retry).await;
+            }
             if !collected().iter().any(|(own, _)| *own == number) {
                 continue;
             }
             let count = collected().len().min(BATCH);
             let (numbers, senders): (Vec<_>, Vec<_>) = collected().drain(..count).unzip();
-            let result = match futures::future::OptionFuture::from(
-                call.batch_gate.as_ref().map(|gate| gate.enter(count)),
-            )
-            .await
-            {
-                Some(Err(outcome)) => Handled::new(outcome).into(),
-                _permit if count < BATCH => self.call(&numbers, None, pacing).await,
+            let result = match gate.enter(count).await {
+                Err(outcome) => Handled::new(outcome).into(),
                 _permit => self.call(&numbers, None, &pacing.for_batch()).await,
             };
             for (number, respond) in numbers.into_iter().zip(senders) {

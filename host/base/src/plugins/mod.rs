@@ -80,6 +80,11 @@ pub trait BatchGate: Send + Sync {
     /// Returns the longest time that a batch may wait for more messages.
     fn fill_wait_max(&self) -> Duration;
 
+    /// Waits behind the earlier batches, if they are waiting for a slowed destination. A batch can
+    /// grow meanwhile, so that small ones don't use up the destination's few requests. Retries and
+    /// first attempts wait only for their own kind.
+    async fn wait_for_paced_requests(&self, _is_retry: bool) {}
+
     /// Returns a permit, which the caller keeps until the call ends. `messages` is the size of the
     /// batch. If the limits have no room within a few seconds, it fails with the outcome for each
     /// of those messages.

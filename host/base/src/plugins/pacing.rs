@@ -49,8 +49,8 @@ pub struct Caller {
     /// The number by which the relay tracks this call.
     pub number: u64,
     pub is_retry: bool,
-    /// Whether the call should wait longer before it is held back. That is the case for a full
-    /// batch, and for a message that has been held back before.
+    /// Whether the call should wait longer before it is held back. That is the case for a batch,
+    /// and for a message that has been held back before.
     pub may_wait_long: bool,
 }
 
@@ -137,7 +137,7 @@ impl CallPacing {
         CallPacing { pacer, caller, state: Mutex::default(), held_back: Notify::new() }
     }
 
-    /// Returns the pacing of a full batch that this message leads.
+    /// Returns the pacing of a batch call that this message leads.
     pub fn for_batch(&self) -> CallPacing {
         CallPacing::new(self.pacer.clone(), Caller { may_wait_long: true, ..self.caller.clone() })
     }

@@ -52,20 +52,11 @@ pub(super) struct Member {
     pub(super) last_retry: Option<Box<(MessageReport, Arc<Report>)>>,
 }
 
-/// Whether a call could have taken more messages.
-#[derive(Clone, Copy)]
-pub(super) enum Fill {
-    HasRoom,
-    /// It has a full batch, or a part of one that was split.
-    Complete,
-}
-
 /// Delivers a batch, and sends each member its result.
 pub(super) async fn deliver(
     sandbox: &Arc<Sandbox>,
     version: &Version,
     mut members: Vec<Member>,
-    mut fill: Fill,
     opened: Instant,
 ) {
     // Sorting means that the same messages always make the same call, with the same idempotency
@@ -84,8 +75,7 @@ pub(super) async fn deliver(
         if opened.elapsed() > UNCHECKED_WAIT_MAX {
             release_cancelled(&mut part).await;
         }
-        delivery.call_plugin(part, fill).await;
-        fill = Fill::Complete;
+        delivery.call_plugin(part).await;
     }
     delivery.finish();
 }
@@ -125,7 +115,7 @@ struct Delivery<'a> {
 impl Delivery<'_> {
     /// Calls the plugin with the batch or a part of it. Each member then either gets its result, or
     /// is kept for a further call or for [`Self::finish`].
-    async fn call_plugin(&mut self, mut part: Vec<Member>, fill: Fill) {
+    async fn call_plugin(&mut self, mut part: Vec<Member>) {
         for stopped in part.extract_if(.., |member| member.control.stop.is_cancelled()) {
             stopped.respond(AttemptResult::without_call(interrupted().outcome));
         }
@@ -141,8 +131,9 @@ impl Delivery<'_> {
             },
             None => None,
         };
-        let called = call_until_stopped(self.sandbox, self.version, &part, fill).await;
-        let Some(batch_result) = called else { return };
+        let Some(batch_result) = call_until_stopped(self.sandbox, self.version, &part).await else {
+            return;
+        };
         match batch_result {
             Ok(report) if report.call.paced.is_held_back() => {
                 self.postpone(part, || AttemptResult::held_back(report.call.paced));
@@ -388,16 +379,10 @@ async fn call_until_stopped(
     sandbox: &Arc<Sandbox>,
     version: &Version,
     part: &[Member],
-    fill: Fill,
 ) -> Option<Result<BatchReport, String>> {
     let stop = CancellationToken::new();
     let first = &part.first()?.control;
-    let pacing = match fill {
-        // A batch can't grow while it waits for a slowed destination, and small ones would use up
-        // the few requests. So it doesn't get the long wait of a full one.
-        Fill::HasRoom => first.pacing.clone(),
-        Fill::Complete => first.pacing.as_ref().map(|pacing| Arc::new(pacing.for_batch())),
-    };
+    let pacing = first.pacing.as_ref().map(|pacing| Arc::new(pacing.for_batch()));
     let control = CallControl { stop: stop.clone(), checkpoints: None, pacing, ..first.clone() };
     let claims = part.iter().map(|member| member.claim.clone()).collect();
     let gateway_override = None;

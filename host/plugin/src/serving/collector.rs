@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_base::plugins::CallControl;
+use outboxd_base::plugins::{BatchGate, CallControl};
 use outboxd_core::failure::{Previous, SlotUse};
 use outboxd_core::{BatchLimits, Blame, Claim, Order, Outcome, Reason};
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::attempt_result::AttemptResult;
-use super::batch_delivery::{Fill, Member, deliver};
+use super::batch_delivery::{Member, deliver};
 use super::version::Version;
 use crate::runtime::Sandbox;
 
@@ -215,16 +215,16 @@ impl Collector {
         // A tracker has to be closed for a wait on it to end. It still hands out tokens.
         batch.results.close();
         // The relay's gate shortens the wait for more messages if the plugin has a shared limit.
-        let wait_max =
-            control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
+        let gate = control.batch_gate.clone();
+        let wait_max = gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
         let wait =
             control.batch_wait.clone().map(|end_early| (self.limits.wait.min(wait_max), end_early));
-        self.sandbox.threads().spawn(self.clone().run(key.clone(), batch.clone(), wait));
+        self.sandbox.threads().spawn(self.clone().run(key.clone(), batch.clone(), wait, gate));
         batch
     }
 
     /// Delivers a batch once it is full or has waited long enough. The batch keeps growing until a
-    /// call is free.
+    /// call is free, and earlier batches no longer wait for a slowed destination.
     ///
     /// `wait` has the longest time to wait for more messages, and a token that ends the wait early:
     /// the [`CallControl::batch_wait`] of the first member.
@@ -233,6 +233,7 @@ impl Collector {
         key: BatchKey,
         batch: Arc<Batch>,
         wait: Option<(Duration, CancellationToken)>,
+        gate: Option<Arc<dyn BatchGate>>,
     ) {
         let opened = Instant::now();
         if let Some((wait_max, end_early)) = wait {
@@ -251,8 +252,7 @@ impl Collector {
                     "released because its smaller batch waited too long for a free slot".into();
                 let released =
                     Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
-                let (members, _) = self.close(&key, &batch);
-                for member in members {
+                for member in self.close(&key, &batch) {
                     member.respond(AttemptResult::without_call(released.clone()));
                 }
                 return;
@@ -262,26 +262,27 @@ impl Collector {
             None
         };
         let _call_permit = self.calls.acquire().await;
+        if let Some(gate) = gate {
+            gate.wait_for_paced_requests(key.is_retry).await;
+        }
         let _instance_permit = tokio::select! {
             biased;
             own = self.first_call.acquire() => own,
             shared = self.sandbox.extra_batch_calls.acquire() => shared,
         };
-        let (members, fill) = self.close(&key, &batch);
+        let members = self.close(&key, &batch);
         if !members.is_empty() {
-            deliver(&self.sandbox, &self.version, members, fill, opened).await;
+            deliver(&self.sandbox, &self.version, members, opened).await;
         }
     }
 
     /// Stops the batch from accepting messages, and takes its members.
-    fn close(&self, key: &BatchKey, batch: &Arc<Batch>) -> (Vec<Member>, Fill) {
+    fn close(&self, key: &BatchKey, batch: &Arc<Batch>) -> Vec<Member> {
         let mut open = self.open_batches.lock();
         // If the batch was full, a newer one may have taken its place.
-        let mut fill = Fill::Complete;
         if open.get(key).is_some_and(|current| Arc::ptr_eq(current, batch)) {
             open.remove(key);
-            fill = Fill::HasRoom;
         }
-        (std::mem::take(&mut batch.members.lock().all), fill)
+        std::mem::take(&mut batch.members.lock().all)
     }
 }

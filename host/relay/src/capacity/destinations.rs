@@ -54,9 +54,7 @@ impl<M> Capacity<M> {
             // The server is full, so the request asks again shortly or is held back.
             Err(decision) => return (decision, false),
         };
-        let takes_batches = plugin.limits.batch.is_some();
-        let decision =
-            plugin.held_back.take_turn(caller, request, plugin.slots(), takes_batches, now);
+        let decision = plugin.held_back.take_turn(caller, request, plugin.slots(), now);
         if has_moved && plugin.has_room_for_claim(now) {
             // Let the outboxes that wait for a slot claim again, and the caller's too.
             let except_outbox = None;
@@ -64,6 +62,12 @@ impl<M> Capacity<M> {
             self.to_wake.push(caller.outbox);
         }
         (decision, has_moved)
+    }
+
+    /// Returns how long a batch of retries or of first attempts waits before its call starts.
+    pub fn queue_batch(&mut self, plugin: &str, is_retry: bool, now: Instant) -> Duration {
+        let Some(plugin) = self.plugins.get_mut(plugin) else { return Duration::ZERO };
+        plugin.held_back.queue_batch(is_retry, now)
     }
 
     /// Returns the pacing state of a plugin's destinations.

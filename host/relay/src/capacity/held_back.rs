@@ -5,6 +5,8 @@
 //! the table. Each destination has two such queues, called lines ([`Line`]): one for first
 //! attempts, and one for retries.
 //!
+//! A batch can't grow once its call has started, so it waits for earlier batches before that.
+//!
 //! Normally the waker (`delivery/waker.rs`) makes a held-back message due when its destination has
 //! room. The due time that is computed here is the fallback. A message that becomes due this way
 //! may have to be held back again.
@@ -14,11 +16,13 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::pacing::{BRIEF_WAIT, Caller, PacingDecision, PacingRequest};
 use outboxd_core::failure::{Dependency, HOLD_MAX};
-use outboxd_core::pacing::{Line, Paces};
+use outboxd_core::pacing::{Line, NextSend, Paces};
 
 /// Added to the delay of a message that the waker is expected to wake, so that it rarely becomes
 /// due by itself.
 const FALLBACK_DELAY: Duration = Duration::from_secs(300);
+/// The longest wait of a batch before its call. The rest of a longer wait is spent in the table.
+const BATCH_WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// The pacing state of one plugin's destinations, and the end of each line of held-back messages.
 #[derive(Default)]
@@ -26,6 +30,17 @@ pub struct HeldBack {
     pub paces: Paces,
     /// By [`Line::cause`], the ID under which the line's messages are stored in the table.
     lines: BTreeMap<Dependency, LineEnd>,
+    /// For first attempts, and for retries.
+    batch_queues: [Option<BatchQueue>; 2],
+}
+
+/// The batches that wait behind a paced request, before their calls start.
+#[derive(Clone, Copy)]
+struct BatchQueue {
+    /// When the request is sent, and the gap that follows it.
+    request: NextSend,
+    /// When the next batch that joins the queue may start.
+    next_start: Instant,
 }
 
 /// The last message in a line.
@@ -39,33 +54,49 @@ struct LineEnd {
 impl HeldBack {
     /// Decides when a request of a running call may be sent. `slots` is the plugin's concurrency.
     ///
-    /// A waiting call occupies a slot, so it is held back unless the wait is brief. A full batch,
-    /// or a message that was held back before (`may_wait_long`), waits as long as its call allows.
-    /// Any other batch waits only if it is next, since the messages behind it fill a larger one.
+    /// A waiting call occupies a slot, so it is held back unless the wait is brief. A batch, or a
+    /// message that was held back before (`may_wait_long`), waits for as long as its call allows.
     pub(super) fn take_turn(
         &mut self,
         caller: &Caller,
         request: PacingRequest,
         slots: usize,
-        takes_batches: bool,
         now: Instant,
     ) -> PacingDecision {
         let line =
             Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
         let next_send = self.paces.next_send(line, now);
         let wait = next_send.map_or(Duration::ZERO, |next_send| next_send.at - now);
-        let hold_back_after = match next_send {
-            _ if caller.may_wait_long => request.wait_max,
-            Some(next_send) if takes_batches => next_send.gap.min(request.wait_max).max(BRIEF_WAIT),
-            _ => BRIEF_WAIT,
-        };
+        let hold_back_after = if caller.may_wait_long { request.wait_max } else { BRIEF_WAIT };
         if request.can_hold && wait > hold_back_after {
             return PacingDecision::HoldBack(line);
         }
         // A call that can no longer be held back sends its request after `wait_max` at the latest,
         // even if that is too early for the pace.
         let wait = wait.min(request.wait_max);
+        // Retries that would only be refused again are better held back, so that `run --once` ends.
+        if let Some(NextSend { gap, .. }) = next_send
+            && !self.is_refused(line, now)
+        {
+            let at = now + wait;
+            let queue = &mut self.batch_queues[usize::from(caller.is_retry)];
+            let next_start = queue.map_or(at, |queue| queue.next_start.max(at));
+            *queue = Some(BatchQueue { request: NextSend { at, gap }, next_start });
+        }
         PacingDecision::SendAfter { wait, ticket: self.paces.start(line, slots, wait, now) }
+    }
+
+    /// Returns how long a batch waits before its call starts. While a request of its kind waits
+    /// for a paced destination, batches start one gap apart.
+    pub(super) fn queue_batch(&mut self, is_retry: bool, now: Instant) -> Duration {
+        match &mut self.batch_queues[usize::from(is_retry)] {
+            Some(BatchQueue { request, next_start }) if request.at > now => {
+                let start = (*next_start).min(now + BATCH_WAIT_MAX);
+                *next_start = start + request.gap;
+                start - now
+            }
+            _ => Duration::ZERO,
+        }
     }
 
     /// Puts a message at the end of a line, and returns the delay after which it is due.

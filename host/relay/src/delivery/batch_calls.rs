@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_base::plugins::BatchGate;
 use outboxd_core::{Outcome, Reason};
-use tokio::time::timeout_at;
+use tokio::time::{sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::attempt::{LeasedMessage, host_fault};
@@ -46,6 +46,18 @@ struct BatchCall {
 impl BatchGate for BatchCalls {
     fn fill_wait_max(&self) -> Duration {
         if self.has_shared_limit { SHARED_FILL_WAIT_MAX } else { Duration::MAX }
+    }
+
+    async fn wait_for_paced_requests(&self, is_retry: bool) {
+        // See `SHARED_FILL_WAIT_MAX`.
+        if self.has_shared_limit {
+            return;
+        }
+        let wait =
+            self.slots.with(|capacity, now| capacity.queue_batch(&self.plugin, is_retry, now));
+        if !wait.is_zero() {
+            self.stopping.run_until_cancelled(sleep(wait)).await;
+        }
     }
 
     /// Waits until the call may start. It counts as in flight until the returned guard is dropped.

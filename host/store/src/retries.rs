@@ -85,8 +85,8 @@ impl StoredEntry {
     }
 
     /// Forgets the retry schedule if the message was redriven since this entry, which shows in an
-    /// `attempt` that the entry had already used. A message that is discarded or expires while it
-    /// waits gets no final entry, so its last one still describes that wait.
+    /// `attempt` that the entry had already used. A message that is discarded while it waits gets
+    /// no final entry, so its last one still describes that wait.
     fn reset_if_redriven(mut self, attempt: Attempt) -> StoredEntry {
         let attempts_used = self.attempt.saturating_sub(u32::from(self.result == "released"));
         if attempt.0 <= attempts_used {

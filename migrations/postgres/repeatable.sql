@@ -1,5 +1,8 @@
 -- Wakes the relays that sleep, as 0001_outbox.sql describes it, and not while NOTIFY's queue is nearly full: then every transaction that
 -- notifies fails at its commit. A relay's poll finds the message.
+-- NOTIFY holds a server-wide lock until the commit is durable, so transactions that notify commit one at a time. Advisory locks let
+-- only one per outbox notify, and only two of all outboxes in the database. The others commit without waiting, and a relay polls for
+-- their messages. The locks' first key is "outb" in ASCII.
 -- It runs at the commit of whoever published, who may not see the schema (0004_producers.sql).
 create or replace function {wake}() returns trigger
 language plpgsql
@@ -16,7 +19,11 @@ begin
         said := set_config('outboxd.woken', {channel_literal}, true);
         -- There is no query at the commit of a single statement in the extended protocol.
         if coalesce(current_query(), '') !~* 'prepare\s+transaction' then
-            perform pg_notify({channel_literal}, '');
+            if pg_try_advisory_xact_lock(1869968482, tg_relid::integer)
+                and (pg_try_advisory_xact_lock(1869968482, 1) or pg_try_advisory_xact_lock(1869968482, 2))
+            then
+                perform pg_notify({channel_literal}, '');
+            end if;
         end if;
     end if;
     return null;

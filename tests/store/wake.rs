@@ -209,6 +209,39 @@ async fn a_transaction_notifies_once_and_a_delayed_message_does_not_notify() {
     assert!(tokio::time::timeout(Duration::from_millis(300), other.recv()).await.is_err(), "once");
 }
 
+/// `set constraints` runs the wake trigger early, so the first transaction stands for a commit that
+/// waits for the disk.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn of_overlapping_commits_only_one_notifies_and_the_relay_polls_again_for_the_others() {
+    let store = TestStore::postgres().await;
+    drain_notifications(&store).await;
+    until_a_relay_is_idle(&store).await;
+    let mut other = sqlx::postgres::PgListener::connect(&store.options.url).await.unwrap();
+    other.listen(&store.options.table.channel()).await.unwrap();
+    let publish = "begin; insert into shop.outbox (topic, payload) values ('a', '{}');
+        set constraints all immediate";
+    let mut first = store.postgres_connection().await;
+    let mut second = store.postgres_connection().await;
+    sqlx::raw_sql(publish).execute(&mut first).await.unwrap();
+    sqlx::raw_sql(publish).execute(&mut second).await.unwrap();
+    while tokio::time::timeout(Duration::from_millis(1100), store.outbox.wait_for_work(LONG))
+        .await
+        .is_ok()
+    {}
+
+    sqlx::raw_sql("commit").execute(&mut first).await.unwrap();
+    assert_eq!(notified(&*store.outbox).await, Wake::Notify);
+    sqlx::raw_sql("commit").execute(&mut second).await.unwrap();
+
+    let recheck = tokio::time::timeout(LONG, store.outbox.wait_for_work(100 * LONG)).await;
+    assert_eq!(recheck, Ok(Wake::Poll));
+    let last = format!("select pg_notify('{}', 'last')", store.options.table.channel());
+    store.execute(&last).await.unwrap();
+    assert_eq!(other.recv().await.unwrap().payload(), "");
+    assert_eq!(other.recv().await.unwrap().payload(), "last", "the second commit notified");
+}
+
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn a_relay_that_becomes_idle_polls_again_for_messages_that_committed_meanwhile() {

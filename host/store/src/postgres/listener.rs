@@ -47,12 +47,18 @@ pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a registration is valid, and therefore how long producers keep notifying a dead relay.
 const REGISTRATION_VALID_FOR: Duration = Duration::from_secs(15);
 
-/// The delays between *rechecks*, which are extra polls after the relay registers as idle.
+/// When to poll after the relay has registered as idle. Milliseconds.
 ///
 /// A producer that read the registrations just before this one was written sends no notification,
-/// although it commits later. The rechecks find its message. They are frequent at first, since most
-/// transactions are short. The regular poll finds what is committed after the last one.
-pub(super) const RECHECK_DELAYS_MS: [u64; 8] = [4, 8, 16, 32, 64, 128, 256, 512];
+/// although it commits later. These *rechecks* find its message. They are frequent at first, since
+/// most transactions are short. The regular poll finds what is committed after the last one.
+pub(super) const RECHECKS_AFTER_REGISTERING_MS: [u64; 7] = [12, 28, 60, 124, 252, 508, 1020];
+
+/// When to poll after a notification. Milliseconds.
+///
+/// Of the commits that overlap, only the first notifies (`repeatable.sql`). The others end about
+/// one disk flush later. The next notification replaces these rechecks, so a stream pays for few.
+pub(super) const RECHECKS_AFTER_NOTIFICATION_MS: [u64; 3] = [60, 150, 400];
 
 /// A relay doesn't register as idle for a shorter wait, since it polls again soon anyway.
 const WAIT_TO_REGISTER_MIN: Duration = Duration::from_millis(25);
@@ -316,7 +322,6 @@ impl ListenTask {
         self.counting_since = now;
         self.muted_poll_at = now;
         let mut written_at = now;
-        let mut rechecks_left = 0;
         // Both `raise` and `nudge` wake the relay. Its metrics show the source of the first as
         // "notify", and that of the second as "poll".
         loop {
@@ -324,6 +329,7 @@ impl ListenTask {
                 // This is safe to cancel, since it never consumes part of a notification.
                 received = listener.try_recv() => match received {
                     Ok(Some(_)) => {
+                        self.signal.recheck_after(&RECHECKS_AFTER_NOTIFICATION_MS);
                         self.signal.raise();
                         self.mute_if_notified_too_often();
                     }
@@ -338,20 +344,19 @@ impl ListenTask {
                     }
                     self.write_registration(listener).await?;
                     written_at = Instant::now();
-                    rechecks_left = if *self.idle.borrow() { RECHECK_DELAYS_MS.len() } else { 0 };
+                    if *self.idle.borrow() {
+                        self.signal.recheck_after(&RECHECKS_AFTER_REGISTERING_MS);
+                        self.signal.nudge();
+                    }
                 }
                 () = sleep_until(self.muted_poll_at), if self.muted_polls_left > 0 => {
                     self.signal.nudge();
                     self.count_muted_poll();
                 }
-                () = sleep_until(next_recheck_at(written_at, rechecks_left)), if rechecks_left > 0 => {
-                    self.signal.nudge();
-                    rechecks_left -= 1;
-                }
                 // The heartbeat counts from the last write, not from the last notification.
                 // Otherwise a relay that gets many notifications would never renew its
                 // registration, and producers would stop notifying it.
-                () = sleep_until(written_at + HEARTBEAT_INTERVAL), if rechecks_left == 0 => {
+                () = sleep_until(written_at + HEARTBEAT_INTERVAL) => {
                     self.write_registration(listener).await?;
                     written_at = Instant::now();
                 }
@@ -405,13 +410,6 @@ impl ListenTask {
         let writing = query.persistent(false).execute(listener);
         with_timeout(HEARTBEAT_TIMEOUT, async { Ok(writing.await.map(drop)?) }).await
     }
-}
-
-/// Adds up the delays from the registration to the next recheck.
-fn next_recheck_at(registered_at: Instant, rechecks_left: usize) -> Instant {
-    let rechecks_done = RECHECK_DELAYS_MS.len() - rechecks_left;
-    let after_ms: u64 = RECHECK_DELAYS_MS.iter().take(rechecks_done + 1).sum();
-    registered_at + Duration::from_millis(after_ms)
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@
 //!   missed.
 
 use std::collections::{HashMap, HashSet};
-use std::future::pending;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -28,7 +27,8 @@ use super::Statements;
 use super::driver::{PgConnector, listen_connector};
 use super::group::Group;
 use super::listener::{
-    BACKOFF_MAX, BACKOFF_MIN, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT, Listener, RECHECK_DELAYS_MS,
+    BACKOFF_MAX, BACKOFF_MIN, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT, Listener,
+    RECHECKS_AFTER_NOTIFICATION_MS, RECHECKS_AFTER_REGISTERING_MS,
 };
 use super::session::Session;
 use super::subscription::Subscription;
@@ -208,6 +208,7 @@ impl SharedState {
         let all = self.signals.lock();
         let Some(signals) = all.get(channel) else { return };
         for signal in signals.iter().filter_map(Weak::upgrade) {
+            signal.recheck_after(&RECHECKS_AFTER_NOTIFICATION_MS);
             signal.raise();
         }
     }
@@ -260,27 +261,18 @@ impl Registration {
                 debug!("cannot tell the producers of {} whether to notify: {error}", self.channel);
             }
             drop(connections);
-            let became_idle = was_busy && is_idle;
+            if was_busy && is_idle {
+                self.signal.recheck_after(&RECHECKS_AFTER_REGISTERING_MS);
+                self.signal.nudge();
+            }
             was_busy = !is_idle;
             // Write again when the relay becomes idle or busy, or when the registration needs
-            // renewing.
-            let until_renewal = async {
-                // A producer that saw no registration just now may still commit without notifying.
-                // So make the relay poll a few more times.
-                if became_idle {
-                    for after_ms in RECHECK_DELAYS_MS {
-                        sleep(Duration::from_millis(after_ms)).await;
-                        self.signal.nudge();
-                    }
-                }
-                // A busy relay has no registration to renew.
-                if is_idle { sleep(renewal_interval).await } else { pending().await }
-            };
+            // renewing. A busy relay has none to renew.
             tokio::select! {
                 changed = idle.changed() => if changed.is_err() {
                     return;
                 },
-                () = until_renewal => {}
+                () = sleep(renewal_interval), if is_idle => {}
             }
         }
     }

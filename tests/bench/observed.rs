@@ -8,9 +8,9 @@ use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
-use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
+use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError};
 use tokio::sync::watch;
 
 /// A [`DeliveryStore`] that records the results and times of its statements. Several relays may
@@ -185,7 +185,11 @@ impl DeliveryStore for ObservedStore {
         self.inner.missing_insert().await
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         self.inner.wait_for_work(at_most).await
+    }
+
+    fn pause_notifications(&self) {
+        self.inner.pause_notifications();
     }
 }

@@ -61,6 +61,7 @@ mod records;
 mod redaction;
 mod replay;
 mod restores;
+mod rounds;
 mod schedules;
 mod secret_leaks;
 mod service;

@@ -1,15 +1,17 @@
 //! Assembles simulated relays as the binary does.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use outboxd_base::plugins::{PluginStatus, Plugins, Route, Scaling};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::{Jitter, Routing};
-use outboxd_relay::delivery::{Dispatcher, RelayOptions};
+use outboxd_relay::delivery::{Dispatcher, RelayOptions, Settings};
 
 use crate::faults::Random;
 
 pub const MEMORY_BUDGET: u64 = 1 << 30;
+pub const ROUND: Duration = Duration::from_millis(50);
 
 /// Runs a simulation in virtual time, on one thread.
 pub fn simulate<T>(run: impl Future<Output = T>) -> T {
@@ -26,6 +28,15 @@ pub fn new_project() -> RelayOptions {
     RelayOptions { concurrency: RelayOptions::AUTOMATIC, ..RelayOptions::default() }
 }
 
+/// With automatic concurrency, the rounds are those of a new project too.
+pub fn settings(options: &RelayOptions) -> Settings {
+    let mut settings = options.settings(MEMORY_BUDGET);
+    if options.is_automatic() {
+        settings.round_interval = ROUND;
+    }
+    settings
+}
+
 pub fn dispatcher(
     plugins: Arc<dyn Plugins>,
     options: &RelayOptions,
@@ -34,7 +45,7 @@ pub fn dispatcher(
     let random = random.clone();
     Dispatcher::new(
         plugins,
-        options.settings(MEMORY_BUDGET),
+        settings(options),
         Arc::new(move || Jitter::new(random.draw(|rng| rng.f64()))),
     )
 }

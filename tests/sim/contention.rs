@@ -16,11 +16,11 @@ use outboxd_core::{
 };
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use outboxd_store::{
     ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxAdmin, OutboxEndpoints, SleeperPage,
-    StoreError, Wake,
+    StoreError,
 };
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -185,9 +185,13 @@ impl DeliveryStore for ObservedStore {
         self.store.missing_insert().await
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         self.observed().waits.push(at_most);
         self.store.wait_for_work(at_most).await
+    }
+
+    fn pause_notifications(&self) {
+        self.store.pause_notifications();
     }
 }
 

@@ -7,10 +7,10 @@ use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use outboxd_store::{
-    ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake,
+    ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxEndpoints, SleeperPage, StoreError,
 };
 use tokio::time::sleep;
 
@@ -146,8 +146,12 @@ impl DeliveryStore for Database {
         self.store.missing_insert().await
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         self.store.wait_for_work(at_most).await
+    }
+
+    fn pause_notifications(&self) {
+        self.store.pause_notifications();
     }
 
     fn watches(&self) -> bool {

@@ -13,9 +13,9 @@ use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
-use outboxd_store::{ClaimTerms, Due, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
+use outboxd_store::{ClaimTerms, Due, MemoryStore, OutboxEndpoints, SleeperPage, StoreError};
 use tokio::time::{Instant, sleep};
 
 use crate::ledger::Ledger;
@@ -307,10 +307,14 @@ impl DeliveryStore for FaultyStore {
         self.inner.missing_insert().await
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         let wake = self.inner.wait_for_work(at_most).await;
         self.link.wait_until_running().await;
         wake
+    }
+
+    fn pause_notifications(&self) {
+        self.inner.pause_notifications();
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {

@@ -27,6 +27,7 @@ mod matrix;
 mod outboxes;
 mod plugins;
 mod policy;
+mod rounds;
 mod world;
 
 use std::time::{Duration, Instant};

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use outboxd_core::failure::Pick;
 use outboxd_core::{
-    Claim, KeyPause, KeyPauseCause, LeaseStatus, MessageId, OnDead, Order, Settlement, State,
+    Claim, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order, Settlement, State,
     Transition,
 };
-use outboxd_store::{Changed, KeyFilter, KeyState};
+use outboxd_store::delivery::Claimed;
+use outboxd_store::{Changed, ClaimTerms, KeyFilter, KeyState, adapt};
 
 use crate::backend::{
     LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement,
@@ -34,11 +36,14 @@ on_every_store! {
     a_message_whose_lease_was_lost_as_its_topic_became_ordered_is_not_forgotten
     ordering_may_be_turned_off_and_on_again_while_a_message_is_in_flight
     a_key_without_messages_is_deleted
+    a_claim_says_which_messages_block_their_key
+    a_relay_without_ordering_frees_the_key_of_a_message_that_it_delivers
     a_backlog_of_one_key_does_not_delay_other_keys
 }
 
 mod databases {
     use super::{
+        a_claim_has_searched_a_topic_unless_it_held_many_messages,
         a_message_that_is_deleted_on_delivery_lets_its_key_continue,
         messages_with_the_same_timestamp_come_in_insert_order,
     };
@@ -46,6 +51,7 @@ mod databases {
     crate::backend::on_every_database! {
         messages_with_the_same_timestamp_come_in_insert_order
         a_message_that_is_deleted_on_delivery_lets_its_key_continue
+        a_claim_has_searched_a_topic_unless_it_held_many_messages
     }
 }
 
@@ -262,6 +268,53 @@ async fn held_messages_become_due_when_their_topic_is_no_longer_ordered(store: T
 
     assert_eq!(store.admin.ordered_topics().await.unwrap(), Vec::<String>::new());
     assert_eq!(ids(&store.claim(9).await), published[1..]);
+}
+
+async fn claim_once(store: &TestStore, order: Order) -> Claimed {
+    let terms = ClaimTerms { lease: LEASE, lapses_max: 3, pick: Pick::OLDEST };
+    adapt(store.outbox.clone()).claim(&[Lane::new(TOPIC, 16, order)], terms).await.unwrap()
+}
+
+async fn a_claim_says_which_messages_block_their_key(store: TestStore) {
+    for (order, expected) in [
+        (Order::None, vec![]),
+        (BLOCK, vec!["three", "two"]),
+        (Order::Limited { per_key: 2 }, vec!["three", "three"]),
+    ] {
+        store.clear().await;
+        store.publish_keyed(&["one", "two", "two", "three", "three", "three"]).await;
+
+        let claims = claim_once(&store, order).await.claims;
+
+        let blocking = claims.iter().filter(|(_, previous)| previous.blocks_key);
+        let mut keys = Vec::from_iter(blocking.filter_map(|(claim, _)| claim.message.key.clone()));
+        keys.sort();
+        assert_eq!(keys, expected, "{order:?}");
+    }
+}
+
+async fn a_claim_has_searched_a_topic_unless_it_held_many_messages(store: TestStore) {
+    for (count, expected) in [(5, 1), (300, 0)] {
+        store.clear().await;
+        store.publish_keyed(&vec!["a"; count]).await;
+
+        assert_eq!(
+            claim_once(&store, BLOCK).await.searched_topics.len(),
+            expected,
+            "{count} messages"
+        );
+    }
+}
+
+/// During a deploy, only some relays know that the topic is ordered.
+async fn a_relay_without_ordering_frees_the_key_of_a_message_that_it_delivers(store: TestStore) {
+    let published = store.publish_keyed(&["a", "a"]).await;
+    assert_eq!(store.assign_key_slots(BLOCK).await, published[..1]);
+    let unordered = store.claim_one().await;
+
+    assert_eq!(store.settle_one(&unordered, Transition::Delivered).await, LeaseStatus::Held);
+
+    assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), published[1..]);
 }
 
 async fn a_topic_may_become_ordered_while_messages_are_in_flight(store: TestStore) {

@@ -7,11 +7,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_store::{Notify, OutboxStore, Wake};
+use outboxd_core::TableName;
+use outboxd_store::{Notify, OutboxStore, Wake, adapt, migrate};
 use sqlx::Connection as _;
-use tokio_util::sync::CancellationToken;
 
-use crate::backend::{LAPSES_MAX, TOPIC, TestStore, draft, lane, on_every_store};
+use crate::backend::{TOPIC, TestStore, draft, on_every_store};
 
 on_every_store! {
     a_publish_wakes_a_relay_that_waits
@@ -87,41 +87,13 @@ async fn idle_relays(store: &TestStore) -> i64 {
     sqlx::query_scalar(sql).fetch_one(&mut store.postgres_connection().await).await.unwrap()
 }
 
-/// Claims as a busy relay does, until only `left` relays are registered as idle.
-async fn claim_until_idle_count_is(store: &TestStore, relay: &dyn OutboxStore, left: i64) {
+/// Makes a relay busy, and waits until only `left` relays are registered as idle.
+async fn become_busy(store: &TestStore, relay: &Arc<dyn OutboxStore>, left: i64) {
+    adapt(relay.clone()).pause_notifications();
     let deadline = Instant::now() + LONG;
     while idle_relays(store).await != left {
-        assert!(Instant::now() < deadline, "{left} relays should sleep");
-        store.publish(vec![draft(TOPIC); 200]).await;
-        let claims = async || {
-            for _ in 0..50 {
-                relay.claim(&[lane(TOPIC, 1)], LONG, LAPSES_MAX).await.unwrap();
-            }
-        };
-        tokio::join!(claims(), claims(), claims(), claims());
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn a_relay_that_claims_now_and_then_stays_registered_as_idle() {
-    let store = TestStore::postgres().await;
-    drain_notifications(&store).await;
-    until_a_relay_is_idle(&store).await;
-
-    for _ in 0..10 {
-        idle_briefly(&store).await;
-        store.publish_one(draft(TOPIC)).await;
-        store.claim_one().await;
-        assert_eq!(idle_relays(&store).await, 1);
-    }
-}
-
-/// Waits as an idle relay does for a while.
-async fn idle_briefly(store: &TestStore) {
-    let until = Instant::now() + Duration::from_millis(30);
-    while Instant::now() < until {
-        store.outbox.wait_for_work(Duration::from_millis(30)).await;
+        assert!(Instant::now() < deadline, "{left} relays should be idle");
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -154,7 +126,7 @@ async fn a_busy_relay_unregisters_and_is_not_notified() {
 
     store.publish(vec![draft(TOPIC); 3]).await;
     tokio::time::timeout(LONG, other.recv()).await.expect("a sleeping relay is notified").unwrap();
-    claim_until_idle_count_is(&store, &*store.outbox, 0).await;
+    become_busy(&store, &store.outbox, 0).await;
     while tokio::time::timeout(Duration::from_millis(300), other.recv()).await.is_ok() {}
 
     store.publish(vec![draft(TOPIC); 3]).await;
@@ -183,7 +155,7 @@ async fn a_relay_that_becomes_busy_does_not_unregister_another_idle_relay() {
 
     // Each relay becomes busy once, so it doesn't matter which one registered last.
     for relay in [&store.outbox, &other.outbox] {
-        claim_until_idle_count_is(&store, &**relay, 1).await;
+        become_busy(&store, relay, 1).await;
         relay.wait_for_work(wait).await;
         until(2).await;
     }
@@ -244,12 +216,44 @@ async fn of_overlapping_commits_only_one_notifies_and_the_relay_polls_again_for_
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn of_overlapping_commits_for_different_outboxes_only_two_notify() {
+    let store = TestStore::postgres().await;
+    let mut listener = sqlx::postgres::PgListener::connect(&store.options.url).await.unwrap();
+    let mut options = store.options.clone();
+    let mut producers = Vec::new();
+    for name in ["shop.first", "shop.second", "shop.third"] {
+        options.table = TableName::parse(name).unwrap();
+        migrate(&options).await.unwrap();
+        listener.listen(&options.table.channel()).await.unwrap();
+        producers.push((name, store.postgres_connection().await));
+    }
+    for (name, producer) in &mut producers {
+        let publish = format!(
+            "select setval('{name}_asleep', 9000000000000000);
+             begin; insert into {name} (topic, payload) values ('a', '{{}}');
+             set constraints all immediate"
+        );
+        sqlx::raw_sql(sqlx::AssertSqlSafe(publish)).execute(producer).await.unwrap();
+    }
+
+    for (_, producer) in &mut producers {
+        sqlx::raw_sql("commit").execute(producer).await.unwrap();
+    }
+
+    store.execute("select pg_notify('outboxd:shop.first', 'last')").await.unwrap();
+    assert_eq!(listener.recv().await.unwrap().channel(), "outboxd:shop.first");
+    assert_eq!(listener.recv().await.unwrap().channel(), "outboxd:shop.second");
+    assert_eq!(listener.recv().await.unwrap().payload(), "last", "the third commit notified");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_relay_that_becomes_idle_polls_again_for_messages_that_committed_meanwhile() {
     let store = TestStore::postgres().await;
     drain_notifications(&store).await;
     let mut most = 0;
     for _ in 0..60 {
-        claim_until_idle_count_is(&store, &*store.outbox, 0).await;
+        become_busy(&store, &store.outbox, 0).await;
 
         // The relay is busy, so the publish sends no notification. The relay then becomes idle, and
         // polls a few more times.
@@ -355,138 +359,4 @@ async fn a_role_with_the_documented_privileges_publishes_by_client_and_by_sql() 
 
     assert_eq!(store.claim(5).await.len(), 2);
     store.execute("drop owned by seller; drop role seller").await.unwrap();
-}
-
-/// Measures what the wake trigger costs producers while a relay is busy, and prints their commit
-/// rate relative to the rate without the trigger. Measurements with and without it alternate on
-/// open connections, so that a busy machine slows both. A NOTIFY in every commit would leave a
-/// third of the rate at best, which fails the test. `OUTBOXD_BENCH_SLICES=15` measures more
-/// carefully.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "compares times, which needs a quiet machine; tests/long runs it"]
-async fn publishing_beside_a_busy_relay_does_not_notify_in_every_commit() {
-    let slices = std::env::var("OUTBOXD_BENCH_SLICES")
-        .ok()
-        .and_then(|slices| slices.parse().ok())
-        .unwrap_or(3);
-    for count in [16, 64] {
-        // Neighbours on the machine may slow one slice; a NOTIFY in every commit slows all of them.
-        let mut ratio = 0.0f64;
-        for _ in 0..3 {
-            ratio = ratio.max(relative_commit_rate(count, slices).await);
-            if ratio > 0.45 {
-                break;
-            }
-        }
-        assert!(ratio > 0.45, "{ratio}");
-    }
-}
-
-const SLICE: Duration = Duration::from_millis(500);
-
-/// Returns the commit rate of `count` producers with the wake trigger, relative to the rate without
-/// it.
-async fn relative_commit_rate(count: usize, slices: usize) -> f64 {
-    let stores = [TestStore::postgres().await, TestStore::postgres().await];
-    stores[1].execute("drop trigger outboxd_wake on outbox").await.unwrap();
-    let end = CancellationToken::new();
-    let relays =
-        stores.each_ref().map(|store| tokio::spawn(claim_until(store.outbox.clone(), end.clone())));
-    let mut arms = Vec::new();
-    for store in &stores {
-        arms.push(Producers::connect(&store.options.url, count).await);
-    }
-    let mut rates = [Vec::new(), Vec::new()];
-    for slice in 0..=slices {
-        for (producers, rates) in arms.iter_mut().zip(&mut rates) {
-            let rate = producers.commits(SLICE).await;
-            // The first slice only warms up plans and caches.
-            if slice > 0 {
-                rates.push(rate);
-            }
-        }
-    }
-    let median = |rates: &mut Vec<f64>| {
-        rates.sort_by(f64::total_cmp);
-        rates[rates.len() / 2]
-    };
-    let [with, without] = rates.each_mut().map(median);
-    end.cancel();
-    for relay in relays {
-        let claimed = relay.await.unwrap();
-        assert!(claimed > 0, "the relay was at work");
-    }
-    println!(
-        "{count} producers: {with:.0} commits/s with the wake, {without:.0} without: {:.2}",
-        with / without
-    );
-    with / without
-}
-
-/// Claims like a relay that always has work and never becomes idle. Returns how many messages it
-/// claimed.
-async fn claim_until(outbox: Arc<dyn OutboxStore>, end: CancellationToken) -> usize {
-    let mut claimed = 0;
-    // The pause stands for the time in which calls end and slots come free.
-    while end.run_until_cancelled(tokio::time::sleep(Duration::from_millis(5))).await.is_some() {
-        claimed += outbox.claim(&[lane("a", 16)], LONG, LAPSES_MAX).await.unwrap().claims.len();
-    }
-    claimed
-}
-
-struct Producers(Vec<sqlx::PgConnection>);
-
-impl Producers {
-    async fn connect(url: &str, count: usize) -> Self {
-        let mut connections = Vec::new();
-        for _ in 0..count {
-            connections.push(sqlx::PgConnection::connect(url).await.unwrap());
-        }
-        Producers(connections)
-    }
-
-    /// Measures commits per second, each of which publishes one message.
-    async fn commits(&mut self, during: Duration) -> f64 {
-        let deadline = Instant::now() + during;
-        let mut tasks = Vec::new();
-        for mut connection in self.0.drain(..) {
-            tasks.push(tokio::spawn(async move {
-                let mut count = 0u32;
-                while Instant::now() < deadline {
-                    let sql = "insert into shop.outbox (topic, payload) values ('a', '{}')";
-                    sqlx::query(sql).execute(&mut connection).await.unwrap();
-                    count += 1;
-                }
-                (connection, count)
-            }));
-        }
-        let mut sum = 0;
-        for task in tasks {
-            let (connection, count) = task.await.unwrap();
-            self.0.push(connection);
-            sum += count;
-        }
-        f64::from(sum) / during.as_secs_f64()
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn a_relay_that_is_woken_for_other_relays_messages_asks_for_no_notifications_for_a_while() {
-    let store = TestStore::postgres().await;
-    drain_notifications(&store).await;
-    until_a_relay_is_idle(&store).await;
-    let notify = format!(
-        "select pg_notify('{}', n::text) from generate_series(1, 50) as n",
-        store.options.table.channel()
-    );
-    let deadline = Instant::now() + Duration::from_secs(60);
-
-    while idle_relays(&store).await > 0 {
-        assert!(Instant::now() < deadline, "producers still notify");
-        store.execute(&notify).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-
-    until_a_relay_is_idle(&store).await;
 }

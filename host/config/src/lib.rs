@@ -9,6 +9,7 @@ mod brokers;
 mod compat;
 mod credentials;
 pub mod database_name;
+mod defaults;
 mod environment;
 mod error;
 mod limits;
@@ -47,6 +48,8 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 pub const DATABASE_DEFAULT: &str = "sqlite:outbox.db";
 
 pub use compat::resolve;
+#[doc(hidden)]
+pub use defaults::DEFAULTS_CURRENT;
 pub use environment::Environment;
 pub use error::WrongSettings;
 #[doc(hidden)]
@@ -70,6 +73,11 @@ pub struct Settings {
     /// The limits that all relays share, by name.
     pub limits: BTreeMap<String, LimitConfig>,
     pub topic_retention: TopicRetention,
+    /// How often a busy relay saves results and claims messages.
+    pub round_interval: Duration,
+    /// Whether the file has the current value of `defaults`. It is only shown, since the other
+    /// settings already follow it.
+    pub has_current_defaults: bool,
 }
 
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.

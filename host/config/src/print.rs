@@ -17,16 +17,26 @@ use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
 /// Formats all settings: those of [`configuration`], then `[retention.topics]` and `[limits]`.
 #[doc(hidden)]
 pub fn settings(settings: &super::Settings) -> String {
-    let mut lines = vec![
-        configuration(&settings.config)
+    let mut lines = Vec::new();
+    if settings.has_current_defaults {
+        lines.push(format!("defaults = {}", quoted(super::DEFAULTS_CURRENT)));
+    }
+    let round_interval = format!("round_interval = {}", quoted_duration(settings.round_interval));
+    lines.push(
+        configuration_with(&settings.config, Some(round_interval))
             + &super::topic_retention::to_toml(&settings.topic_retention),
-    ];
+    );
     lines.extend(settings.limits.iter().flat_map(|(name, config)| limit_lines(name, config)));
     lines.join("\n")
 }
 
 /// Formats the top-level keys and the sections that [`Config`] holds.
 pub fn configuration(config: &Config) -> String {
+    configuration_with(config, None)
+}
+
+/// Like [`configuration`], with another line in `[relay]`.
+fn configuration_with(config: &Config, relay_line: Option<String>) -> String {
     let Config { relay, retry, retention, ceiling, roots, trust, .. } = config;
     // With `[outboxes]`, the database's keys are printed in each entry instead of at the top.
     let has_outboxes = !config.outboxes.is_empty();
@@ -79,6 +89,9 @@ pub fn configuration(config: &Config) -> String {
             if relay.is_automatic() { quoted("auto") } else { relay.concurrency.to_string() }
         ),
         format!("poll_interval = {}", quoted_duration(relay.poll_interval)),
+    ]);
+    lines.extend(relay_line);
+    lines.extend([
         format!("lease = {}", quoted_duration(relay.lease)),
         format!("grace = {}", quoted_duration(relay.grace)),
         format!("notify = {}", config.notify == Notify::Listen),

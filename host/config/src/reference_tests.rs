@@ -11,7 +11,7 @@ use outboxd_base::toml_reader::ConfigError;
 use outboxd_core::RetryPolicy;
 use outboxd_plugin::{Ceiling, Manifest};
 
-use super::{Environment, Overrides, Purpose, resolve};
+use super::{Environment, Overrides, Purpose, resolve_settings};
 
 const CONFIGURATION: &str = include_str!("../../../docs/reference/configuration.md");
 const MANIFEST: &str = include_str!("../../../docs/reference/manifest.md");
@@ -29,8 +29,9 @@ fn example_files() -> [(&'static str, Parse); 2] {
 
 fn configuration(text: &str) -> Result<String, Vec<ConfigError>> {
     let file = Some((Path::new("outboxd.toml"), text));
-    let config = resolve(file, Overrides::default(), &Environment::default(), Purpose::Plugins)?;
-    Ok(format!("{config:#?}"))
+    let settings =
+        resolve_settings(file, Overrides::default(), &Environment::default(), Purpose::Plugins)?;
+    Ok(format!("{settings:#?}"))
 }
 
 fn manifest(text: &str) -> Result<String, Vec<ConfigError>> {
@@ -42,7 +43,8 @@ fn manifest(text: &str) -> Result<String, Vec<ConfigError>> {
 #[test]
 fn the_example_files_show_the_defaults() {
     for (file, parse) in example_files() {
-        assert_eq!(parse(file).unwrap(), parse("").unwrap());
+        let defaults_key = file.lines().find(|line| line.starts_with("defaults = "));
+        assert_eq!(parse(file).unwrap(), parse(defaults_key.unwrap_or_default()).unwrap());
     }
 }
 

@@ -16,6 +16,7 @@ use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::maintenance::purge::Retention;
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
+use super::defaults::{self, Defaults};
 use super::environment::Environment;
 use super::positive::{positive_duration, positive_size};
 use super::secret::{
@@ -63,6 +64,8 @@ pub fn resolve_settings(
         Some((path, text)) => Reader::parse(&path.display().to_string(), text)?,
         None => Reader::empty("outboxd"),
     };
+
+    let defaults = defaults::read(&reader);
 
     // Read the keys that flags can override. They are read even if a flag is given, or they would
     // be reported as unknown.
@@ -177,7 +180,7 @@ pub fn resolve_settings(
             Some("off") => Pooling::Off,
             _ => Pooling::Auto,
         },
-        relay: relay(&relay_section),
+        relay: relay(&relay_section, &defaults),
         notify: if relay_section.bool("notify").unwrap_or(true) {
             Notify::Listen
         } else {
@@ -213,9 +216,11 @@ pub fn resolve_settings(
     let topic_retention =
         topic_retention::read(&reader.section("retention").section("topics"), config.retention);
     let limits = limits::read(&reader, &outboxes_context, &config.outboxes, runs_plugins);
+    let round_interval = round_interval(&relay_section, &config.relay, &defaults);
     // This fails with all errors so far, and with every key that nothing has read.
     reader.finish()?;
-    Ok(Settings { config, limits, topic_retention })
+    let has_current_defaults = defaults.are_current;
+    Ok(Settings { config, limits, topic_retention, round_interval, has_current_defaults })
 }
 
 /// Returns the database URL, where it was set, and the file that it was read from, if any. `given`
@@ -254,8 +259,8 @@ fn admin_address(reader: &Reader, from: &Source, text: &str) -> Option<SocketAdd
     address
 }
 
-fn relay(reader: &Reader) -> RelayOptions {
-    let defaults = RelayOptions::default();
+fn relay(reader: &Reader, defaults: &Defaults) -> RelayOptions {
+    let defaults = RelayOptions { concurrency: defaults.concurrency, ..RelayOptions::default() };
     let options = RelayOptions {
         concurrency: concurrency(reader).unwrap_or(defaults.concurrency),
         poll_interval: positive_duration(reader, "poll_interval").unwrap_or(defaults.poll_interval),
@@ -269,6 +274,19 @@ fn relay(reader: &Reader) -> RelayOptions {
         reader.error("lease", "must be at least 1s, since it is renewed three times in its length");
     }
     options
+}
+
+fn round_interval(reader: &Reader, relay: &RelayOptions, defaults: &Defaults) -> Duration {
+    const MIN: Duration = Duration::from_millis(5);
+    let Some(interval) = reader.duration("round_interval") else {
+        // A busy relay should not poll less often than a quiet one.
+        return defaults.round_interval.min(relay.poll_interval).max(MIN);
+    };
+    // A result's lease is not renewed while it waits for a round.
+    if interval < MIN || interval > relay.lease / 10 {
+        reader.error("round_interval", "must be at least 5ms, and at most a tenth of lease");
+    }
+    interval
 }
 
 fn concurrency(reader: &Reader) -> Option<usize> {
@@ -348,6 +366,43 @@ mod tests {
         assert_eq!(config.plugins, Path::new("plugins"));
         assert_eq!(config.admin, "127.0.0.1:8787".parse().ok());
         assert_eq!(config.retry.max_attempts, 25);
+    }
+
+    #[test]
+    fn the_defaults_key_selects_the_current_defaults_and_a_setting_wins() {
+        let automatic = RelayOptions::AUTOMATIC;
+        for (text, concurrency, round_ms) in [
+            ("", 64, 10),
+            ("defaults = '0.6'", automatic, 50),
+            ("defaults = '0.6'\nrelay = { concurrency = 8, round_interval = '1s' }", 8, 1000),
+            ("defaults = '0.6'\nrelay.poll_interval = '20ms'", automatic, 20),
+        ] {
+            let file = Some((Path::new("outboxd.toml"), text));
+
+            let settings = resolve_settings(
+                file,
+                Overrides::default(),
+                &Environment::default(),
+                Purpose::Plugins,
+            )
+            .expect("valid");
+
+            assert_eq!(settings.config.relay.concurrency, concurrency, "{text}");
+            assert_eq!(settings.round_interval.as_millis(), round_ms, "{text}");
+        }
+    }
+
+    #[test]
+    fn unknown_defaults_and_rounds_out_of_range_are_refused() {
+        for (text, expected) in [
+            ("defaults = '0.7'", r#"defaults: "0.7" is not one of "0.6""#),
+            ("relay.round_interval = '0s'", "must be at least 5ms"),
+            ("relay.round_interval = '4s'", "at most a tenth of lease"),
+        ] {
+            let errors = errors(text);
+
+            assert!(errors.len() == 1 && errors[0].contains(expected), "{errors:?}");
+        }
     }
 
     #[test]

@@ -65,5 +65,11 @@ pub async fn run_all_once(
 }
 
 fn with_default_settings(config: Config) -> Settings {
-    Settings { config, topic_retention: Default::default(), limits: Default::default() }
+    Settings {
+        config,
+        topic_retention: Default::default(),
+        limits: Default::default(),
+        round_interval: outboxd_relay::delivery::Settings::ROUND_INTERVAL_DEFAULT,
+        has_current_defaults: false,
+    }
 }

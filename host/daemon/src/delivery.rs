@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-#[cfg(feature = "otel")]
 use std::time::Duration;
 
 use outboxd_base::handler::{Handlers, adapt};
@@ -12,7 +11,7 @@ use outboxd_brokers::Brokers;
 use outboxd_core::Jitter;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_plugin::{MissingInsert, PluginHost, PluginOptions};
-use outboxd_relay::delivery::Dispatcher;
+use outboxd_relay::delivery::{Dispatcher, Settings};
 use outboxd_store::Store;
 use tracing::warn;
 
@@ -54,6 +53,7 @@ impl Delivery {
     /// database privilege that is missing. With several outboxes, that check is skipped.
     pub fn prepare(
         config: &Config,
+        round_interval: Duration,
         store: Option<&Store>,
         admin_address: Option<SocketAddr>,
         required: RequiredPlugins,
@@ -96,9 +96,9 @@ impl Delivery {
             None => handlers,
         };
         let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
+        let settings = Settings { round_interval, ..relay.settings(memory_budget) };
         // `adapt` converts the public `Handlers` trait to the one that the relay uses internally.
-        let dispatcher =
-            Dispatcher::new(adapt(handlers), relay.settings(memory_budget), draw_jitter);
+        let dispatcher = Dispatcher::new(adapt(handlers), settings, draw_jitter);
         Ok(Delivery {
             loading: Loading::start(plugins.clone(), required),
             plugins,

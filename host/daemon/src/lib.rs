@@ -84,7 +84,7 @@ impl Daemon {
     /// configuration again. `required` says which plugins must be live for `/readyz` to succeed.
     #[doc(hidden)]
     pub async fn open(
-        Settings { config, limits, topic_retention }: Settings,
+        Settings { config, limits, topic_retention, round_interval, .. }: Settings,
         options: &StoreOptions,
         required: RequiredPlugins,
         load: LoadSettings,
@@ -118,7 +118,8 @@ impl Daemon {
 
         // Start to load the plugins, and apply `[limits]`, which all relays share.
         let admin_address = server.as_ref().map(|server| server.address);
-        let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, required)?;
+        let delivery =
+            Delivery::prepare(&config, round_interval, store.as_ref(), admin_address, required)?;
         let mut shared_limits = delivery.shared_limits(store.as_ref(), &tasks);
         shared_limits.apply(&config, &limits);
         delivery.loading.wait_for_first_plugin().await;
@@ -189,6 +190,7 @@ impl Daemon {
         let reload = Reload {
             load,
             config,
+            round_interval,
             retention,
             tokens,
             sources,

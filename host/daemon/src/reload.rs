@@ -32,6 +32,7 @@ pub struct Reload {
     pub load: LoadSettings,
     /// Configuration that the relay runs with.
     pub config: Config,
+    pub round_interval: Duration,
     pub retention: LiveRetention,
     pub tokens: Tokens,
     /// The entries of `[outboxes]` that are served, if the relay started with any.
@@ -82,16 +83,20 @@ impl Reload {
     /// Applies the configuration file. Fails if it is invalid, or if some of its changes need a
     /// restart.
     fn reload(&mut self) -> Result<(), String> {
-        let Settings { config: loaded, limits, topic_retention } = match (self.load)() {
-            Ok(loaded) => loaded,
-            Err(error) => {
-                let error = format!("{error:#}").replace('\n', "; ");
-                warn!("SIGHUP: the configuration is wrong and the old one stays: {error}");
-                return Err(format!("the configuration was not reloaded: {error}"));
-            }
-        };
+        let Settings { config: loaded, limits, topic_retention, round_interval, .. } =
+            match (self.load)() {
+                Ok(loaded) => loaded,
+                Err(error) => {
+                    let error = format!("{error:#}").replace('\n', "; ");
+                    warn!("SIGHUP: the configuration is wrong and the old one stays: {error}");
+                    return Err(format!("the configuration was not reloaded: {error}"));
+                }
+            };
         self.add_and_remove_outboxes(&loaded);
-        let restart_keys = keys_needing_restart(&self.config, &loaded);
+        let mut restart_keys = keys_needing_restart(&self.config, &loaded);
+        if round_interval != self.round_interval {
+            restart_keys.push("relay.round_interval".into());
+        }
         if restart_keys.is_empty() {
             info!("SIGHUP: limits, credentials, secrets, admin_token and retention were reloaded");
         } else {
@@ -265,7 +270,7 @@ mod tests {
             )
             .map_err(WrongSettings)?)
         });
-        let config = load().unwrap().config;
+        let Settings { config, round_interval, .. } = load().unwrap();
         let options = PluginOptions { cache_dir: None, ..plugin_options(&config, vec![]) };
         let plugins = PluginHost::start(options).unwrap();
         let retention = LiveRetention::new(config.retention, TopicRetention::default());
@@ -275,7 +280,19 @@ mod tests {
             Dispatcher::new(adapt(plugins.handlers()), settings, Arc::new(|| Jitter::new(0.5)));
         let shared_limits =
             SharedLimits::new(dispatcher, Default::default(), None, &Default::default());
-        (Reload { load, config, retention, tokens, sources: None, plugins, shared_limits }, dir)
+        (
+            Reload {
+                load,
+                config,
+                round_interval,
+                retention,
+                tokens,
+                sources: None,
+                plugins,
+                shared_limits,
+            },
+            dir,
+        )
     }
 
     /// Replaces the configuration by `text` and reloads it. Returns the new retention and the keys
@@ -288,6 +305,16 @@ mod tests {
             loaded.map(|loaded| keys_needing_restart(&before, &loaded.config)).unwrap_or_default();
         reload.reload().ok();
         (**reload.retention.global.load(), restart_keys)
+    }
+
+    #[tokio::test]
+    async fn new_defaults_need_a_restart() {
+        let (mut running, dir) = running("");
+        std::fs::write(dir.path().join("outboxd.toml"), "defaults = '0.6'").unwrap();
+
+        let error = running.reload().unwrap_err();
+
+        assert_eq!(error, "a restart is needed for relay.concurrency, relay.round_interval");
     }
 
     const HOUR: Option<Duration> = Some(Duration::from_secs(3600));

@@ -12,9 +12,8 @@ use super::migrate::MigrateArgs;
 use super::options::Global;
 use super::plugin::EDITOR_FILES;
 use super::{migrate, output, settings};
-use crate::config::DATABASE_DEFAULT;
-use crate::config::WrongSettings;
 use crate::config::database_name::{canonical_name, without_password};
+use crate::config::{DATABASE_DEFAULT, DEFAULTS_CURRENT, WrongSettings};
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
@@ -148,8 +147,8 @@ plugins = "plugins"
 # The address of the admin UI. This one is reachable only from this machine.
 admin = "127.0.0.1:8787"
 
-# Raises the concurrency while a target keeps up, and lowers it after refusals or timeouts.
-relay.concurrency = "auto"
+# Selects the defaults of this version, such as automatic concurrency. An upgrade doesn't change them.
+defaults = "{DEFAULTS_CURRENT}"
 
 # Plugins cannot reach this machine or its network, unless you allow it here:
 # [sandbox]

@@ -25,7 +25,7 @@ use outboxd_core::{Claim, Lane, Order};
 use parking_lot::Mutex;
 
 use crate::delivery::Claimed;
-use crate::key_slots::ArrangeMode;
+use crate::key_slots::{ArrangeMode, is_backlog};
 use crate::lookahead::{Edge, Lookahead, claim_ahead};
 use crate::{ClaimTerms, StoreError};
 
@@ -80,8 +80,8 @@ pub(crate) trait ClaimOperations: Sync {
         starts: &Starts,
     ) -> Result<Vec<ClaimedMessage>, StoreError>;
 
-    /// Gives free slots to waiting messages, and holds the other due messages. Returns how many
-    /// keys changed.
+    /// Gives free slots to waiting messages, and holds the other due messages. Returns the
+    /// number of *changes*: the keys that changed, plus the messages that are now held.
     ///
     /// It reads the keys of the due messages that `pick` allows, and the keys with a free slot. The
     /// free keys are read from [`ClaimState::bounds_of`] onwards, not from `starts`.
@@ -134,15 +134,13 @@ pub(crate) async fn claim(
 
     // 2. Fill the lanes from their oldest windows. If keys changed there, another claim may find
     //    more.
-    let keys_changed =
-        match claim_oldest(store, &unfilled_lanes(lanes, &claims), terms, &starts).await {
-            Ok((oldest, keys_changed)) => {
-                claims.extend(oldest);
-                keys_changed
-            }
-            Err(error) if claims.is_empty() => return Err(error),
-            Err(_) => false,
-        };
+    let oldest = match claim_oldest(store, &unfilled_lanes(lanes, &claims), terms, &starts).await {
+        Ok(oldest) => oldest,
+        Err(error) if claims.is_empty() => return Err(error),
+        Err(_) => Claimed::default(),
+    };
+    let Claimed { claims: oldest_claims, more: keys_changed, mut searched_topics } = oldest;
+    claims.extend(oldest_claims);
     let counts = count_by_topic(&claims);
     let claimed_in = |lane: &Lane| counts.get(&lane.topic).copied().unwrap_or(0);
 
@@ -165,7 +163,10 @@ pub(crate) async fn claim(
             let (further, may_find_more) =
                 claim_ahead(store, lane, terms, ArrangeMode::Idle, starts.of(&lane.topic)).await;
             claims.extend(further);
-            more |= may_find_more;
+            if may_find_more {
+                more = true;
+                searched_topics.retain(|topic| *topic != lane.topic);
+            }
         }
     }
 
@@ -183,11 +184,11 @@ pub(crate) async fn claim(
         bounds.claimed(&lane.topic, claimed_in(lane), takes_any);
     }
     claims.sort_by_key(|(claim, _)| claim.message.id);
-    Ok(Claimed { claims, more })
+    Ok(Claimed { claims, more, searched_topics })
 }
 
-/// Claims from the window of each lane's oldest due messages, and also returns whether any key
-/// changed.
+/// Claims from the window of each lane's oldest due messages. The result's `more` says whether any
+/// key changed.
 ///
 /// It leases the messages that can start already. Then it arranges the keys of the lanes that need
 /// it, and leases again.
@@ -196,26 +197,27 @@ async fn claim_oldest(
     lanes: &[Lane],
     terms: ClaimTerms,
     starts: &Starts,
-) -> Result<(Vec<ClaimedMessage>, bool), StoreError> {
+) -> Result<Claimed, StoreError> {
     if lanes.is_empty() {
-        return Ok((Vec::new(), false));
+        return Ok(Claimed::default());
     }
     let state = store.state();
     let mut claims = store.lease_due(lanes, terms, starts).await?;
     let (to_arrange, mode) = choose_lanes_to_arrange(state, lanes, &claims);
     if to_arrange.is_empty() {
-        return Ok((claims, false));
+        return Ok(Claimed { claims, ..Claimed::default() });
     }
     // While the relay is saturated, a retry that gets a slot might not start for a long time. So if
     // a key has one slot left over, a first attempt gets it. `Pick::OLDEST` would favor a retry.
     let prefers_first_attempts = mode == ArrangeMode::Busy && terms.pick == Pick::OLDEST;
     let pick =
         if prefers_first_attempts { Pick::Any { favors_retries: false } } else { terms.pick };
-    let keys_changed = match store.arrange(&to_arrange, mode, pick, starts).await {
-        Ok(count) => count > 0,
+    let changes = match store.arrange(&to_arrange, mode, pick, starts).await {
+        Ok(changes) => changes,
         Err(error) if claims.is_empty() => return Err(error),
-        Err(_) => false,
+        Err(_) => 0,
     };
+    let keys_changed = changes > 0;
     let has_looked_for_new_keys = mode != ArrangeMode::SlotsFreed;
     if has_looked_for_new_keys {
         state.claims_since_arranging.store(0, Relaxed);
@@ -229,7 +231,19 @@ async fn claim_oldest(
             Err(_) => {}
         }
     }
-    Ok((claims, keys_changed))
+    // A busy relay doesn't hold the messages that can't start, so they may fill the window.
+    let has_seen_all = match mode {
+        ArrangeMode::Idle => true,
+        ArrangeMode::Busy => {
+            !claims.is_empty() && claims.iter().all(|(_, previous)| !previous.blocks_key)
+        }
+        ArrangeMode::SlotsFreed => false,
+    };
+    let mut searched_topics = Vec::new();
+    if has_seen_all && !is_backlog(changes + claims.len() as u64, &to_arrange) {
+        searched_topics.extend(to_arrange.into_iter().map(|lane| lane.topic));
+    }
+    Ok(Claimed { claims, more: keys_changed, searched_topics })
 }
 
 /// Chooses whose keys to arrange after `claims` were leased, and how. Also counts the claim towards

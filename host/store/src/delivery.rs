@@ -4,6 +4,7 @@
 //! waits for others with its key.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,7 +13,8 @@ use outboxd_core::transcript::Transcript;
 use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 pub use crate::successors::{Settled, Successors};
-use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
+pub use crate::wake::WakeCause;
+use crate::{ClaimTerms, Due, SleeperPage, StoreError};
 
 /// The result of a claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +23,9 @@ pub struct Claimed {
     /// Whether another claim may find more. This one came across messages whose keys had no free
     /// slot. They are now held, so the next claim reaches the messages behind them.
     pub more: bool,
+    /// The topics with per-key limits whose keys it has searched to their end. In the others, more
+    /// messages may be able to start even if it has found too few.
+    pub searched_topics: Vec<Arc<str>>,
 }
 
 /// Extra data that is written together with a message's result.
@@ -169,7 +174,11 @@ pub trait DeliveryStore: Send + Sync {
     ///
     /// This is safe to cancel, because it waits for the listener task and not for the database. A
     /// signal that arrives between waits is kept for the next one.
-    async fn wait_for_work(&self, at_most: Duration) -> Wake;
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause;
+
+    /// Stops producers' notifications until the next [`DeliveryStore::wait_for_work`]. A busy relay
+    /// doesn't need them, because it polls in each round.
+    fn pause_notifications(&self);
 
     /// Returns whether the store polls in the background, so that an idle relay doesn't have to. If
     /// so, [`DeliveryStore::wait_for_work`] returns soon after a message becomes due, a

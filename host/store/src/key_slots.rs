@@ -282,6 +282,18 @@ pub(crate) fn keys_max(lanes: &[Lane]) -> i64 {
     4 * slots_max(lanes)
 }
 
+/// Returns whether a claim has changed so many rows that it may have reached the end of its window,
+/// or of the free keys that it reads.
+pub(crate) fn is_backlog(changed_rows: u64, lanes: &[Lane]) -> bool {
+    let rows_min = keys_max(lanes).min(window_size(lanes, ArrangeMode::Idle) / 2);
+    changed_rows >= rows_min as u64
+}
+
+/// Counts the messages that these changes make `held`.
+pub(crate) fn count_held(changes: &[KeyChange]) -> u64 {
+    changes.iter().map(|change| change.held.len() as u64).sum()
+}
+
 /// Returns the most messages that any of these lanes claims.
 pub(crate) fn slots_max(lanes: &[Lane]) -> i64 {
     i64::from(lanes.iter().map(|lane| lane.slots).max().unwrap_or(0))

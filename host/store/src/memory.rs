@@ -159,7 +159,7 @@ impl MemoryStore {
         }
         let id = table.insert(message);
         drop(table);
-        self.signal.raise();
+        self.signal.announce_publish();
         id
     }
 

@@ -140,7 +140,12 @@ pub(crate) fn decode_previous(
         last,
         expires_in: expires_at_ms.map(|at_ms| duration_between(now_ms, at_ms)),
     };
-    Previous { past, carryover, age: duration_between(created_at_ms, now_ms) }
+    Previous {
+        past,
+        carryover,
+        age: duration_between(created_at_ms, now_ms),
+        ..Previous::default()
+    }
 }
 
 from_row! {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::str::FromStr;
 use std::time::Duration;
 
+use outboxd_core::failure::Previous;
 use outboxd_core::{
     Attempt, Claim, Held, Lane, LeaseId, LeaseStatus, Message, MessageId, Order, Payload,
     Settlement,
@@ -96,6 +97,8 @@ from_row! {
         now_ms: i64,
         /// Only claim_by_key.sql returns it.
         key_failures: i64 = 0,
+        /// Whether a later message of its key waits. Only topics with per-key limits have it.
+        blocks_key: bool = false,
     }
 }
 
@@ -142,7 +145,7 @@ impl ClaimRow {
             key_failures: count(self.key_failures),
             expired: self.expired,
         };
-        Ok((claim, previous))
+        Ok((claim, Previous { blocks_key: self.blocks_key, ..previous }))
     }
 }
 
@@ -160,7 +163,25 @@ pub(crate) fn finish_claims(
         claim.order = lane.map_or(Order::None, |lane| lane.order);
     }
     claims.sort_unstable_by_key(|(claim, _)| claim.message.id);
+    ignore_waiting_in_same_claim(&mut claims);
     claims
+}
+
+/// Corrects `blocks_key` for limited keys. A statement sees the other messages that it claims as
+/// still waiting. If nothing waits behind one message of a key, the others block nothing either.
+pub(crate) fn ignore_waiting_in_same_claim(claims: &mut [ClaimedMessage]) {
+    let limited_key = |claim: &Claim| {
+        let is_limited = matches!(claim.order, Order::Limited { .. });
+        is_limited.then(|| (claim.message.topic.clone(), claim.message.key.clone()))
+    };
+    let unblocked: HashSet<_> = claims
+        .iter()
+        .filter(|(_, previous)| !previous.blocks_key)
+        .filter_map(|(claim, _)| limited_key(claim))
+        .collect();
+    for (claim, previous) in claims.iter_mut().filter(|(_, previous)| previous.blocks_key) {
+        previous.blocks_key = limited_key(claim).is_none_or(|key| !unblocked.contains(&key));
+    }
 }
 
 from_row! {

@@ -112,7 +112,7 @@ impl Names {
         fragments!(names, "postgres/sql/fragments":
             summary_columns endpoint_columns not_cancelled next_history set_lease claimed_columns
             pass_slot lease_horizon lane_start from_key_row unfinished_messages failing_since
-            snapshot_age);
+            snapshot_age blocks_key);
         fragments!(names, "postgres/sql/search": scan);
         fragments!(names, "database/sql/fragments": history_if_few);
         // A message waits to be replayed if it was delivered before, and its attempts start over.
@@ -210,7 +210,7 @@ impl Names {
         names.set("key_index_name", literal(&table.derived("by_key")));
         fragments!(names, "sqlite/sql/fragments":
             unfinished_messages failing_since summary_columns endpoint_columns not_cancelled
-            next_history set_lease claimed_columns topics_of_copies lease_horizon);
+            next_history set_lease claimed_columns topics_of_copies lease_horizon blocks_key);
         fragments!(names, "database/sql/fragments": history_if_few);
         Ok(names)
     }

@@ -1,35 +1,52 @@
 //! The signal that wakes a waiting relay.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::Wake;
+/// Why a wait for work has ended. If there were several causes, the last in this list counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WakeCause {
+    /// It is time to poll.
+    #[default]
+    Poll,
+    /// Something was written that may have made a message due, possibly by the relay itself.
+    Write,
+    /// A producer has published a message.
+    Publish,
+}
 
 /// Signals that a message may be due. If nobody is waiting, the signal is kept for the next wait.
 #[derive(Default)]
 pub(crate) struct Signal {
     raised: Notify,
-    /// Whether a publish raised the signal, as opposed to a timer.
-    notified: AtomicBool,
+    cause: Mutex<WakeCause>,
     /// The times of the coming *rechecks*, soonest first. A recheck is an extra poll for a commit
     /// that raises no signal.
     rechecks: Mutex<Vec<Instant>>,
 }
 
 impl Signal {
-    /// Wakes the relay because a message was published or changed. The wait returns
-    /// [`Wake::Notify`].
-    pub(crate) fn raise(&self) {
-        self.notified.store(true, Ordering::Relaxed);
-        self.raised.notify_one();
+    /// Wakes the relay because a producer has published a message.
+    pub(crate) fn announce_publish(&self) {
+        self.wake(WakeCause::Publish);
     }
 
-    /// Wakes the relay so that it polls. The wait returns [`Wake::Poll`].
+    /// Wakes the relay because a write may have made a message due.
+    pub(crate) fn raise(&self) {
+        self.wake(WakeCause::Write);
+    }
+
+    /// Wakes the relay so that it polls.
     pub(crate) fn nudge(&self) {
+        self.wake(WakeCause::Poll);
+    }
+
+    fn wake(&self, cause: WakeCause) {
+        let mut current = self.cause.lock();
+        *current = cause.max(*current);
         self.raised.notify_one();
     }
 
@@ -41,12 +58,12 @@ impl Signal {
         *self.rechecks.lock() = times.collect();
     }
 
-    pub(crate) async fn wait(&self, at_most: Duration) -> Wake {
+    pub(crate) async fn wait(&self, at_most: Duration) -> WakeCause {
         let next_recheck = self.rechecks.lock().first().copied();
         let at_most = next_recheck.map_or(at_most, |at| at_most.min(at - Instant::now()));
-        // The flag below says why the wait ended, so the timeout's result is not needed.
+        // `cause` says why the wait ended, so the timeout's result is not needed.
         let _ = tokio::time::timeout(at_most, self.raised.notified()).await;
         self.rechecks.lock().retain(|at| *at > Instant::now());
-        if self.notified.swap(false, Ordering::Relaxed) { Wake::Notify } else { Wake::Poll }
+        std::mem::take(&mut self.cause.lock())
     }
 }

@@ -36,7 +36,7 @@ CONFIG = """
 database = "{database}"
 admin = "127.0.0.1:{admin_port}"
 brokers.events = {{ url = "kafka://{broker}", private_networks = ["127.0.0.1"] }}
-relay.concurrency = "auto"
+defaults = "0.6"
 """
 MANIFEST = """
 component = "builtin:broker"

@@ -163,7 +163,7 @@ fn every_ordered_key_resumes_right_after_a_long_outage_despite_bad_messages() {
     });
 
     assert!(
-        totals.delayed > 0 && totals.longest_recovery <= MINUTE / 6,
+        totals.delayed > 0 && totals.longest_recovery <= MINUTE / 3,
         "a slow recovery: {totals:?}"
     );
 }

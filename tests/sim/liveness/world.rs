@@ -13,7 +13,7 @@ use super::HOUR;
 use super::plan::{INCIDENT_START, Incident, Kind, Plan, Restart};
 use super::plugin::VersionedPlugin;
 use super::rules::{Journal, Totals};
-use crate::assembly::{MEMORY_BUDGET, Routed, simulate};
+use crate::assembly::{Routed, settings, simulate};
 use crate::faults::Random;
 
 const BURST: usize = 200;
@@ -67,8 +67,8 @@ impl World {
         let options =
             RelayOptions { concurrency: self.journal.plan.concurrency, ..RelayOptions::default() };
         let plugins = Arc::new(Routed(VersionedPlugin::new(self.journal.clone())));
-        let relay = Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), jitter)
-            .relay(self.store.clone(), None);
+        let relay =
+            Dispatcher::new(plugins, settings(&options), jitter).relay(self.store.clone(), None);
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         tokio::spawn(async move { relay.run(token).await });

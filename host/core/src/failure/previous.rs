@@ -9,14 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Past;
 
-/// Everything that a claim knows about a message's earlier attempts. The default describes a new
-/// message.
+/// Everything that a claim knows about a message's earlier attempts and its place in the queue. The
+/// default describes a new message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Previous {
     pub past: Past,
     pub carryover: Carryover,
     /// How long ago the message was published.
     pub age: Duration,
+    /// Whether later messages wait for its key, in a topic that is ordered or limited by key.
+    pub blocks_key: bool,
 }
 
 /// State that one attempt passes to the next through the history. Older relays ignore it.

@@ -1,5 +1,5 @@
 //! Decides whether a settle may also claim *successors*: the next messages of the ordered keys that
-//! it frees. That saves a round through the delivery loop.
+//! it frees. That saves a pass through the delivery loop.
 //!
 //! A successor must not take a slot that another message is waiting for. So successors are allowed
 //! only shortly after a claim has *drained* the plugin, which means that it found fewer messages

@@ -47,6 +47,7 @@ impl RelayOptions {
         Settings {
             concurrency,
             poll_interval,
+            round_interval: Settings::ROUND_INTERVAL_DEFAULT,
             lease,
             grace,
             max_lapses,

@@ -43,8 +43,8 @@ use super::conclusion::{conclude, log_transition};
 use super::failing_endpoints::{postpone, would_be_sent};
 use super::leases::{FinalLease, HeldLease, Leases};
 use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
-use super::result_batch::{CountedIn, PendingResult, Resources};
-use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, LINGER, Results};
+use super::result_batch::{CountedIn, PendingResult, Resources, Urgency};
+use super::results::{LINGER, Results};
 use super::slots::{OutboxSlots, Worker};
 use super::waker::Waker;
 use crate::capacity::Finished;
@@ -332,7 +332,15 @@ impl Attempts {
         worker: Option<&Worker<LeasedMessage>>,
     ) {
         let LeasedMessage {
-            claim, previous, requested_at, lease, suspect_permit, _running, ..
+            claim,
+            previous,
+            route,
+            requested_at,
+            lease,
+            suspect_permit,
+            claimed_together,
+            _running,
+            ..
         } = leased;
         let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else {
             return;
@@ -397,23 +405,42 @@ impl Attempts {
             publishing =
                 Some(Publishing { buffer_space: follow_up_space, policy, jitter, if_dead, doubt });
         }
+        let blocks_key = previous.blocks_key && claim.order != Order::None;
+        // A crash would put the message in doubt, or the next crash suspect waits for this one.
+        let must_not_wait =
+            suspect_permit.is_some() || route.is_some_and(|route| route.limits.at_most_once);
         let counted_in = CountedIn::ResultBuffer { _permit: buffer_permit };
         let resources = Resources {
             give_up_at: until + self.settle_grace,
             counted_in,
+            blocks_key,
             _suspect_permit: suspect_permit,
             publishing,
         };
 
-        let flush_at = self.flush_at(claim.order, worker);
-        // `siblings` counts the results of the same batch call that are still to come. Only a slow
-        // call gets it, so that its results are written together. Those of a fast call may be
-        // split, so that one part's keys get their next call while the other part is written.
-        let siblings = match &returning {
-            Some(token_of_batch) if took >= LINGER => Some(token_of_batch.task_tracker().clone()),
+        let mut result = PendingResult {
+            settlement,
+            note,
+            resources,
+            urgency: Urgency::IMMEDIATE,
+            siblings: None,
+        };
+        if !must_not_wait {
+            result.urgency =
+                Urgency { is_awaited: result.is_awaited(), queued: self.queued(worker) };
+        }
+        let siblings = match returning {
+            // Only a slow batch call's results are written together. Those of a fast call may be
+            // split, so that one part's keys get their next call while the other part is written.
+            Some(ref token_of_batch) if took >= LINGER => Some(token_of_batch),
+            // One transaction publishes a claim's follow-ups, so that one claim can take them.
+            _ if result.publishes() && result.urgency.queued == 0 && !must_not_wait => {
+                claimed_together.as_ref()
+            }
             _ => None,
         };
-        self.results.submit(PendingResult { settlement, note, resources, flush_at, siblings });
+        result.siblings = siblings.map(|token| token.task_tracker().clone());
+        self.results.submit(result);
     }
 
     /// Decides and logs the message's next state. Also returns what its next attempt has to know.
@@ -463,25 +490,12 @@ impl Attempts {
         (conclusion, carryover)
     }
 
-    /// Returns how many results have to be ready for this one to be written without waiting for
-    /// more. `worker` is `None` if the result isn't submitted by the worker that made the call.
-    fn flush_at(&self, order: Order, worker: Option<&Worker<LeasedMessage>>) -> usize {
-        let account = worker.map(|worker| {
-            self.slots
-                .pool
-                .with(|capacity, _| capacity.account(self.slots.outbox_id, &worker.slot.plugin))
-        });
-        match order {
-            // The plugin has no other result coming that this one could be batched with.
-            Order::None if account.is_some_and(|account| account.claimed() <= 1) => {
-                FLUSH_IMMEDIATELY
-            }
-            Order::None => FLUSH_AT,
-            // The key's next message would have to queue anyway, so a short wait costs nothing.
-            _ if account.is_some_and(|account| account.queued > 0) => FLUSH_AT_KEYED,
-            // The key's next message could start as soon as this result is written.
-            _ => FLUSH_IMMEDIATELY,
-        }
+    /// Returns how many of this outbox's messages are queued for the worker's plugin. `worker` is
+    /// `None` if the result isn't submitted by the worker that made the call.
+    fn queued(&self, worker: Option<&Worker<LeasedMessage>>) -> usize {
+        let Some(worker) = worker else { return 0 };
+        let outbox = self.slots.outbox_id;
+        self.slots.pool.with(|capacity, _| capacity.account(outbox, &worker.slot.plugin).queued)
     }
 }
 
@@ -504,6 +518,8 @@ pub struct LeasedMessage {
     /// If its plugin takes batches, this lets a batch wait for the other messages of the same
     /// claim. See [`CallControl`].
     pub joining: Option<TaskTrackerToken>,
+    /// Counts the messages of its claim and its plugin that have no result yet.
+    pub claimed_together: Option<TaskTrackerToken>,
     /// Keeps it counted in [`Attempts::running`].
     pub _running: TaskTrackerToken,
 }

@@ -18,8 +18,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_core::failure::{Pick, RetryShare};
-use outboxd_core::{Lane, Order};
+use outboxd_core::failure::{Pick, Previous, RetryShare};
+use outboxd_core::{Claim, Lane, Order};
 use outboxd_store::delivery::{Claimed, DeliveryStore};
 use outboxd_store::{ClaimTerms, StoreError};
 use tokio::time::Instant;
@@ -48,10 +48,23 @@ pub struct Claimer {
     searched: HashSet<Arc<str>>,
 }
 
+/// What a claim has found.
+#[derive(Default)]
+pub struct ClaimOutcome {
+    pub claims: Vec<(Claim, Previous)>,
+    /// Whether another claim may find more, because this one has changed keys.
+    pub may_find_more: bool,
+    /// The plugins for which it found too few messages to fill their reserved slots.
+    pub drained_plugins: Vec<Arc<str>>,
+    /// The topics in which nothing else could start. Unlike a drained topic with keys, such a topic
+    /// was searched to its end.
+    pub exhausted_topics: HashSet<Arc<str>>,
+}
+
 /// What the statements of one claim have found so far.
 #[derive(Default)]
 struct ClaimProgress {
-    claimed: Claimed,
+    outcome: ClaimOutcome,
     /// How many messages were claimed from each topic.
     by_topic: HashMap<Arc<str>, usize>,
     /// The topics that have nothing more due.
@@ -59,14 +72,13 @@ struct ClaimProgress {
 }
 
 impl Claimer {
-    /// Claims messages for the reserved slots. Also returns the plugins for which it found too few
-    /// messages to fill them.
+    /// Claims messages for the reserved slots.
     pub async fn claim(
         &mut self,
         store: &dyn DeliveryStore,
         reservations: &[Reservation],
         terms: ClaimTerms,
-    ) -> Result<(Claimed, Vec<Arc<str>>), StoreError> {
+    ) -> Result<ClaimOutcome, StoreError> {
         let mut shares: Vec<(&Reservation, RetryShare)> = reservations
             .iter()
             .map(|reservation| (reservation, self.retry_share(reservation)))
@@ -80,14 +92,14 @@ impl Claimer {
             lanes.extend(reservation.lanes(&reservation.topics, share.contended, already_claimed));
         }
         progress.claim_more(store, lanes, terms).await?;
-        if !progress.claimed.claims.is_empty() {
+        if !progress.outcome.claims.is_empty() {
             let retries = progress
-                .claimed
+                .outcome
                 .claims
                 .iter()
                 .filter(|(_, previous)| previous.past.is_retry)
                 .count();
-            self.found_mostly_retries = 2 * retries > progress.claimed.claims.len();
+            self.found_mostly_retries = 2 * retries > progress.outcome.claims.len();
             self.found_no_retries = retries == 0;
         }
 
@@ -119,8 +131,8 @@ impl Claimer {
         let unfilled = reservations
             .iter()
             .filter(|reservation| progress.count(reservation) < reservation.slots);
-        let unfilled_plugins = unfilled.map(|reservation| reservation.plugin.clone()).collect();
-        Ok((progress.claimed, unfilled_plugins))
+        let drained_plugins = unfilled.map(|reservation| reservation.plugin.clone()).collect();
+        Ok(ClaimOutcome { drained_plugins, ..progress.outcome })
     }
 
     /// Returns how many of a plugin's messages may be retries.
@@ -213,23 +225,26 @@ impl ClaimProgress {
         if lanes.is_empty() {
             return Ok(());
         }
-        let Claimed { mut claims, more } = match store.claim(&lanes, terms).await {
+        let Claimed { mut claims, more, searched_topics } = match store.claim(&lanes, terms).await {
             Ok(claimed) => claimed,
-            Err(error) if self.claimed.claims.is_empty() => return Err(error),
+            Err(error) if self.outcome.claims.is_empty() => return Err(error),
             // Earlier statements have leased messages, which must not be dropped because of this
             // error.
             Err(_) => Claimed::default(),
         };
-        for Lane { topic, slots, .. } in lanes {
+        for Lane { topic, slots, order, .. } in lanes {
             let found = claims.iter().filter(|(claim, _)| claim.message.topic == topic).count();
             // A search for first attempts skips retries, so it can't tell that nothing is due.
             if found < slots as usize && terms.pick != Pick::FirstAttempts {
                 self.drained.insert(topic.clone());
+                if order == Order::None || searched_topics.contains(&topic) {
+                    self.outcome.exhausted_topics.insert(topic.clone());
+                }
             }
             *self.by_topic.entry(topic).or_default() += found;
         }
-        self.claimed.claims.append(&mut claims);
-        self.claimed.more |= more;
+        self.outcome.claims.append(&mut claims);
+        self.outcome.may_find_more |= more;
         Ok(())
     }
 }

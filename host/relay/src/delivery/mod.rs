@@ -5,11 +5,13 @@
 //!
 //! ```text
 //! planner.rs   decides whether to read the due topics, claim or wait
+//! rounds.rs    decides whether to do that at once, or in rounds
 //! claimer.rs   claims the message
 //! workers.rs   queues it, and runs it on a worker once it has a slot
 //! attempt.rs   calls its plugin, and decides its next state
 //! results.rs   collects results into batches
 //! writer.rs    writes each batch
+//! changes.rs   tells the loop what that has made due
 //! ```
 //!
 //! Meanwhile, `leases.rs` renews the leases, and `waker.rs` makes waiting messages due early.
@@ -20,6 +22,7 @@
 
 mod attempt;
 mod batch_calls;
+mod changes;
 mod checkpoints;
 mod claimer;
 mod conclusion;
@@ -37,6 +40,7 @@ mod publishing;
 mod relay;
 mod result_batch;
 mod results;
+mod rounds;
 pub(crate) mod settings;
 mod shared_limits;
 mod slots;

@@ -5,31 +5,41 @@
 //! through one of the `record_` methods. The list of due topics is cached, so that a backlog needs
 //! fewer reads than claims. A *read* is always that query for the due topics.
 //!
+//! A quiet relay reads after each notification. A busy one reads once per *round* (`rounds.rs`),
+//! and claims from those topics until they are exhausted. Between rounds, it only reads for the
+//! topics that its own results have *unblocked*, by publishing to them or by freeing a key.
+//!
 //! To *prefetch* is to claim more messages than can start at once, so that a fast plugin never
 //! waits for the database. A *shared limit* is a concurrency or rate limit that all relays share.
 //! If several outboxes compete for a plugin's slots, they take turns through its *wait list*.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_core::{Jitter, Lane, Order};
-use outboxd_store::delivery::Claimed;
+use outboxd_core::{CopyTopic, Jitter, Lane, Order};
 use outboxd_store::{Due, DueTopic};
 use tokio::time::Instant;
 
+use super::claimer::ClaimOutcome;
+use super::rounds::{Load, Round};
 use crate::capacity::{ClaimMode, ClaimPlan, Reservation};
 
 /// The minimum interval between reads of the due topics, unless a claim or a producer shows that
 /// they changed. A thousand retries per second then cost fifty reads, and one plugin's backlog
 /// delays another's first message only briefly.
 ///
-/// It is also the longest wait while prefetched messages are queued. Keep it under 25 ms: for so
-/// short a wait, the store doesn't ask producers for a notification, which saves two statements.
+/// It is also a quiet relay's longest wait while prefetched messages are queued.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// During a backlog, the due topics are cached for this multiple of the time it took to read them.
 /// That limits the cost of reads on a distant database.
 const CACHE_TIME_FACTOR: u32 = 10;
+
+/// After a notification's messages are claimed, the due topics are read again within this time, for
+/// the next due time of their topics. On PostgreSQL the store asks for a poll before then anyway,
+/// so one read serves both.
+const READ_AFTER_NOTIFICATION: Duration = Duration::from_millis(100);
 
 /// Added to the wait for the next due time. The database rounds times to milliseconds, and a read
 /// that comes slightly early finds nothing.
@@ -56,17 +66,23 @@ pub enum WaitFor {
     Results,
     /// Until something may be due or a plugin has capacity, but no longer than this.
     Work(Duration),
+    /// Like `Work`, for a busy relay, which ignores producers until its next round.
+    Round(Duration),
 }
 
 /// What ended a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Woken {
-    /// A plugin has capacity.
+    /// A plugin may have capacity.
     Room,
     /// Other topics may be due.
     Work,
-    /// A result was written that makes a message or a key due later, so the next due time may have
-    /// changed.
+    /// Like `Work`, because a producer has published a message.
+    Notification,
+    /// A result was written that unblocks a topic.
+    Unblocked,
+    /// The next due time may have changed. In rounds, that only counts if the waker has made
+    /// messages due, because it paces them.
     Retry,
 }
 
@@ -123,6 +139,14 @@ impl ClaimRequest {
 pub struct Planner {
     until: Until,
     poll_interval: Duration,
+    round_interval: Duration,
+    load: Load,
+    /// Set while the relay is busy.
+    pub round: Option<Round>,
+    /// Until when a busy relay may keep the cached due topics while it has a backlog.
+    backlog_cached_until: Option<Instant>,
+    /// What ended the last wait, until the read or the claim that it asks for.
+    woken_by: Option<Woken>,
     /// The cached due topics.
     due: Vec<DueTopic>,
     /// When the cached due topics expire. `None` if they must be read again now.
@@ -155,8 +179,9 @@ pub struct Planner {
 }
 
 impl Planner {
-    pub fn new(until: Until, poll_interval: Duration) -> Self {
-        Planner { until, poll_interval, ..Planner::default() }
+    pub fn new(until: Until, poll_interval: Duration, round_interval: Duration) -> Self {
+        let load = Load::new(round_interval);
+        Planner { until, poll_interval, round_interval, load, ..Planner::default() }
     }
 
     /// Returns the next step. `reserve` sets slots aside for the due topics, and is called only if
@@ -166,6 +191,7 @@ impl Planner {
         state: &RelayState,
         reserve: impl Fn(&[DueTopic], ClaimMode) -> ClaimPlan,
     ) -> Step {
+        self.start_or_end_rounds(state.now);
         if state.buffer_free == 0 {
             return Step::Wait(WaitFor::Buffer);
         }
@@ -177,7 +203,7 @@ impl Planner {
             return Step::Claim(claim_request);
         }
         if !self.found_nothing {
-            if self.due_cached_until.is_none_or(|until| state.now >= until) {
+            if self.woken_by == Some(Woken::Unblocked) || self.is_cache_expired(state.now) {
                 return self.start_read(state);
             }
             if let Some(claim_request) = self.claim_request(state, &reserve) {
@@ -185,13 +211,33 @@ impl Planner {
             }
         }
         match self.until {
+            Until::Stopped if self.round.is_some() => {
+                Step::Wait(WaitFor::Round(self.wait_max(state)))
+            }
             Until::Stopped => Step::Wait(WaitFor::Work(self.wait_max(state))),
             Until::NothingIsDue => self.end_or_wait(state),
         }
     }
 
-    /// Records the due topics, whose query started at `requested_at`.
-    pub fn record_due(&mut self, due: Due, requested_at: Instant, now: Instant) {
+    /// Records the due topics, whose query started at `requested_at`. `unblocked` are the topics
+    /// that results have unblocked since the previous read.
+    pub fn record_due(
+        &mut self,
+        mut due: Due,
+        unblocked: &HashSet<Arc<str>>,
+        requested_at: Instant,
+        now: Instant,
+    ) {
+        self.woken_by.take_if(|by| *by == Woken::Unblocked);
+        if self.round.is_some() && !self.is_cache_expired(requested_at) {
+            // The other topics wait for the next round. Their results would unblock topics again,
+            // and in a steady stream the claims would never end.
+            let cached: HashSet<&str> = self.due.iter().map(|due| &*due.topic).collect();
+            due.topics
+                .retain(|due| unblocked.contains(&*due.topic) || cached.contains(&*due.topic));
+            self.due = due.topics;
+            return;
+        }
         let took = now - requested_at;
         let cache_time_max = self.poll_interval.max(READ_INTERVAL_MIN);
         let cache_time = (took * CACHE_TIME_FACTOR).clamp(READ_INTERVAL_MIN, cache_time_max);
@@ -200,18 +246,28 @@ impl Planner {
         self.earliest_read = Some(now + READ_INTERVAL_MIN);
         self.next_read =
             due.next.map(|due_in| now + (due_in + ROUNDING_MARGIN).max(READ_INTERVAL_MIN));
+        if let Some(round) = &mut self.round {
+            // Retries and delayed messages wait for a round too.
+            self.next_read = None;
+            round.started_at = now;
+            self.backlog_cached_until = self.due_cached_until.replace(now + round.interval);
+        }
     }
 
     /// Records the result of a claim.
-    pub fn record_claim(&mut self, claim_request: &ClaimRequest, claimed: &Claimed, now: Instant) {
-        let Claimed { claims, more: may_find_more } = claimed;
-        // If the claim found fewer messages than it asked for, a topic is empty, so the cached due
-        // topics are stale. With a shared limit they are always read again, because a stale list
-        // would make this relay ask for a share of that limit which other relays need.
-        if claims.len() < total_slots(claim_request.lanes.iter()) || claim_request.has_shared_limit
-        {
-            self.due_cached_until = None;
-        }
+    pub fn record_claim(
+        &mut self,
+        claim_request: &ClaimRequest,
+        outcome: &ClaimOutcome,
+        now: Instant,
+    ) {
+        let ClaimOutcome { claims, may_find_more, exhausted_topics, .. } = outcome;
+        // Copies don't count, since they never wait for a round.
+        let originals =
+            claims.iter().filter(|(claim, _)| CopyTopic::parse(&claim.message.topic).is_none());
+        self.load.record_claim(originals.count(), now);
+        self.due.retain(|due| !exhausted_topics.contains(&*due.topic));
+        self.update_cache_time(claim_request, outcome, now);
 
         // A claim that skips messages with an expired lease and finds too few may have left such
         // messages behind, so the next one is careful. Only topics without ordering or per-key
@@ -231,12 +287,51 @@ impl Planner {
         }
 
         let is_empty = claims.is_empty() && !may_find_more;
-        // An empty claim that has skipped messages doesn't show that nothing can start.
-        self.found_nothing = is_empty && !claim_request.skips_expired_leases;
+        // An empty claim that has skipped messages doesn't show that nothing can start. Nor does
+        // it in a round, whose other topics may have got no slots yet.
+        let continues_round = self.round.is_some() && !exhausted_topics.is_empty();
+        self.found_nothing = is_empty && !claim_request.skips_expired_leases && !continues_round;
         if !is_empty {
             self.has_claimed = true;
             self.idle_since_read = false;
         }
+    }
+
+    /// Decides when to read the due topics again after a claim.
+    fn update_cache_time(&mut self, request: &ClaimRequest, outcome: &ClaimOutcome, now: Instant) {
+        let ClaimOutcome { claims, exhausted_topics, .. } = outcome;
+        let was_notified = self.woken_by.take() == Some(Woken::Notification);
+        let is_exhausted = request.topics().all(|topic| exhausted_topics.contains(topic));
+        if request.has_shared_limit && !is_exhausted {
+            // A stale list would make this relay ask for a share of that limit which other relays
+            // need.
+            self.due_cached_until = None;
+        } else if self.round.is_some() {
+            if !is_exhausted {
+                self.due_cached_until = self.due_cached_until.max(self.backlog_cached_until);
+            }
+        } else if was_notified && is_exhausted && !claims.is_empty() {
+            let read_at = now + READ_AFTER_NOTIFICATION;
+            self.next_read = Some(self.next_read.map_or(read_at, |at| at.min(read_at)));
+        } else if claims.len() < total_slots(request.lanes.iter()) {
+            // A topic is empty, so the cached due topics are stale.
+            self.due_cached_until = None;
+        }
+    }
+
+    /// Follows the load. `run --once` never waits for a round.
+    fn start_or_end_rounds(&mut self, now: Instant) {
+        let is_busy = self.until == Until::Stopped && self.load.is_busy(now);
+        if is_busy != self.round.is_some() {
+            self.round =
+                is_busy.then_some(Round { started_at: now, interval: self.round_interval });
+            self.found_nothing = false;
+            self.due_cached_until = None;
+        }
+    }
+
+    fn is_cache_expired(&self, now: Instant) -> bool {
+        self.due_cached_until.is_none_or(|until| now >= until)
     }
 
     /// Returns whether the loop exits if the next read finds nothing. That read must then be a full
@@ -253,21 +348,28 @@ impl Planner {
     }
 
     /// Records what has ended a wait.
-    pub fn record_wakeup(&mut self, by: Woken) {
+    pub fn record_wakeup(&mut self, by: Woken, now: Instant) {
         self.may_be_next_to_claim = !self.awaited_plugins.is_empty();
+        self.woken_by = Some(by);
+        if by == Woken::Notification {
+            self.load.record_notification(now);
+        }
         match by {
             // On a wait list, keep the cached topics until they expire. Busy producers would
             // otherwise keep this outbox reading, and other outboxes overtake it while it reads.
-            Woken::Work if self.may_be_next_to_claim => {
+            Woken::Work | Woken::Notification if self.may_be_next_to_claim => {
                 self.found_nothing = false;
                 self.next_read = self.due_cached_until;
             }
-            Woken::Room => self.found_nothing = false,
-            Woken::Work => {
+            Woken::Room | Woken::Unblocked => self.found_nothing = false,
+            Woken::Work | Woken::Notification => {
                 self.found_nothing = false;
                 self.due_cached_until = None;
             }
             // Don't read immediately, since hundreds of results can arrive per second.
+            Woken::Retry if self.round.is_some() => {
+                self.due_cached_until = self.due_cached_until.min(self.earliest_read);
+            }
             Woken::Retry => {
                 self.next_read = self.earliest_read;
                 self.idle_since_read = false;
@@ -331,10 +433,14 @@ impl Planner {
         };
         // Jitter of ±25% keeps relays that started together from polling in lockstep.
         let mut wait = interval.mul_f64(0.75 + 0.5 * state.jitter.share());
+        if self.round.is_some() {
+            let until_next_round = |at: Instant| at.saturating_duration_since(state.now);
+            wait = self.due_cached_until.map_or(self.round_interval, until_next_round);
+        }
         // If the outbox joined a wait list and its claim then found nothing, its turn may have come
         // while it was still claiming. So it must soon look again by itself.
         let may_have_missed_wakeup = self.found_nothing && !self.awaited_plugins.is_empty();
-        if state.has_queued || may_have_missed_wakeup {
+        if (state.has_queued && self.round.is_none()) || may_have_missed_wakeup {
             wait = wait.min(READ_INTERVAL_MIN);
         }
         for deadline in [self.next_read, self.claim_again_at].into_iter().flatten() {
@@ -372,229 +478,4 @@ fn total_slots<'a>(lanes: impl Iterator<Item = &'a Lane>) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
-    use outboxd_core::Claim;
-
-    use super::*;
-    use crate::delivery::fakes::claim;
-
-    const POLL: Duration = Duration::from_secs(1);
-    const MS: Duration = Duration::from_millis(1);
-
-    /// An idle relay.
-    fn idle(now: Instant) -> RelayState {
-        RelayState {
-            now,
-            has_messages: false,
-            has_queued: false,
-            buffer_free: 100,
-            all_is_written: true,
-            lease_expiries_max: 2,
-            jitter: Jitter::new(0.5),
-        }
-    }
-
-    /// A relay with calls in flight.
-    fn busy(now: Instant) -> RelayState {
-        RelayState { has_messages: true, ..idle(now) }
-    }
-
-    /// The plugin has 16 slots. It prefetches 100 messages once it is busy, and is full once some
-    /// are queued.
-    fn step(planner: &mut Planner, state: &RelayState) -> Step {
-        planner.step(state, |due, mode| {
-            let slots = if state.has_messages && mode == ClaimMode::Prefetch { 100 } else { 16 };
-            let reservation = |due: &DueTopic| Reservation {
-                topics: vec![(due.topic.as_str().into(), Order::None)],
-                slots,
-                ..Reservation::default()
-            };
-            ClaimPlan {
-                reservations: due.iter().filter(|_| !state.has_queued).map(reservation).collect(),
-                prefetches: state.has_messages,
-                ..ClaimPlan::default()
-            }
-        })
-    }
-
-    /// Returns a planner that has just read these due topics. Another topic will be due in
-    /// `due_in`.
-    fn having_read(
-        until: Until,
-        topics: &[&str],
-        due_in: Option<Duration>,
-        now: Instant,
-    ) -> Planner {
-        let mut planner = Planner::new(until, POLL);
-        assert_eq!(step(&mut planner, &idle(now)), Step::ReadDue);
-        let topics = topics
-            .iter()
-            .map(|topic| DueTopic { topic: (*topic).into(), oldest_due: Duration::ZERO });
-        planner.record_due(Due { topics: topics.collect(), next: due_in }, now, now);
-        planner
-    }
-
-    /// Takes the next step, which must be a claim, and records that it found these messages.
-    fn claim_finding(
-        planner: &mut Planner,
-        state: &RelayState,
-        claims: Vec<Claim>,
-        more: bool,
-    ) -> ClaimRequest {
-        let Step::Claim(claim_request) = step(planner, state) else { panic!("it claims nothing") };
-        let claims = claims.into_iter().map(|claim| (claim, Default::default())).collect();
-        planner.record_claim(&claim_request, &Claimed { claims, more }, state.now);
-        claim_request
-    }
-
-    fn wait(time: Duration) -> Step {
-        Step::Wait(WaitFor::Work(time))
-    }
-
-    #[test]
-    fn a_relay_waits_until_the_next_topic_is_due_but_reads_at_most_fifty_times_a_second() {
-        let now = Instant::now();
-        for (what, due_in, expected) in [
-            ("nothing will be due", None, POLL),
-            ("a retry is due soon", Some(50 * MS), 51 * MS),
-            ("retries are due all the time", Some(MS), READ_INTERVAL_MIN),
-            ("a retry is due after the poll", Some(POLL * 2), POLL),
-        ] {
-            let mut planner = having_read(Until::Stopped, &[], due_in, now);
-
-            assert_eq!(step(&mut planner, &idle(now)), wait(expected), "{what}");
-        }
-    }
-
-    #[test]
-    fn the_due_topics_are_read_soon_after_any_wakeup() {
-        let now = Instant::now();
-        for (what, by, after, expected) in [
-            ("a publish", Woken::Work, MS, Step::ReadDue),
-            ("a call ended", Woken::Room, MS, wait(POLL)),
-            ("a call ended later", Woken::Room, READ_INTERVAL_MIN, Step::ReadDue),
-            ("a retry was written", Woken::Retry, MS, wait(READ_INTERVAL_MIN - MS)),
-            ("a retry was written later", Woken::Retry, READ_INTERVAL_MIN, Step::ReadDue),
-        ] {
-            let mut planner = having_read(Until::Stopped, &[], None, now);
-            assert_eq!(step(&mut planner, &idle(now)), wait(POLL));
-
-            planner.record_wakeup(by);
-
-            assert_eq!(step(&mut planner, &idle(now + after)), expected, "{what}");
-        }
-    }
-
-    #[test]
-    fn the_due_topics_are_reused_until_a_claim_finds_too_few_messages() {
-        let now = Instant::now();
-        let full = || vec![claim("shop.a", 0); 16];
-        for (what, claims, more, expected) in [
-            ("a short claim", vec![claim("shop.a", 0)], false, Step::ReadDue),
-            ("an empty claim", vec![], false, wait(POLL)),
-            ("an empty claim that held messages for their key", vec![], true, Step::ReadDue),
-        ] {
-            let mut planner = having_read(Until::Stopped, &["shop.a"], None, now);
-            claim_finding(&mut planner, &idle(now), full(), false);
-
-            claim_finding(&mut planner, &idle(now), claims, more);
-
-            assert_eq!(step(&mut planner, &idle(now)), expected, "{what}");
-        }
-    }
-
-    #[test]
-    fn the_due_topics_are_cached_for_ten_times_as_long_as_their_read_took() {
-        let now = Instant::now();
-        for (took, after, is_read_again) in
-            [(MS, 19u32, false), (MS, 20, true), (5 * MS, 49, false), (5 * MS, 50, true)]
-        {
-            let mut planner = Planner::new(Until::Stopped, POLL);
-            planner.record_due(Due::default(), now, now + took);
-
-            let step = step(&mut planner, &idle(now + took + after * MS));
-
-            assert_eq!(step == Step::ReadDue, is_read_again, "{after} ms after a read of {took:?}");
-        }
-    }
-
-    #[test]
-    fn a_busy_relay_waits_for_buffer_space_or_a_slot() {
-        let now = Instant::now();
-        for (what, relay_state, expected) in [
-            (
-                "the result buffer is full",
-                RelayState { buffer_free: 0, ..idle(now) },
-                Step::Wait(WaitFor::Buffer),
-            ),
-            (
-                "prefetched messages are queued",
-                RelayState { has_queued: true, ..busy(now) },
-                wait(READ_INTERVAL_MIN),
-            ),
-        ] {
-            let mut planner = having_read(Until::Stopped, &["shop.a"], None, now);
-
-            assert_eq!(step(&mut planner, &relay_state), expected, "{what}");
-        }
-    }
-
-    #[test]
-    fn messages_that_lost_a_lease_are_claimed_carefully_and_never_prefetched() {
-        let now = Instant::now();
-        let fast_relay = busy(now);
-        let many = |lapses| vec![claim("shop.a", lapses); 16];
-        let mut planner = having_read(Until::Stopped, &["shop.a"], None, now);
-
-        let first = claim_finding(&mut planner, &fast_relay, many(1), false);
-        assert_eq!(
-            (first.lanes[0].slots, first.lease_expiries_max),
-            (16, 2),
-            "careful, since nothing is known"
-        );
-
-        let second = claim_finding(&mut planner, &fast_relay, many(0), false);
-        assert_eq!(
-            (second.lanes[0].slots, second.lease_expiries_max),
-            (16, 2),
-            "careful, since one had lost a lease"
-        );
-
-        let third = claim_finding(&mut planner, &fast_relay, vec![], false);
-        assert_eq!(
-            (third.lanes[0].slots, third.lease_expiries_max),
-            (100, 0),
-            "prefetching, without those that lost a lease"
-        );
-        assert_eq!(step(&mut planner, &fast_relay), Step::ReadDue, "those may be due");
-        planner.record_due(Due { topics: planner.due.clone(), next: None }, now, now);
-
-        let last = claim_finding(&mut planner, &fast_relay, vec![], false);
-        assert_eq!((last.lanes[0].slots, last.lease_expiries_max), (16, 2), "careful again");
-    }
-
-    #[test]
-    fn run_once_ends_when_nothing_is_in_flight_or_due() {
-        let now = Instant::now();
-        let unwritten = || RelayState { all_is_written: false, ..idle(now) };
-        let mut planner = having_read(Until::NothingIsDue, &["shop.a"], Some(50 * MS), now);
-        claim_finding(&mut planner, &idle(now), vec![claim("shop.a", 0)], false);
-        assert_eq!(step(&mut planner, &busy(now)), Step::ReadDue);
-        planner.record_due(Due { topics: vec![], next: Some(50 * MS) }, now, now);
-
-        assert_eq!(step(&mut planner, &busy(now)), wait(51 * MS), "a call is in flight");
-        assert_eq!(
-            step(&mut planner, &unwritten()),
-            Step::Wait(WaitFor::Results),
-            "its result is not written"
-        );
-        assert_eq!(
-            step(&mut planner, &idle(now)),
-            Step::ReadDue,
-            "its result may have unblocked another message"
-        );
-        planner.record_due(Due::default(), now, now);
-        assert_eq!(step(&mut planner, &idle(now)), Step::End);
-        assert!(planner.has_claimed);
-    }
-}
+mod tests;

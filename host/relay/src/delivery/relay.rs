@@ -18,7 +18,7 @@ use outboxd_base::plugins::Plugins;
 use outboxd_base::problems::Reports;
 use outboxd_core::failure::{Outages, Pick};
 use outboxd_core::{Admission, Order};
-use outboxd_store::delivery::{DeliveryStore, Scan};
+use outboxd_store::delivery::{DeliveryStore, Scan, WakeCause};
 use outboxd_store::{ClaimTerms, Due, DueTopic, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -28,7 +28,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, Span, info, warn};
 
 use super::attempt::{Attempts, DrawJitter, LeasedMessage};
-use super::claimer::Claimer;
+use super::claimer::{ClaimOutcome, Claimer};
 use super::leases::Leases;
 use super::planner::{ClaimRequest, Planner, RelayState, Step, Until, WaitFor, Woken};
 use super::result_batch::ResultBatch;
@@ -276,7 +276,8 @@ impl Relay {
         attempts: &Arc<Attempts>,
         stop: &CancellationToken,
     ) -> Result<bool, StoreError> {
-        let mut planner = Planner::new(until, self.settings.poll_interval);
+        let mut planner =
+            Planner::new(until, self.settings.poll_interval, self.settings.round_interval);
         planner.store_reports_work = until == Until::Stopped && self.store.watches();
         let mut outage = Outage::reported(self.reports.add("claims"), "claiming");
         let mut claim_state = ClaimState::default();
@@ -289,8 +290,12 @@ impl Relay {
             let state = self.relay_state(attempts);
             let step = planner
                 .step(&state, |due, mode| self.reserve(attempts, due, state.buffer_free, mode));
+            attempts.results.set_round(planner.round);
+            if planner.round.is_some() {
+                self.store.pause_notifications();
+            }
             // A wait list notifies only the outboxes that are ready: those that wait for work.
-            let is_ready = matches!(step, Step::Wait(WaitFor::Work(_)));
+            let is_ready = matches!(step, Step::Wait(WaitFor::Work(_) | WaitFor::Round(_)));
             update_wait_list(attempts, &planner.awaited_plugins, is_ready);
             let result = match &step {
                 Step::ReadDue => self.read_due(&mut planner, attempts).await,
@@ -306,11 +311,11 @@ impl Relay {
                 Step::Wait(wait) => {
                     // The planner waits for work only after a successful statement, so any outage
                     // is over. It may wait for the result buffer during one.
-                    if let WaitFor::Work(_) = wait {
+                    if is_ready {
                         outage.over();
                     }
                     if let Some(by) = stop.run_until_cancelled(self.wait(wait, attempts)).await {
-                        planner.record_wakeup(by);
+                        planner.record_wakeup(by, Instant::now());
                     }
                     Ok(())
                 }
@@ -421,6 +426,7 @@ impl Relay {
 
     async fn read_due(&self, planner: &mut Planner, attempts: &Attempts) -> Result<(), StoreError> {
         let requested_at = Instant::now();
+        let unblocked = attempts.results.changes.take_unblocked(requested_at);
         // `run --once` exits if this read finds nothing, so it needs a scan that misses nothing.
         let mut due: Due = if planner.may_end() {
             self.store.live_topics(Scan::Full).await?.into_iter().collect()
@@ -440,7 +446,7 @@ impl Relay {
             let poll_interval = self.settings.poll_interval;
             due.next = Some(due.next.map_or(poll_interval, |next| next.min(poll_interval)));
         }
-        planner.record_due(due, requested_at, Instant::now());
+        planner.record_due(due, &unblocked, requested_at, Instant::now());
         Ok(())
     }
 
@@ -474,17 +480,17 @@ impl Relay {
         let mut claim = pin!(claimer.claim(&*self.store, &claim_request.reservations, terms));
         // Only the reservation times out. The claim runs to its end.
         let reserved_for = (*last_duration * 3).clamp(RESERVED_FOR_MIN, RESERVED_FOR_MAX);
-        // A plugin is drained if the claim found too few messages to fill its reserved slots.
-        let (claimed, drained_plugins) = match timeout(reserved_for, &mut claim).await {
-            Ok(claimed) => claimed?,
+        let outcome = match timeout(reserved_for, &mut claim).await {
+            Ok(outcome) => outcome?,
             Err(_elapsed) => {
                 attempts.end_reservation();
                 claim.await?
             }
         };
         *last_duration = requested_at.elapsed();
-        planner.record_claim(claim_request, &claimed, Instant::now());
-        attempts.start(claimed.claims, &drained_plugins, requested_at).await;
+        planner.record_claim(claim_request, &outcome, Instant::now());
+        let ClaimOutcome { claims, drained_plugins, .. } = outcome;
+        attempts.start(claims, &drained_plugins, requested_at).await;
         Ok(())
     }
 
@@ -502,11 +508,28 @@ impl Relay {
             }
             WaitFor::Work(at_most) => tokio::select! {
                 biased;
-                _ = self.store.wait_for_work(at_most) => Woken::Work,
-                () = self.new_routes.notified() => Woken::Work,
-                () = attempts.results.due_time_changed.notified() => Woken::Retry,
-                () = attempts.slots.may_claim.notified() => Woken::Room,
+                cause = self.store.wait_for_work(at_most) => match cause {
+                    WakeCause::Publish => Woken::Notification,
+                    WakeCause::Write | WakeCause::Poll => Woken::Work,
+                },
+                () = attempts.results.changes.due_time.notified() => Woken::Retry,
+                by = self.wait_for_own_change(attempts) => by,
             },
+            WaitFor::Round(at_most) => {
+                timeout(at_most, self.wait_for_own_change(attempts)).await.unwrap_or(Woken::Room)
+            }
+        }
+    }
+
+    /// Waits for a change in this process after which a claim may find something.
+    async fn wait_for_own_change(&self, attempts: &Attempts) -> Woken {
+        let changes = &attempts.results.changes;
+        tokio::select! {
+            biased;
+            () = self.new_routes.notified() => Woken::Work,
+            () = changes.wait_for_unblocked() => Woken::Unblocked,
+            () = changes.woken.notified() => Woken::Retry,
+            () = attempts.slots.may_claim.notified() => Woken::Room,
         }
     }
 
@@ -533,7 +556,7 @@ impl Relay {
         let outage = |kind, doing: &str| Outage::reported(self.reports.add_on_demand(kind), doing);
         // Shutdown does not wait for the waker, since it holds no lease.
         let waking = waker.clone().run(
-            results.due_time_changed.clone(),
+            results.changes.woken.clone(),
             outage("retries", "waking messages"),
             stopping.clone(),
         );
@@ -597,6 +620,7 @@ impl Relay {
         // times out.
         let _end_on_return = end_renewals.clone().drop_guard();
         attempts.stopping.cancel();
+        attempts.results.set_round(None);
         attempts.release_queued();
         let in_flight: usize = self.shared.slots.with(|capacity, _| {
             capacity.accounts(attempts.slots.outbox_id).map(|account| account.running).sum()

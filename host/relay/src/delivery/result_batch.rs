@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use outboxd_core::{Held, Settlement};
+use outboxd_core::{Held, Settlement, Transition};
 use outboxd_store::StoreError;
 use outboxd_store::delivery::{DeliveryStore, Note, Notes, Settled, Successors};
 use tokio::sync::OwnedSemaphorePermit;
@@ -25,11 +25,24 @@ pub struct PendingResult {
     /// What is written together with it, such as the handler's log or a dead-letter event.
     pub note: Option<Note>,
     pub resources: Resources,
-    /// Once this many results are ready, they are written without waiting for more.
-    pub flush_at: usize,
-    /// If one slow call delivered several messages, this counts their results that are still to
-    /// come. The write waits briefly for them.
+    pub urgency: Urgency,
+    /// Counts the results that are still to come and should be written with this one, such as those
+    /// of the same batch call. The write waits briefly for them.
     pub siblings: Option<TaskTracker>,
+}
+
+/// What decides how long a result waits for others.
+#[derive(Clone, Copy, Debug)]
+pub struct Urgency {
+    /// Whether anything waits for it to be written. If not, a busy relay saves it with its round.
+    pub is_awaited: bool,
+    /// How many messages its plugin has queued. Whatever waits for the result would have to wait
+    /// for those too, so about as many results can be collected without leaving the plugin idle.
+    pub queued: usize,
+}
+
+impl Urgency {
+    pub const IMMEDIATE: Urgency = Urgency { is_awaited: true, queued: 0 };
 }
 
 /// What a result occupies until it is written, and its deadline. Dropping this frees the permits.
@@ -38,6 +51,8 @@ pub struct Resources {
     /// period.
     pub give_up_at: Instant,
     pub counted_in: CountedIn,
+    /// Whether messages wait for the slot that it has of its key.
+    pub blocks_key: bool,
     /// Messages that may have crashed a relay run one at a time, with this permit. The next one may
     /// kill this relay, so it must not start before this result is written.
     pub _suspect_permit: Option<OwnedSemaphorePermit>,
@@ -60,6 +75,14 @@ impl PendingResult {
     pub fn publishes(&self) -> bool {
         self.resources.publishing.is_some()
             || self.note.as_ref().is_some_and(|note| !note.events.is_empty())
+    }
+
+    /// Returns whether other messages can start or have to stop once it is written, or a released
+    /// message can go to another relay.
+    pub fn is_awaited(&self) -> bool {
+        let pauses_key = !self.settlement.rest.time.is_zero();
+        let is_release = matches!(self.settlement.transition, Transition::Released { .. });
+        self.resources.blocks_key || self.publishes() || pauses_key || is_release
     }
 }
 

@@ -1,7 +1,7 @@
 //! Collects results into batches for [`super::writer`], and limits how many may be unwritten.
 //!
-//! Results that arrive while one statement runs form the next batch. Under load, a small batch
-//! *lingers*: it waits briefly for more results. On an idle relay, results are written immediately.
+//! A quiet relay writes a result at once, and those that arrive during a statement form the next
+//! batch. A busy relay writes once per round, unless something waits for a result.
 //!
 //! The *result buffer* is a semaphore. A call takes a permit before it starts, and keeps it until
 //! its result is written. So calls stop if the database can't keep up, and a crash redelivers a
@@ -9,40 +9,28 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use outboxd_base::outage::Outage;
 use outboxd_base::problems::Reports;
 use outboxd_core::Transition;
 use outboxd_store::delivery::DeliveryStore;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::changes::Changes;
 use super::isolator::Isolator;
 use super::locked::LockedBacklog;
-use super::result_batch::{PendingResult, ResultBatch, Statement};
+use super::result_batch::{PendingResult, ResultBatch, Statement, Urgency};
+use super::rounds::Round;
 use super::writer::{SuccessorClaim, Writer};
 
 /// The most results in one statement.
 const BATCH_MAX: usize = 500;
 
-/// If this many results arrived during one statement, more are probably coming.
-const LINGER_BATCH_MIN: usize = 4;
-
-/// Each result has a `flush_at`: the size from which its batch is written without lingering. This
-/// is the usual value. Small batches cost about three times as much per result.
-pub const FLUSH_AT: usize = 400;
-
-/// Like [`FLUSH_AT`], for a result that blocks its key's next message.
-pub const FLUSH_AT_KEYED: usize = FLUSH_AT / 3;
-
-/// The `flush_at` of a result that is written immediately, however small the batch is.
-pub const FLUSH_IMMEDIATELY: usize = 1;
-
-/// How long a small batch waits for more results. No call is blocked by this, but a crash in that
-/// time redelivers its messages.
+/// The longest that a result waits for others, unless it waits for a round.
 pub const LINGER: Duration = Duration::from_millis(10);
 
 /// The sending side, to which workers submit results.
@@ -53,8 +41,9 @@ pub struct Results {
     /// For the results that insert messages, which have their own writer. They take several times
     /// as long, need the insert privilege, and may be rejected by the application's triggers.
     publishing: Sender,
-    /// Notified when the time has changed at which a message or a key is due.
-    pub due_time_changed: Arc<Notify>,
+    /// Set while the relay is busy.
+    round: Arc<Mutex<Option<Round>>>,
+    pub changes: Arc<Changes>,
     /// The result buffer.
     permits: Arc<Semaphore>,
     buffer_size: usize,
@@ -66,7 +55,7 @@ pub struct Results {
 pub struct Batcher {
     plain: Queue,
     publishing: Queue,
-    due_time_changed: Arc<Notify>,
+    changes: Arc<Changes>,
     store: Arc<dyn DeliveryStore>,
     locked: Arc<LockedBacklog>,
 }
@@ -86,10 +75,26 @@ struct Queue {
 /// What the two ends of a queue share.
 #[derive(Default)]
 struct QueueState {
-    /// The number of results that wait to be written.
-    count: AtomicUsize,
-    /// Ends the lingering early.
-    flush: Notify,
+    waiting: Mutex<Waiting>,
+    /// Notified when [`Waiting::write_at`] becomes earlier.
+    hurry: Notify,
+}
+
+/// The results in a queue.
+#[derive(Default)]
+struct Waiting {
+    count: usize,
+    /// When the most urgent of them has to be written.
+    write_at: Option<Instant>,
+}
+
+impl QueueState {
+    fn write_by(&self, waiting: &mut Waiting, at: Instant) {
+        if waiting.write_at.is_none_or(|current| at < current) {
+            waiting.write_at = Some(at);
+            self.hurry.notify_one();
+        }
+    }
 }
 
 fn queue() -> (Sender, Queue) {
@@ -105,7 +110,8 @@ impl Results {
         let results = Results {
             plain,
             publishing,
-            due_time_changed: Arc::default(),
+            round: Arc::default(),
+            changes: Arc::default(),
             permits: Arc::new(Semaphore::new(buffer_size)),
             buffer_size,
             locked: LockedBacklog::new(buffer_size),
@@ -113,7 +119,7 @@ impl Results {
         let batcher = Batcher {
             plain: plain_queue,
             publishing: publishing_queue,
-            due_time_changed: results.due_time_changed.clone(),
+            changes: results.changes.clone(),
             store,
             locked: results.locked.clone(),
         };
@@ -148,20 +154,50 @@ impl Results {
         self.locked.wait_until_empty().await;
     }
 
+    /// Sets the current round. `None` ends the rounds, and writes the results that wait for one.
+    pub fn set_round(&self, round: Option<Round>) {
+        let previous = std::mem::replace(&mut *self.round.lock(), round);
+        if previous.is_some() && round.is_none() {
+            for Sender { state, .. } in [&self.plain, &self.publishing] {
+                let mut waiting = state.waiting.lock();
+                if waiting.count > 0 {
+                    state.write_by(&mut waiting, Instant::now());
+                }
+            }
+        }
+    }
+
     /// Queues a result for writing.
     pub fn submit(&self, result: PendingResult) {
         let Sender { results, state } =
             if result.publishes() { &self.publishing } else { &self.plain };
-        let flush_at = result.flush_at;
-        let queued = state.count.fetch_add(1, Relaxed) + 1;
+        let mut waiting = state.waiting.lock();
+        waiting.count += 1;
+        let round = *self.round.lock();
+        let now = Instant::now();
+        let at = write_at(result.urgency, waiting.count, self.buffer_free(), round, now);
+        state.write_by(&mut waiting, at);
         // The batcher outlives this side. If it panicked, the leases expire and the messages are
         // redelivered.
         let _ = results.send(result);
-        // Only the result that reaches `flush_at` ends the lingering, since later ones would cause
-        // needless wakeups. A full buffer ends it too, since that blocks all calls.
-        if queued == flush_at || flush_at == FLUSH_IMMEDIATELY || self.buffer_free() == 0 {
-            state.flush.notify_one();
-        }
+    }
+}
+
+/// Returns when to write a result, if `ready` results wait including this one.
+fn write_at(
+    urgency: Urgency,
+    ready: usize,
+    buffer_free: usize,
+    round: Option<Round>,
+    now: Instant,
+) -> Instant {
+    // Results take at most half of the free buffer, so that calls continue during their write.
+    let is_full = ready >= BATCH_MAX || ready >= buffer_free;
+    match round {
+        _ if is_full => now,
+        Some(round) if !urgency.is_awaited => round.next_save(now),
+        _ if ready >= urgency.queued => now,
+        _ => now + LINGER,
     }
 }
 
@@ -179,8 +215,7 @@ impl Batcher {
         successor_claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
     ) {
         let outage = |doing: &str| Outage::reported(reports.add_on_demand("results"), doing);
-        let writer =
-            |doing| Writer::new(outage(doing), self.store.clone(), self.due_time_changed.clone());
+        let writer = |doing| Writer::new(outage(doing), self.store.clone(), self.changes.clone());
         // The isolator splits a failed batch until only the locked or rejected result is left.
         let isolator =
             Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
@@ -206,7 +241,6 @@ impl Queue {
         while let Some(first) = self.results.recv().await {
             ready.push(first);
             self.gather_more(&mut ready).await;
-            self.state.count.fetch_sub(ready.len(), Relaxed);
             // This repeats only if a message has several results, which need separate statements.
             while !ready.is_empty() {
                 for batch in take_batches(&mut ready) {
@@ -223,31 +257,26 @@ impl Queue {
         }
     }
 
-    /// Adds the queued results to `ready`, and lingers for more if that is worthwhile.
+    /// Waits until the results have to be written, and adds the queued ones to `ready`.
     async fn gather_more(&mut self, ready: &mut Vec<PendingResult>) {
-        // Clear a stale flush signal, without waiting for one. The result that raised it is already
-        // in the queue.
-        tokio::select! {
-            biased;
-            () = self.state.flush.notified() => {}
-            () = std::future::ready(()) => {}
+        let write_at = || self.state.waiting.lock().write_at.filter(|at| *at > Instant::now());
+        while let Some(at) = write_at() {
+            timeout_at(at, self.state.hurry.notified()).await.ok();
         }
         self.receive_queued(ready);
-        // If one plugin call has delivered several messages, wait for its other results, the
-        // `siblings`. If they were written separately, their keys' next messages would end up in
-        // separate calls too.
+        // If siblings were written separately, their follow-ups or their keys' next messages would
+        // end up in separate claims and calls too.
         if ready.len() < BATCH_MAX
             && let Some(siblings) = ready.last().and_then(|last| last.siblings.as_ref())
         {
             timeout(LINGER, siblings.wait()).await.ok();
             self.receive_queued(ready);
         }
-        if should_linger(ready) {
-            tokio::select! {
-                () = sleep(LINGER) => {}
-                () = self.state.flush.notified() => {}
-            }
-            self.receive_queued(ready);
+        // Results that are left keep the time, which has passed.
+        let mut waiting = self.state.waiting.lock();
+        waiting.count -= ready.len();
+        if waiting.count == 0 {
+            waiting.write_at = None;
         }
     }
 
@@ -259,11 +288,6 @@ impl Queue {
             ready.push(more);
         }
     }
-}
-
-/// Returns whether the batch is small and more results are likely.
-fn should_linger(ready: &[PendingResult]) -> bool {
-    ready.len() >= LINGER_BATCH_MIN && ready.iter().all(|result| ready.len() < result.flush_at)
 }
 
 /// Sorts the results into one batch per statement, and leaves repeated results of the same message
@@ -298,7 +322,7 @@ fn take_batches(ready: &mut Vec<PendingResult>) -> [ResultBatch; 3] {
 mod tests {
     use outboxd_core::Settlement;
     use outboxd_store::MemoryStore;
-    use tokio::time::Instant;
+    use tokio::time::sleep;
     use tokio_util::task::TaskTracker;
 
     use super::*;
@@ -307,80 +331,55 @@ mod tests {
 
     const LEASE: Duration = Duration::from_secs(30);
 
-    #[tokio::test(start_paused = true)]
-    async fn only_a_small_batch_lingers() {
-        for (what, count, flush_at, expected) in [
-            ("a few", LINGER_BATCH_MIN, FLUSH_AT, LINGER),
-            ("one alone", 1, FLUSH_AT, Duration::ZERO),
-            ("many", FLUSH_AT, FLUSH_AT, Duration::ZERO),
-            (
-                "a few whose keys' next messages could start at once",
-                LINGER_BATCH_MIN,
-                FLUSH_IMMEDIATELY,
-                Duration::ZERO,
-            ),
-            (
-                "a few whose keys' next messages would be queued",
-                LINGER_BATCH_MIN,
-                FLUSH_AT_KEYED,
-                LINGER,
-            ),
-            (
-                "many whose keys' next messages would be queued",
-                FLUSH_AT_KEYED,
-                FLUSH_AT_KEYED,
-                Duration::ZERO,
-            ),
+    const ROUND: Duration = Duration::from_millis(50);
+    const ROUTINE: Urgency = Urgency { is_awaited: false, queued: 0 };
+
+    #[test]
+    fn a_result_waits_for_a_round_only_if_nothing_waits_for_it() {
+        let now = Instant::now();
+        let busy = Some(Round { started_at: now, interval: ROUND });
+        let behind_queue = Urgency { is_awaited: true, queued: 10 };
+        for (what, urgency, ready, buffer_free, round, expected) in [
+            ("the relay is quiet", ROUTINE, 1, 1000, None, Duration::ZERO),
+            ("the relay is busy", ROUTINE, 1, 1000, busy, ROUND / 2),
+            ("a key's next message waits", Urgency::IMMEDIATE, 1, 1000, busy, Duration::ZERO),
+            ("that message would be queued", behind_queue, 9, 1000, busy, LINGER),
+            ("the queue is about to run out", behind_queue, 10, 1000, busy, Duration::ZERO),
+            ("the statement is full", ROUTINE, BATCH_MAX, 1000, busy, Duration::ZERO),
+            ("the buffer is half full", ROUTINE, 8, 8, busy, Duration::ZERO),
         ] {
-            let (results, batcher) = results(1000);
-            submit(&results, count, flush_at).await;
-            let started = Instant::now();
-            tokio::spawn(
-                batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None),
-            );
-
-            results.wait_until_written().await;
-
-            assert_eq!(started.elapsed().as_millis() / 10, expected.as_millis() / 10, "{what}");
+            assert_eq!(write_at(urgency, ready, buffer_free, round, now) - now, expected, "{what}");
         }
     }
 
-    /// Returns how long a small batch lingers if `more` results arrive meanwhile.
-    async fn linger_time(permits: usize, more: usize, flush_at: usize) -> Duration {
-        let (results, batcher) = results(permits);
-        submit(&results, LINGER_BATCH_MIN, FLUSH_AT).await;
-        let started = Instant::now();
+    /// Returns how long a result of a busy relay waits, if `meanwhile` happens.
+    async fn wait_in_round(meanwhile: impl AsyncFn(&Results)) -> Duration {
+        let (results, batcher) = results(100);
+        let started_at = Instant::now();
+        results.set_round(Some(Round { started_at, interval: ROUND }));
+        results.submit(delivered(&results, ROUTINE).await);
         tokio::spawn(batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None));
         tokio::task::yield_now().await;
         assert!(!results.all_is_written());
 
-        submit(&results, more, flush_at).await;
+        meanwhile(&results).await;
         results.wait_until_written().await;
 
-        started.elapsed()
+        started_at.elapsed()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn lingering_ends_when_enough_results_have_arrived_or_no_more_can() {
+    async fn an_awaited_result_or_the_end_of_the_rounds_writes_those_that_wait() {
+        let submit = async |results: &Results, urgency| {
+            results.submit(delivered(results, urgency).await);
+        };
+
+        assert_eq!(wait_in_round(async |results| submit(results, ROUTINE).await).await, ROUND / 2);
         assert_eq!(
-            linger_time(1000, 1, FLUSH_IMMEDIATELY).await,
-            Duration::ZERO,
-            "one that is written at once"
+            wait_in_round(async |results| submit(results, Urgency::IMMEDIATE).await).await,
+            Duration::ZERO
         );
-        assert_eq!(
-            linger_time(2 * LINGER_BATCH_MIN, LINGER_BATCH_MIN, FLUSH_AT).await,
-            Duration::ZERO,
-            "the result buffer is full"
-        );
-        assert_eq!(
-            linger_time(1000, FLUSH_AT - LINGER_BATCH_MIN, FLUSH_AT).await,
-            Duration::ZERO,
-            "enough"
-        );
-        assert!(
-            linger_time(1000, FLUSH_AT - LINGER_BATCH_MIN - 1, FLUSH_AT).await >= LINGER,
-            "one less"
-        );
+        assert_eq!(wait_in_round(async |results| results.set_round(None)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
@@ -392,7 +391,7 @@ mod tests {
             siblings.close();
             results.submit(PendingResult {
                 siblings: Some(siblings),
-                ..delivered(&results, FLUSH_IMMEDIATELY).await
+                ..delivered(&results, Urgency::IMMEDIATE).await
             });
             let started = Instant::now();
             tokio::spawn(
@@ -408,7 +407,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_shutdown_writes_the_lingering_results() {
         let (results, batcher) = results(100);
-        submit(&results, LINGER_BATCH_MIN, FLUSH_AT).await;
+        results.submit(delivered(&results, Urgency { is_awaited: false, queued: 10 }).await);
         let permits = results.permits.clone();
 
         drop(results);
@@ -421,18 +420,17 @@ mod tests {
         Results::new(Arc::new(MemoryStore::default()), permits)
     }
 
-    async fn submit(results: &Results, count: usize, flush_at: usize) {
-        for _ in 0..count {
-            results.submit(delivered(results, flush_at).await);
-        }
-    }
-
-    async fn delivered(results: &Results, flush_at: usize) -> PendingResult {
+    async fn delivered(results: &Results, urgency: Urgency) -> PendingResult {
         let settlement = Settlement::of(&claim("a", 0), Transition::Delivered);
         let give_up_at = Instant::now() + Duration::from_secs(60);
         let counted_in = CountedIn::ResultBuffer { _permit: results.buffer_permit().await };
-        let resources =
-            Resources { give_up_at, counted_in, _suspect_permit: None, publishing: None };
-        PendingResult { settlement, note: None, resources, flush_at, siblings: None }
+        let resources = Resources {
+            give_up_at,
+            counted_in,
+            blocks_key: false,
+            _suspect_permit: None,
+            publishing: None,
+        };
+        PendingResult { settlement, note: None, resources, urgency, siblings: None }
     }
 }

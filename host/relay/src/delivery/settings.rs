@@ -7,6 +7,8 @@ pub struct Settings {
     pub concurrency: Concurrency,
     /// How often to poll, which bounds the delay after a missed notification.
     pub poll_interval: Duration,
+    /// How often a busy relay saves results and claims messages.
+    pub round_interval: Duration,
     /// How long a message stays claimed if its relay dies.
     pub lease: Duration,
     /// How long shutdown waits for calls in flight.
@@ -16,6 +18,11 @@ pub struct Settings {
     /// How many of an outbox's messages may be in a call or have an unwritten result. A crash can
     /// redeliver that many messages.
     pub result_buffer: usize,
+}
+
+impl Settings {
+    /// The `round_interval` where nothing chooses one. It delays messages only slightly.
+    pub const ROUND_INTERVAL_DEFAULT: Duration = Duration::from_millis(10);
 }
 
 #[derive(Clone, Copy, Debug)]

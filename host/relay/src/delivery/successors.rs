@@ -1,12 +1,13 @@
 //! Lets a settle also claim *successors*, and starts them. A successor is the next message of an
 //! ordered key whose current message is being settled.
 //!
-//! Claiming it in the same transaction saves a round through the delivery loop, which makes a busy
+//! Claiming it in the same transaction saves a pass through the delivery loop, which makes a busy
 //! key faster. `capacity/successors.rs` decides whether the plugin has room.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, Lane, Order, Settlement};
 use outboxd_store::delivery::Successors;
 use tokio::time::Instant;
@@ -52,9 +53,9 @@ impl Attempts {
         Some(SuccessorClaim { successors: Successors::new(lanes, lease), start: Box::new(start) })
     }
 
-    pub fn may_have_successor(&self, claim: &Claim) -> bool {
+    pub fn may_have_successor(&self, claim: &Claim, previous: &Previous) -> bool {
         matches!(claim.order, Order::ByKey { .. })
-            && claim.message.key.is_some()
+            && previous.blocks_key
             && !self.all_are_crash_suspects()
     }
 

@@ -23,8 +23,7 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use super::attempt::{Attempts, LeasedMessage, STOPPED_ERROR, host_fault};
-use super::result_batch::{CountedIn, PendingResult, Resources};
-use super::results::FLUSH_AT;
+use super::result_batch::{CountedIn, PendingResult, Resources, Urgency};
 use super::slots::{Runnable, Worker};
 use crate::capacity::{Finished, MessageInfo, Released};
 
@@ -93,13 +92,18 @@ impl Attempts {
             let give_up_at = requested_at + self.settle_grace;
             let counted_in =
                 CountedIn::ResultBuffer { _permit: self.results.buffer_permit().await };
-            let resources =
-                Resources { give_up_at, counted_in, _suspect_permit: None, publishing: None };
+            let resources = Resources {
+                give_up_at,
+                counted_in,
+                blocks_key: false,
+                _suspect_permit: None,
+                publishing: None,
+            };
             self.results.submit(PendingResult {
                 settlement,
                 note: None,
                 resources,
-                flush_at: FLUSH_AT,
+                urgency: Urgency::IMMEDIATE,
                 siblings: None,
             });
         }
@@ -127,6 +131,7 @@ impl Attempts {
             suspect_permit,
             buffer_permit: None,
             joining: None,
+            claimed_together: None,
             _running: self.running.token(),
         }
     }
@@ -137,10 +142,18 @@ impl Attempts {
         // claimed together. So each holds a token of this tracker until it has joined a batch.
         let same_claim = TaskTracker::new();
         same_claim.close();
+        let mut by_plugin: HashMap<Arc<str>, TaskTracker> = HashMap::new();
         for message in &mut messages {
+            if let Some(route) = &message.route {
+                let tracker = by_plugin.entry(route.plugin.clone()).or_default();
+                message.claimed_together = Some(tracker.token());
+            }
             let takes_batches =
                 message.route.as_ref().is_some_and(|route| route.limits.batch.is_some());
             message.joining = takes_batches.then(|| same_claim.token());
+        }
+        for tracker in by_plugin.values() {
+            tracker.close();
         }
         let mut unrouted = Vec::new();
         self.slots.pool.update(|capacity, now| {
@@ -150,7 +163,7 @@ impl Attempts {
                     bytes: message.claim.message.bytes(),
                     is_retry: message.previous.past.is_retry,
                     has_lost_lease: message.claim.lapses > 0,
-                    may_have_successor: self.may_have_successor(&message.claim),
+                    may_have_successor: self.may_have_successor(&message.claim, &message.previous),
                     // An endpoint is its copies' key, so the key's failures show its health.
                     endpoint: CopyTopic::is_for_endpoints(&message.claim.message.topic)
                         .then(|| EndpointStanding::after(message.claim.key_failures)),

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use outboxd_base::outage::Outage;
 use outboxd_core::failure::Previous;
-use outboxd_core::{Claim, LeaseStatus, Settlement, Transition};
+use outboxd_core::{Claim, LeaseStatus, Settlement};
 use outboxd_store::StoreError;
 use outboxd_store::delivery::{DeliveryStore, Settled, Successors};
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use super::changes::Changes;
 use super::result_batch::ResultBatch;
 
 /// Claimed messages, each with what its earlier attempts have recorded.
@@ -32,17 +32,12 @@ pub struct Writer {
     pub store: Arc<dyn DeliveryStore>,
     /// Logs failed writes. Its `note` returns the backoff delay, and `over` records a success.
     pub outage: Outage,
-    /// Notified when a written result makes a message or a key due later.
-    due_time_changed: Arc<Notify>,
+    changes: Arc<Changes>,
 }
 
 impl Writer {
-    pub fn new(
-        outage: Outage,
-        store: Arc<dyn DeliveryStore>,
-        due_time_changed: Arc<Notify>,
-    ) -> Self {
-        Writer { store, outage, due_time_changed }
+    pub fn new(outage: Outage, store: Arc<dyn DeliveryStore>, changes: Arc<Changes>) -> Self {
+        Writer { store, outage, changes }
     }
 
     /// Retries until every result is written. It gives up on a result once its lease and a grace
@@ -116,23 +111,9 @@ impl Writer {
         let Settled { statuses, successors } = batch.write(&*self.store, successors).await?;
         self.outage.over();
         count_lost(&batch.settlements, &statuses, batch.may_be_written);
-        // An event that announces a dead letter is a new message, which is due like a follow-up.
-        let has_dead_letter_events = batch.notes.values().any(|note| !note.events.is_empty());
-        if has_dead_letter_events || batch.settlements.iter().any(schedules_work) {
-            self.due_time_changed.notify_one();
-        }
+        self.changes.record(batch, &successors);
         Ok(successors)
     }
-}
-
-/// Returns whether the settlement makes something due: a retry, a key after its pause, or a
-/// follow-up. The delivery loop then has to ask the database for the next due time, since those use
-/// the database's clock.
-fn schedules_work(settlement: &Settlement) -> bool {
-    let is_retried =
-        matches!(settlement.transition, Transition::Pending { .. } | Transition::Released { .. });
-    let pauses_key = !settlement.rest.time.is_zero();
-    is_retried || pauses_key || !settlement.published().is_empty()
 }
 
 /// Counts results whose lease was lost. On a first try, another relay has the message. On a retry,

@@ -12,9 +12,9 @@ use outboxd_core::{
     one_line,
 };
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
-use outboxd_store::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
+use outboxd_store::{ClaimTerms, Due, SleeperPage, StoreError};
 
 use super::fleet::FleetMetrics;
 use super::labels::{OutboxLabels, TopicLabels};
@@ -233,14 +233,18 @@ impl DeliveryStore for Metered {
         self.inner.missing_insert().await
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         let wake = self.inner.wait_for_work(at_most).await;
         let source = match wake {
-            Wake::Notify => "notify",
-            Wake::Poll => "poll",
+            WakeCause::Publish | WakeCause::Write => "notify",
+            WakeCause::Poll => "poll",
         };
         counter!("outboxd_wakes_total", "source" => source).increment(1);
         wake
+    }
+
+    fn pause_notifications(&self) {
+        self.inner.pause_notifications();
     }
 
     fn watches(&self) -> bool {

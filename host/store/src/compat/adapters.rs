@@ -22,7 +22,9 @@ use outboxd_core::failure::{Carryover, DelayedMessage, Past, Pick, Position, Pre
 use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 use super::{Claimed, Note, Notes, OutboxRetries, OutboxStore};
-use crate::delivery::{self, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{
+    self, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+};
 use crate::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
 
 /// Returns a [`DeliveryStore`] for any implementation of the released trait.
@@ -84,7 +86,10 @@ impl<S: DeliveryStore + 'static> OutboxStore for S {
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
-        DeliveryStore::wait_for_work(self, at_most).await
+        match DeliveryStore::wait_for_work(self, at_most).await {
+            WakeCause::Publish | WakeCause::Write => Wake::Notify,
+            WakeCause::Poll => Wake::Poll,
+        }
     }
 
     fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
@@ -103,7 +108,8 @@ impl<S: DeliveryStore> OutboxRetries for S {
         lanes: &[Lane],
         terms: ClaimTerms,
     ) -> Result<(Claimed, Vec<Past>), StoreError> {
-        let delivery::Claimed { claims, more } = DeliveryStore::claim(self, lanes, terms).await?;
+        let delivery::Claimed { claims, more, .. } =
+            DeliveryStore::claim(self, lanes, terms).await?;
         let (claims, pasts) =
             claims.into_iter().map(|(claim, previous)| (claim, previous.past)).unzip();
         Ok((Claimed { claims, more }, pasts))
@@ -192,10 +198,12 @@ impl DeliveryStore for ExternalStore {
         // A throttled call is normally repeated a few times without using an attempt. An external
         // store cannot count those repeats, so report them as used up.
         let carryover = Carryover { throttled: u8::MAX, ..Carryover::default() };
-        let previous = |past| Previous { past, carryover, ..Previous::default() };
+        // It doesn't say whether messages wait for a key either, so assume that they do.
+        let previous = |past| Previous { past, carryover, blocks_key: true, ..Previous::default() };
         Ok(delivery::Claimed {
             claims: claims.into_iter().zip(pasts.into_iter().map(previous)).collect(),
             more,
+            searched_topics: Vec::new(),
         })
     }
 
@@ -288,9 +296,15 @@ impl DeliveryStore for ExternalStore {
         self.0.cancelled(ids).await
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
-        self.0.wait_for_work(at_most).await
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
+        match self.0.wait_for_work(at_most).await {
+            Wake::Notify => WakeCause::Write,
+            Wake::Poll => WakeCause::Poll,
+        }
     }
+
+    /// The released trait can't pass this on. Its producers keep notifying, one at a time.
+    fn pause_notifications(&self) {}
 
     fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
         self.0.endpoints()

@@ -214,6 +214,15 @@ impl Table {
         name.and_then(|name| self.keys.get(&name)).map_or(0, |key| key.failures)
     }
 
+    /// Returns whether a later message of a message's key waits.
+    pub(super) fn has_later_waiting(&self, id: MessageId) -> bool {
+        let Some(row) = self.rows.get(&id).filter(|row| row.key.is_some()) else { return false };
+        self.rows.values().rev().any(|other| {
+            let is_waiting = matches!(other.state, State::Pending | State::Held);
+            is_waiting && other.seq > row.seq && other.key == row.key && other.topic == row.topic
+        })
+    }
+
     /// Whether a message is dead and blocks its key.
     pub(super) fn blocks_its_key(&self, id: MessageId) -> bool {
         let Some(row) = self.rows.get(&id).filter(|row| row.state == State::Dead) else {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
-use outboxd_core::failure::{Pick, Position};
+use outboxd_core::failure::{Pick, Position, Previous};
 use outboxd_core::{
     Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseId,
     LeaseStatus, Message, MessageId, Order, Payload, Reason, Settlement, State,
@@ -21,16 +21,16 @@ use super::{MemoryStore, Row, Table, is_live};
 use crate::change::Change;
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use crate::effects::Effects;
 use crate::key_slots::{ArrangeMode, lanes_with_freed_slots};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
 use crate::retries::{DelayedMessageRow, MessageTimes, decode_previous};
-use crate::row::milliseconds;
+use crate::row::{ignore_waiting_in_same_claim, milliseconds};
 use crate::text::Text;
-use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
+use crate::{ClaimTerms, Due, SleeperPage, StoreError};
 
 #[async_trait]
 impl DeliveryStore for MemoryStore {
@@ -86,9 +86,12 @@ impl DeliveryStore for MemoryStore {
         Ok(None)
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         self.signal.wait(at_most).await
     }
+
+    /// A publish costs nothing extra here.
+    fn pause_notifications(&self) {}
 
     /// This store doesn't poll in the background, so the relay has to.
     fn watches(&self) -> bool {
@@ -252,6 +255,7 @@ impl ClaimOperations for MemoryStore {
             }
         }
         claims.sort_by_key(|(claim, _)| claim.message.id);
+        ignore_waiting_in_same_claim(&mut claims);
         Ok(claims)
     }
 
@@ -321,6 +325,7 @@ impl MemoryStore {
     ) -> Option<ClaimedMessage> {
         let now = table.now();
         let key_failures = if lane.order == Order::None { 0 } else { table.key_failures(id) };
+        let blocks_key = lane.order != Order::None && table.has_later_waiting(id);
         let row = table.rows.get_mut(&id)?;
         row.attempts = row.attempts.saturating_add(1);
         let lapsed = row.state == State::Processing;
@@ -344,7 +349,10 @@ impl MemoryStore {
             row.last_entry().as_deref(),
             times,
         );
-        Some((Claim { lapsed, order: lane.order, key_failures, ..claim }, previous))
+        Some((
+            Claim { lapsed, order: lane.order, key_failures, ..claim },
+            Previous { blocks_key, ..previous },
+        ))
     }
 
     /// Claims the first message (`head`) of each of these keys as a successor. Only a first attempt

@@ -106,7 +106,7 @@ struct KeysToArrange {
 #[derive(Default)]
 struct Arranged {
     /// The number of keys whose change was fully written, or that were paused because another
-    /// transaction has locked their next message.
+    /// transaction has locked their next message. The messages that were held are added to it.
     changed: u64,
     /// The messages that got a slot.
     given: Vec<Uuid>,
@@ -160,7 +160,8 @@ pub(super) fn has_slot(sql: &Statements, lane: &Lane) -> Sql {
 }
 
 /// Arranges the keys of these lanes that have a free slot or a due message. Due messages are read
-/// from `starts` on, and free keys from `free_from` on. Returns how many keys changed.
+/// from `starts` on, and free keys from `free_from` on. Returns how many keys changed and messages
+/// were held.
 pub(super) async fn arrange_lanes(
     session: &mut Session<'_>,
     lanes: &[Lane],
@@ -403,7 +404,7 @@ async fn write_messages(
             session.queue(fill!(statement, list(ids)));
         }
     }
-    Ok(Arranged { changed: changed_count, given })
+    Ok(Arranged { changed: changed_count + held.len() as u64, given })
 }
 
 /// Queues the writes of the changed keys, and deletes the keys that have no unfinished message

@@ -23,7 +23,7 @@ use super::literal::{Sql, fill, list};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
 use crate::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
@@ -31,7 +31,7 @@ use crate::key_slots::lanes_with_freed_slots;
 use crate::key_updates::KeyUpdate;
 use crate::polling;
 use crate::row::{fence, milliseconds};
-use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
+use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError};
 
 /// The most history entries in one statement, since each row scans all of them for its own.
 const ENTRIES_MAX: usize = 100;
@@ -78,7 +78,7 @@ impl DeliveryStore for MySql {
         crate::privileges::missing(self, crate::Feature::FollowUps).await
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         // With many outboxes, each is a member of a shared poll that checks them in one round trip.
         // An outbox that would slow that poll down for the others polls alone instead.
         if let Some(member) = &self.member {
@@ -89,9 +89,15 @@ impl DeliveryStore for MySql {
         }
         // MySQL has no notifications, so a task polls for new messages and raises `signal`.
         if let Some(poll) = &self.new_message_poll {
-            poll.ensure_started(&self.claims, fill!(self.sql.latest_seqs), &self.signal);
+            poll.resume(&self.claims, fill!(self.sql.latest_seqs), &self.signal);
         }
         self.signal.wait(at_most).await
+    }
+
+    fn pause_notifications(&self) {
+        if let Some(poll) = &self.new_message_poll {
+            poll.pause();
+        }
     }
 
     fn watches(&self) -> bool {

@@ -4,6 +4,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::connect::Group;
@@ -18,24 +19,35 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The polling task. It starts on the first wait, so that only relays run it.
 #[derive(Default)]
-pub(super) struct NewMessagePoll(OnceLock<AbortOnDropHandle<()>>);
+pub(super) struct NewMessagePoll {
+    task: OnceLock<AbortOnDropHandle<()>>,
+    is_paused: watch::Sender<bool>,
+}
 
 impl NewMessagePoll {
-    pub(super) fn ensure_started(
-        &self,
-        group: &Arc<Group>,
-        latest_seqs: Sql,
-        signal: &Arc<Signal>,
-    ) {
-        self.0.get_or_init(|| {
-            AbortOnDropHandle::new(tokio::spawn(poll(group.clone(), latest_seqs, signal.clone())))
+    /// Starts the task, or lets it continue.
+    pub(super) fn resume(&self, group: &Arc<Group>, latest_seqs: Sql, signal: &Arc<Signal>) {
+        self.is_paused.send_replace(false);
+        self.task.get_or_init(|| {
+            let is_paused = self.is_paused.subscribe();
+            let polling = poll(group.clone(), latest_seqs, signal.clone(), is_paused);
+            AbortOnDropHandle::new(tokio::spawn(polling))
         });
+    }
+
+    pub(super) fn pause(&self) {
+        self.is_paused.send_replace(true);
     }
 }
 
-async fn poll(group: Arc<Group>, latest_seqs: Sql, signal: Arc<Signal>) {
+async fn poll(
+    group: Arc<Group>,
+    latest_seqs: Sql,
+    signal: Arc<Signal>,
+    mut is_paused: watch::Receiver<bool>,
+) {
     let mut known: Option<Vec<(i64,)>> = None;
-    loop {
+    while is_paused.wait_for(|is_paused| !is_paused).await.is_ok() {
         let started = Instant::now();
         // The relay's own statements get the same error and report it.
         let Ok(found) = group.rows(latest_seqs.clone()).await else {
@@ -46,7 +58,7 @@ async fn poll(group: Arc<Group>, latest_seqs: Sql, signal: Arc<Signal>) {
         let has_new_message =
             known.is_none_or(|known| found.iter().any(|seq| !known.contains(seq)));
         if has_new_message {
-            signal.raise();
+            signal.announce_publish();
         }
         known = Some(found);
         // A slow server is polled less often, by waiting five times as long as it took to respond.

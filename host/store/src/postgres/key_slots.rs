@@ -24,12 +24,13 @@ use super::Postgres;
 use super::outbox::start_columns;
 use crate::StoreError;
 use crate::key_slots::{
-    ArrangeMode, KeyRow, arrange, keys_max, keys_with_hidden_first_attempts, per_key_max,
-    window_size,
+    ArrangeMode, KeyRow, arrange, count_held, keys_max, keys_with_hidden_first_attempts,
+    per_key_max, window_size,
 };
 
 impl Postgres {
-    /// Arranges the keys of the topics in `lanes`, and returns how many keys changed.
+    /// Arranges the keys of the topics in `lanes`, and returns how many keys changed and messages
+    /// were held.
     ///
     /// `mode` says why this runs: the relay is idle or busy, or slots were just freed. `pick` says
     /// whether retries count as due. `starts` has the position from which each topic is read.
@@ -59,6 +60,7 @@ impl Postgres {
         if changes.is_empty() {
             return Ok(added);
         }
+        let held = count_held(&changes);
         let changes = serde_json::json!(changes).to_string();
         let sql = AssertSqlSafe(self.sql.write_key_slots.clone());
         let written: i64 = self
@@ -67,7 +69,8 @@ impl Postgres {
                 Box::pin(sqlx::query_scalar(sql).bind(changes).fetch_one(connection))
             })
             .await?;
-        Ok(added + written.max(0) as u64)
+        // The statement counts only keys, and skips those that are locked.
+        Ok(if written > 0 { added + written as u64 + held } else { added })
     }
 
     /// Reads the keys that have due messages or a free slot, each joined with its first messages.

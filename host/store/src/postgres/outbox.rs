@@ -29,14 +29,14 @@ use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::database::{Database, query};
 use crate::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::key_slots::{ArrangeMode, window_size};
 use crate::lookahead::Edge;
 use crate::polling;
 use crate::row::{LeaseRow, fence, finish_claims, lease_statuses, milliseconds, sorted_by_id};
-use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
+use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError};
 
 #[async_trait]
 impl DeliveryStore for Postgres {
@@ -99,7 +99,7 @@ impl DeliveryStore for Postgres {
         crate::privileges::missing(self, crate::Feature::FollowUps).await
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         // Producers send notifications only while a relay is idle, so the listener has to know.
         if let Some(listener) = &self.listener {
             listener.on_wait(at_most);
@@ -113,6 +113,12 @@ impl DeliveryStore for Postgres {
             return member.wait(at_most).await;
         }
         self.signal.wait(at_most).await
+    }
+
+    fn pause_notifications(&self) {
+        if let Some(listener) = &self.listener {
+            listener.set_idle(false);
+        }
     }
 
     /// Only the shared poll looks for work in the background.
@@ -270,11 +276,6 @@ impl ClaimOperations for Postgres {
                 Err(error) if rows.is_empty() => return Err(error),
                 Err(_) => break,
             }
-        }
-        if !rows.is_empty()
-            && let Some(listener) = &self.listener
-        {
-            listener.on_claim();
         }
         Ok(self.read_claims(&rows, lanes))
     }

@@ -209,7 +209,7 @@ impl SharedState {
         let Some(signals) = all.get(channel) else { return };
         for signal in signals.iter().filter_map(Weak::upgrade) {
             signal.recheck_after(&RECHECKS_AFTER_NOTIFICATION_MS);
-            signal.raise();
+            signal.announce_publish();
         }
     }
 

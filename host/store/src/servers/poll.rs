@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
 
-use crate::wake::Signal;
-use crate::{StoreError, Wake};
+use crate::StoreError;
+use crate::wake::{Signal, WakeCause};
 
 /// The most outboxes in one statement. PostgreSQL locks about 15 tables and indexes for each while
 /// it plans, and by default has room for 6,400 locks in all.
@@ -104,7 +104,7 @@ impl Member {
     /// Implements [`crate::delivery::DeliveryStore::wait_for_work`]. The outbox joins the shared
     /// poll, unless it is excluded. An excluded outbox has to poll by itself, so it waits for at
     /// most one poll interval.
-    pub(crate) async fn wait(&self, at_most: Duration) -> Wake {
+    pub(crate) async fn wait(&self, at_most: Duration) -> WakeCause {
         let is_polled = {
             let mut state = self.state.lock();
             state.is_polled = state.excluded_until.is_none_or(|until| until <= Instant::now());

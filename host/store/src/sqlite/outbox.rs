@@ -24,17 +24,19 @@ use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::database::{Database, query};
 use crate::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage,
+    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
-use crate::key_slots::{ArrangeMode, frees_slot, lanes_with_freed_slots, slots_max, window_size};
+use crate::key_slots::{
+    ArrangeMode, count_held, frees_slot, lanes_with_freed_slots, slots_max, window_size,
+};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
 use crate::row::{
     ClaimRow, LeaseRow, fence, finish_claims, lease_statuses, milliseconds, sorted_by_id,
 };
-use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
+use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError};
 
 #[async_trait]
 impl DeliveryStore for Sqlite {
@@ -94,19 +96,20 @@ impl DeliveryStore for Sqlite {
         Ok(None)
     }
 
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+    async fn wait_for_work(&self, at_most: Duration) -> WakeCause {
         // If the process has many outboxes, this one is a member of a poll that they share.
         if let Some(member) = &self.member {
             return member.wait(at_most).await;
         }
         // `signal` wakes the relay, and `watch` watches the database's WAL file for writes.
-        let Some(watch) = &self.watch else { return self.signal.wait(at_most).await };
-        watch.ensure_started();
-        // A commit becomes visible some time after its write to the WAL, so look again soon after
-        // one.
-        let recheck_after = watch.next_recheck().unwrap_or(at_most);
-        self.signal.wait(at_most.min(recheck_after)).await
+        if let Some(watch) = &self.watch {
+            watch.ensure_started();
+        }
+        self.signal.wait(at_most).await
     }
+
+    /// Watching the WAL file costs producers nothing.
+    fn pause_notifications(&self) {}
 
     /// Returns whether the store polls in the background, which only the shared poll does.
     fn watches(&self) -> bool {
@@ -267,7 +270,7 @@ impl ClaimOperations for Sqlite {
     }
 
     /// Gives the free slots of keys to waiting messages, and puts the other due messages in the
-    /// state `held`. Returns the number of changed keys.
+    /// state `held`. Returns the number of changed keys and held messages.
     async fn arrange(
         &self,
         lanes: &[Lane],
@@ -292,7 +295,7 @@ impl ClaimOperations for Sqlite {
                 )
                 .await?;
                 transaction.commit().await?;
-                Ok(changed.len() as u64)
+                Ok(changed.len() as u64 + count_held(&changed))
             })
         })
         .await

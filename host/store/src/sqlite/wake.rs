@@ -3,8 +3,6 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use notify::{EventKind, RecommendedWatcher, RecursiveMode, Watcher};
 use parking_lot::Mutex;
@@ -13,16 +11,10 @@ use tracing::{info, warn};
 use super::file::wal_path;
 use crate::wake::Signal;
 
-/// The delays between rechecks after a write. The kernel reports the write immediately, but the
-/// commit is only visible after the sync and the index update, which produce no event. A busy disk
-/// can take seconds to sync.
-const RECHECK_DELAYS: [Duration; 5] = [
-    Duration::from_millis(5),
-    Duration::from_millis(30),
-    Duration::from_millis(150),
-    Duration::from_secs(1),
-    Duration::from_secs(5),
-];
+/// When to poll again after a write. The kernel reports the write immediately, but the commit is
+/// only visible after the sync and the index update, which produce no event. A busy disk can take
+/// seconds to sync. Milliseconds.
+const RECHECKS_MS: [u64; 5] = [5, 35, 185, 1200, 6000];
 
 /// Raises the signal when any process writes to the WAL file, using file system events instead of
 /// polling.
@@ -32,8 +24,6 @@ pub(crate) struct WalWatch {
     folder: PathBuf,
     wal: OsString,
     signal: Arc<Signal>,
-    /// The number of rechecks since the last write.
-    rechecks: Arc<AtomicUsize>,
     state: Mutex<State>,
 }
 
@@ -53,13 +43,7 @@ impl WalWatch {
             _ => PathBuf::from("."),
         };
         let wal = wal_path.file_name().unwrap_or_default().to_os_string();
-        let watch = WalWatch {
-            folder,
-            wal,
-            signal,
-            rechecks: Arc::default(),
-            state: Mutex::new(State::NotStarted),
-        };
+        let watch = WalWatch { folder, wal, signal, state: Mutex::new(State::NotStarted) };
         watch.ensure_started();
         watch
     }
@@ -77,6 +61,7 @@ impl WalWatch {
                     info!("watching {:?} again", self.folder);
                 }
                 *state = State::Watching(watcher);
+                self.signal.recheck_after(&RECHECKS_MS);
                 self.signal.raise();
             }
             Err(error) => {
@@ -88,28 +73,17 @@ impl WalWatch {
         }
     }
 
-    /// Returns the delay until the next recheck, or `None` if the last write is too old for its
-    /// commit to still appear.
-    pub(crate) fn next_recheck(&self) -> Option<Duration> {
-        // Count this recheck, unless all delays are used up.
-        let increment = |done| (done < RECHECK_DELAYS.len()).then_some(done + 1);
-        let done_before =
-            self.rechecks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok()?;
-        Some(RECHECK_DELAYS[done_before])
-    }
-
     /// Watches the folder, since the WAL file is created and deleted as connections open and close.
     fn start(&self) -> notify::Result<RecommendedWatcher> {
         let wal = self.wal.clone();
         let signal = self.signal.clone();
-        let rechecks = self.rechecks.clone();
         let mut watcher =
             notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
                 let Ok(event) = event else { return };
                 if is_write(&event.kind)
                     && event.paths.iter().any(|path| path.file_name() == Some(&wal))
                 {
-                    rechecks.store(0, Ordering::Relaxed);
+                    signal.recheck_after(&RECHECKS_MS);
                     signal.raise();
                 }
             })?;

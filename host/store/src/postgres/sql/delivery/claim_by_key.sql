@@ -73,4 +73,5 @@ where {async_commit} and m.ctid = any (array(
 ))
 returning
     {claimed_columns},
-    coalesce((select (select l.failures {from_key_row}) from (select m.topic, m.key) as o), 0)::bigint as key_failures
+    coalesce((select (select l.failures {from_key_row}) from (select m.topic, m.key) as o), 0)::bigint as key_failures,
+    {blocks_key}

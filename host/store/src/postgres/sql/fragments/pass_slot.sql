@@ -62,7 +62,8 @@ successors as (
     where m.id = any (array(select next.id from next where next.is_claimed))
     returning
         {claimed_columns},
-        0::bigint as key_failures
+        0::bigint as key_failures,
+        {blocks_key}
 ),
 -- A key that was written since this statement began may have held messages that it cannot see. That
 -- version of the key's row is invisible here too, so it is not deleted.

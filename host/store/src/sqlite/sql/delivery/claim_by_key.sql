@@ -58,4 +58,5 @@ where m.id in (
 )
 returning
     {claimed_columns},
-    coalesce((select k.failures from {keys} as k where k.topic = {table_unqualified}.topic and k.key = {table_unqualified}.key), 0) as key_failures
+    coalesce((select k.failures from {keys} as k where k.topic = {table_unqualified}.topic and k.key = {table_unqualified}.key), 0) as key_failures,
+    {blocks_key}

@@ -23,4 +23,5 @@ where m.rowid in (
         and {not_cancelled}
 )
 returning
-    {claimed_columns}
+    {claimed_columns},
+    {blocks_key}

@@ -380,8 +380,8 @@ pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'st
             "ids, leases, 30000, 1048576, topics, leases[1], entries, states, waits, nothing, nothing, frees, waits, nothing, waits, frees, releases",
         ),
         ("settle_delete", "ids, leases, 30000, 1048576, topics, leases[1], frees"),
-        ("settle_delete_keyless", "ids, leases"),
-        ("settle_update_keyless", "ids, leases, states, waits, nothing, nothing, entries"),
+        ("settle_delete_slotless", "ids, leases, topics"),
+        ("settle_update_slotless", "ids, leases, states, waits, nothing, nothing, entries, topics"),
         ("release", "ids, leases, waits, nothing, nothing, entries"),
         ("renew", "ids, leases, 30000"),
     ] {

@@ -20,10 +20,10 @@ const CLAIM_BY_KEY_HEAD: &str = "claim_by_key (text[], bigint[], bigint, bigint,
 const SETTLE_DELETE: &str =
     include_str!("../../host/store/src/postgres/sql/delivery/settle_delete.sql");
 const SETTLE_DELETE_HEAD: &str = "settle_delete (uuid[], uuid[], bigint, bigint)";
-const SETTLE_DELETE_KEYLESS: &str =
-    include_str!("../../host/store/src/postgres/sql/delivery/settle_delete_keyless.sql");
-const SETTLE_UPDATE_KEYLESS: &str =
-    include_str!("../../host/store/src/postgres/sql/delivery/settle_update_keyless.sql");
+const SETTLE_DELETE_SLOTLESS: &str =
+    include_str!("../../host/store/src/postgres/sql/delivery/settle_delete_slotless.sql");
+const SETTLE_UPDATE_SLOTLESS: &str =
+    include_str!("../../host/store/src/postgres/sql/delivery/settle_update_slotless.sql");
 const FREE_DISCARDED_SLOTS: &str =
     include_str!("../../host/store/src/postgres/sql/keys/free_discarded_slots.sql");
 const UNHOLD_TOPIC: &str = include_str!("../../host/store/src/postgres/sql/keys/unhold_topic.sql");
@@ -284,10 +284,10 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     for (head, text) in [
         (SETTLE_HEAD, SETTLE),
         (SETTLE_DELETE_HEAD, SETTLE_DELETE),
-        ("settle_delete_keyless (uuid[], uuid[])", SETTLE_DELETE_KEYLESS),
+        ("settle_delete_slotless (uuid[], uuid[], text[])", SETTLE_DELETE_SLOTLESS),
         (
-            "settle_update_keyless (uuid[], uuid[], text[], bigint[], text[], text[], text[])",
-            SETTLE_UPDATE_KEYLESS,
+            "settle_update_slotless (uuid[], uuid[], text[], bigint[], text[], text[], text[], text[])",
+            SETTLE_UPDATE_SLOTLESS,
         ),
         ("release (uuid[], uuid[], bigint[], text[], text[], text[])", RELEASE),
         ("renew (uuid[], uuid[], bigint)", RENEW),

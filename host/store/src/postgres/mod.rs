@@ -47,7 +47,7 @@ pub(crate) use shared::Shared;
 
 crate::statement::statements! {
     "sql/delivery": claim claim_by_key window_start renew release settle settle_delete
-        settle_delete_keyless settle_update_keyless quarantine_unclaimable delayed_messages
+        settle_delete_slotless settle_update_slotless quarantine_unclaimable delayed_messages
         make_delayed_due;
     "sql/polling": due_topics batched_poll register_idle_relay unregister_idle_relay;
     "sql/keys": read_key_slots write_key_slots held_first_attempts free_discarded_slots

@@ -3,6 +3,8 @@
 //! A result's *effects*, such as its follow-ups, are written in the same transaction. A *successor*
 //! is the next message of an ordered key, which the same statement may claim.
 
+use std::collections::BTreeSet;
+
 use outboxd_core::{Order, Settlement};
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::{AssertSqlSafe, Row as _};
@@ -36,12 +38,12 @@ impl Postgres {
     ) -> Result<Vec<LeaseRow<Uuid>>, StoreError> {
         let changes = Columns::from(changes);
         let query = self
-            .fenced_by(&self.sql.release, changes.ids, changes.lease_ids)
+            .fenced_by(&self.sql.release, &changes.ids, &changes.lease_ids)
             .bind(changes.after_ms)
             .bind(changes.reasons)
             .bind(changes.errors)
             .bind(changes.entries);
-        Ok(self.write(query, &Effects::default()).await?.held)
+        Ok(self.write(vec![query], &Effects::default()).await?.held)
     }
 
     /// Settles any mix of transitions.
@@ -52,34 +54,35 @@ impl Postgres {
         effects: &Effects,
         successors: Option<&Successors>,
     ) -> Result<SettleRows, StoreError> {
-        let only_updates = changes.iter().all(|change| change.state != DELETED);
+        let only_updates =
+            changes.iter().all(|change| change.state != DELETED && !change.is_release());
         let changes = Columns::from(changes);
-        let is_keyless = settlements.iter().all(|settlement| !settlement.has_key);
-        let query = if only_updates && is_keyless {
-            self.fenced_by(&self.sql.settle_update_keyless, changes.ids, changes.lease_ids)
+        let keyed_topics = keyed_topics_if_slotless(settlements).filter(|_| only_updates);
+        let mut queries = Vec::new();
+        if let Some(topics) = &keyed_topics {
+            let sql = &self.sql.settle_update_slotless;
+            let query = self.fenced_by(sql, &changes.ids, &changes.lease_ids);
+            let query = query.bind(&changes.states).bind(&changes.after_ms).bind(&changes.reasons);
+            queries.push(query.bind(&changes.errors).bind(&changes.entries).bind(topics));
+        }
+        if keyed_topics.is_none_or(|topics| !topics.is_empty()) {
+            let query = self.fenced_by(&self.sql.settle, &changes.ids, &changes.lease_ids);
+            let query = self
+                .bind_successors(query, successors)
+                .bind(changes.entries)
                 .bind(changes.states)
                 .bind(changes.after_ms)
                 .bind(changes.reasons)
                 .bind(changes.errors)
-                .bind(changes.entries)
-        } else {
-            self.bind_successors(
-                self.fenced_by(&self.sql.settle, changes.ids, changes.lease_ids),
-                successors,
-            )
-            .bind(changes.entries)
-            .bind(changes.states)
-            .bind(changes.after_ms)
-            .bind(changes.reasons)
-            .bind(changes.errors)
-            .bind(changes.frees_key)
-            .bind(changes.pause_ms)
-            .bind(changes.causes)
-            .bind(changes.key_failures)
-            .bind(changes.is_ordered)
-            .bind(changes.is_release)
-        };
-        self.write(query, effects).await
+                .bind(changes.frees_key)
+                .bind(changes.pause_ms)
+                .bind(changes.causes)
+                .bind(changes.key_failures)
+                .bind(changes.is_ordered)
+                .bind(changes.is_release);
+            queries.push(query);
+        }
+        self.write(queries, effects).await
     }
 
     /// Settles messages that only need to be deleted.
@@ -89,31 +92,32 @@ impl Postgres {
         effects: &Effects,
         successors: Option<&Successors>,
     ) -> Result<SettleRows, StoreError> {
+        let keyed_topics = keyed_topics_if_slotless(settlements);
         let mut settlements: Vec<&Settlement> = settlements.iter().collect();
         // Settles, releases and renewals lock messages in the order of their IDs, so that they
         // don't deadlock.
         settlements.sort_unstable_by_key(|settlement| settlement.id);
-        let (ids, lease_ids) =
+        let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
             settlements.iter().map(|settlement| (settlement.id.0, settlement.lease_id.0)).unzip();
-        let query = if settlements.iter().any(|settlement| settlement.has_key) {
+        let mut queries = Vec::new();
+        if let Some(topics) = &keyed_topics {
+            let query = self.fenced_by(&self.sql.settle_delete_slotless, &ids, &lease_ids);
+            queries.push(query.bind(topics));
+        }
+        if keyed_topics.is_none_or(|topics| !topics.is_empty()) {
             let is_ordered = Vec::from_iter(
                 settlements
                     .iter()
                     .map(|settlement| matches!(settlement.order, Order::ByKey { .. })),
             );
-            self.bind_successors(
-                self.fenced_by(&self.sql.settle_delete, ids, lease_ids),
-                successors,
-            )
-            .bind(is_ordered)
-        } else {
-            self.fenced_by(&self.sql.settle_delete_keyless, ids, lease_ids)
-        };
-        self.write(query, effects).await
+            let query = self.fenced_by(&self.sql.settle_delete, &ids, &lease_ids);
+            queries.push(self.bind_successors(query, successors).bind(is_ordered));
+        }
+        self.write(queries, effects).await
     }
 
     /// Binds the message IDs and lease IDs as the first two parameters.
-    fn fenced_by(&self, sql: &Statement, ids: Vec<Uuid>, lease_ids: Vec<Uuid>) -> Query {
+    fn fenced_by(&self, sql: &Statement, ids: &[Uuid], lease_ids: &[Uuid]) -> Query {
         sqlx::query(AssertSqlSafe(sql.clone())).bind(ids).bind(lease_ids)
     }
 
@@ -127,14 +131,28 @@ impl Postgres {
             .bind(successors.map(|successors| successors.lease_id.0))
     }
 
-    /// Runs a settle's statement with its effects. The last two columns of each row are the message
-    /// ID and lease ID of a lease that was held. In a successor's row they are null.
-    async fn write(&self, query: Query, effects: &Effects) -> Result<SettleRows, StoreError> {
+    /// Runs a settle with its effects. It tries `queries` in order, until one writes anything.
+    ///
+    /// The last two columns of each row are the message ID and lease ID of a lease that was held.
+    /// In a successor's row they are null.
+    async fn write(
+        &self,
+        queries: Vec<Query>,
+        effects: &Effects,
+    ) -> Result<SettleRows, StoreError> {
+        let writing = self.with_effects(effects, move |connection| {
+            Box::pin(async move {
+                for query in queries {
+                    let rows = query.fetch_all(&mut *connection).await?;
+                    if !rows.is_empty() {
+                        return Ok(rows);
+                    }
+                }
+                Ok(Vec::new())
+            })
+        });
         let mut written = SettleRows::default();
-        for row in self
-            .with_effects(effects, move |connection| Box::pin(query.fetch_all(connection)))
-            .await?
-        {
+        for row in writing.await? {
             match row.try_get(row.len() - 2)? {
                 Some(id) => written.held.push(LeaseRow::new(id, row.try_get(row.len() - 1)?)),
                 None => written.successors.push(row),
@@ -142,6 +160,16 @@ impl Postgres {
         }
         Ok(written)
     }
+}
+
+/// Returns the topics of the results that have a key, or `None` if one of those topics is ordered
+/// or limited by key.
+fn keyed_topics_if_slotless(settlements: &[Settlement]) -> Option<Vec<&str>> {
+    let keyed = settlements.iter().filter(|settlement| settlement.has_key);
+    let topics: Option<BTreeSet<&str>> = keyed
+        .map(|settlement| (settlement.order == Order::None).then_some(&*settlement.topic))
+        .collect();
+    topics.map(Vec::from_iter)
 }
 
 /// The changes as one array per parameter.

@@ -1,5 +1,5 @@
--- The part of settle.sql for messages that have no key and stay in the table, which would take a
--- quarter longer there. It returns the leases that were held.
+-- The part of settle.sql for messages that stay in the table and have no key's slot. It returns the
+-- leases that were held.
 --   $1 IDs
 --   $2 lease IDs
 --   $3 states
@@ -7,6 +7,9 @@
 --   $5 reasons
 --   $6 errors
 --   $7 history entries
+--   $8 the topics of those that have a key
+-- If one of those topics has rows in the keys table, because it was ordered or limited earlier, this
+-- writes nothing.
 update {table} as m
 set state = s.state,
     available_at = case when s.state = 'pending' then now() + s.after_ms * interval '1 millisecond' else m.available_at end,
@@ -23,5 +26,5 @@ where m.id = any ($1::uuid[])
     and m.id = s.id
     and m.lease_id = s.lease_id
     and m.state || '' = 'processing'
-    and m.key is null
+    and (select 1 from {keys} as k where k.topic = any ($8::text[]) limit 1) is null
 returning s.id, s.lease_id

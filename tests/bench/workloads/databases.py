@@ -9,7 +9,7 @@ import sqlite3
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Protocol
 
@@ -66,7 +66,18 @@ def succeeds(command: list[str]) -> bool:
     return subprocess.run(command, env=ENVIRONMENT, capture_output=True).returncode == 0
 
 
+def cpu_us(tasks: str) -> dict[str, float]:
+    """Returns the CPU time so far of each of these processes or threads, whose IDs are separated by white space."""
+    times = {}
+    for task in tasks.split():
+        with suppress(FileNotFoundError):
+            times[task] = int(Path(f"/proc/{task}/schedstat").read_text().split()[0]) / 1000
+    return times
+
+
 class Postgres:
+    key_column = "key"
+
     def __init__(self, stack: ExitStack, folder: Path, *options: str) -> None:
         self.folder = folder
         self.port = free_port()
@@ -84,14 +95,14 @@ class Postgres:
         ]
         spawn(stack, [f"{self.programs}/postgres", "-D", "data", *settings], folder, USER)
         wait_for(lambda: succeeds([f"{self.programs}/pg_isready", "-h", "127.0.0.1", "-p", str(self.port)]), 30)
+        self.client = [f"{self.programs}/psql", "-XqAt", "-v", "ON_ERROR_STOP=1", self.url(self.port)]
         self.sql("create extension pg_stat_statements")
 
     def url(self, port: int) -> str:
         return f"postgres://postgres@127.0.0.1:{port}/postgres"
 
     def sql(self, statements: str) -> str:
-        command = [f"{self.programs}/psql", "-XqAt", "-v", "ON_ERROR_STOP=1", self.url(self.port)]
-        return output(command, self.folder, stdin=statements)
+        return output(self.client, self.folder, stdin=statements)
 
     def fill(self, count: int, key: str) -> None:
         self.sql(f"""
@@ -119,12 +130,25 @@ class Postgres:
         statements, wal = self.sql("select sum(calls), pg_current_wal_lsn() - '0/0' from pg_stat_statements").split("|")
         return float(statements), float(wal)
 
+    def statements(self) -> float:
+        return self.work()[0]
+
+    def cpu_us_by_connection(self) -> dict[str, float]:
+        return cpu_us(
+            self.sql("select pid from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()")
+        )
+
+    def pgbench(self, port: int, clients: int, script: str, *options: str) -> str:
+        command = [f"{self.programs}/pgbench", "-n", "-Mprepared", f"-c{clients}", "-T3", *options, "-f-", self.url(port)]
+        return output(command, self.folder, stdin=script)
+
     def transactions_per_second(self, port: int, clients: int, script: str) -> float:
-        command = [f"{self.programs}/pgbench", "-n", "-Mprepared", f"-c{clients}", "-T3", "-f-", self.url(port)]
-        return float(output(command, self.folder, stdin=script).split("tps = ")[1].split()[0])
+        return float(self.pgbench(port, clients, script).split("tps = ")[1].split()[0])
 
 
 class MariaDb:
+    key_column = "`key`"
+
     def __init__(self, stack: ExitStack, folder: Path) -> None:
         self.folder = folder
         self.port = free_port()
@@ -138,8 +162,18 @@ class MariaDb:
             "--innodb-buffer-pool-size=1G",
         ]
         spawn(stack, [server, *common, *settings], folder, USER)
-        self.client = ["mariadb", "--no-defaults", f"--socket={folder}/socket", "--user=root"]
-        wait_for(lambda: succeeds([*self.client, "-e", "create database shop"]), 60)
+        client = ["mariadb", "--no-defaults", f"--socket={folder}/socket", "--user=root", "--skip-column-names"]
+        wait_for(lambda: succeeds([*client, "-e", "create database shop"]), 60)
+        self.client = [*client, "shop"]
+
+    def sql(self, statements: str) -> str:
+        return output(self.client, self.folder, stdin=statements)
+
+    def statements(self) -> float:
+        return float(self.sql("show global status like 'Questions'").split()[1])
+
+    def cpu_us_by_connection(self) -> dict[str, float]:
+        return cpu_us(self.sql("select tid from information_schema.processlist where id <> connection_id()"))
 
     def url(self, port: int) -> str:
         return f"mysql://root@127.0.0.1:{port}/shop"
@@ -152,7 +186,7 @@ class MariaDb:
             select 'orders', k, concat('{PAYLOAD[0]}', k, '{PAYLOAD[1]}', i, '{PAYLOAD[2]}')
             from (select i, concat('k', floor({key})) as k from (select seq as i from seq_1_to_{count}) as numbers) as messages
             order by i"""
-        output([*self.client, "shop"], self.folder, stdin=statements)
+        self.sql(statements)
 
 
 class Sqlite:

@@ -426,6 +426,10 @@ impl Relay {
 
     async fn read_due(&self, planner: &mut Planner, attempts: &Attempts) -> Result<(), StoreError> {
         let requested_at = Instant::now();
+        if planner.round.is_some() {
+            // A quiet relay's wakeups are counted by the store's wait, which a busy one skips.
+            metrics::counter!("outboxd_wakes_total", "source" => "poll").increment(1);
+        }
         let unblocked = attempts.results.changes.take_unblocked(requested_at);
         // `run --once` exits if this read finds nothing, so it needs a scan that misses nothing.
         let mut due: Due = if planner.may_end() {

@@ -148,6 +148,13 @@ fn newer_messages_pass_the_refused_backlog_of_a_tenant_that_looks_like_the_other
 }
 
 #[test]
+fn a_refused_front_that_one_relay_wakes_does_not_slow_the_other_relays() {
+    let cell = Cell { call: 0.02, relays: 3, messages: 400, ..Cell::of("tenant-hidden-head-ra") };
+
+    check(cell, |figures| figures.mean < 7.5);
+}
+
+#[test]
 fn refusals_that_do_not_depend_on_the_load_barely_slow_delivery() {
     check(Cell::of("third"), |figures| figures.p99 < 25.0);
     check(Cell::of("half-429"), |figures| figures.p99 < 90.0);

@@ -11,7 +11,7 @@
 //! [`Cursor`] that follows both of its ends. Now and then, a *search* reads all pages, to find
 //! lines that another relay has left.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use outboxd_core::MessageId;
@@ -25,8 +25,6 @@ use crate::capacity::{HELD_BACK_FOR, LineRoom};
 const FIRST_WAKE_COUNT: usize = 8;
 /// A held-back message is expected to be in the table this soon after its call has ended.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
-/// A woken message is expected to start within this time.
-const CLAIMED_WITHIN: Duration = Duration::from_secs(60);
 /// The shortest [`Cursor::window`].
 const WINDOW_MIN: Duration = Duration::from_millis(10);
 /// After a search, there is none for this multiple of its duration.
@@ -45,8 +43,6 @@ pub struct HeldBackTopic {
     cursors: BTreeMap<Dependency, Cursor>,
     search: Option<Search>,
     no_search_until: Option<Instant>,
-    /// The oldest messages that were woken lately while their destination refused requests.
-    woken_from_front: HashMap<MessageId, Instant>,
     /// `None` until a message has been read.
     clocks: Option<Clocks>,
 }
@@ -70,6 +66,9 @@ struct Cursor {
     oldest: PageStart,
     /// The messages that may not be in the table yet. `oldest` must not pass them.
     unwritten: VecDeque<Unwritten>,
+    /// The due time of the last message that was woken as the oldest, if the destination was
+    /// refusing requests then.
+    refused_front: Option<Instant>,
     /// When the newest message is due.
     newest_due: Instant,
     /// How long before `newest_due` the page of the newest messages starts.
@@ -137,9 +136,15 @@ impl HeldBackTopic {
         self.cursors.iter().filter(|(_, cursor)| cursor.has_backlog).map(|(cause, _)| *cause)
     }
 
-    /// Returns whether this relay has woken the message from the front of a refused line.
-    pub fn is_from_front(&self, id: MessageId) -> bool {
-        self.woken_from_front.contains_key(&id)
+    /// Returns whether a message that was held back until `due` is from the front of a line whose
+    /// destination refuses requests. Only its due time can show that, since any relay may have
+    /// woken it.
+    pub fn is_from_front(&self, cause: Dependency, due: Instant) -> bool {
+        let Some(Cursor { refused_front: Some(front), newest_due, .. }) = self.cursors.get(&cause)
+        else {
+            return false;
+        };
+        due < *front + newest_due.saturating_duration_since(*front) / 2
     }
 
     pub fn is_searching(&self) -> bool {
@@ -177,7 +182,6 @@ impl HeldBackTopic {
     pub fn next_requests(&mut self, room_of: LineRoomFn, now: Instant) -> Vec<PageRequest> {
         // Once its newest message is due by itself, a line has nothing left to wake.
         self.cursors.retain(|_, cursor| now < cursor.newest_due + WRITTEN_WITHIN);
-        self.woken_from_front.retain(|_, at| now < *at + CLAIMED_WITHIN);
         let has_one_line = self.cursors.len() == 1;
         let mut for_lines = Vec::new();
         for (&cause, cursor) in &mut self.cursors {
@@ -251,12 +255,7 @@ impl HeldBackTopic {
             }
             if !messages.is_empty() {
                 let ends = Ends { has_oldest, has_newest };
-                let room = room_of(cause);
-                let (oldest, newest) = cursor.take(&mut messages, ends, room, now);
-                if room.is_refusing {
-                    self.woken_from_front.extend(oldest.iter().map(|message| (message.id, now)));
-                }
-                chosen.extend(oldest.into_iter().chain(newest));
+                chosen.extend(cursor.take(&mut messages, ends, room_of(cause), now));
             }
             if let Purpose::Newest(requested_cause, page_start) = request.purpose
                 && requested_cause == cause
@@ -355,6 +354,7 @@ impl Cursor {
         Cursor {
             oldest,
             unwritten: VecDeque::new(),
+            refused_front: None,
             newest_due: due,
             window: WRITTEN_WITHIN,
             is_long: false,
@@ -373,7 +373,7 @@ impl Cursor {
         ends: Ends,
         room: LineRoom,
         now: Instant,
-    ) -> (Vec<Position>, Vec<Position>) {
+    ) -> Vec<Position> {
         if !room.is_refusing {
             self.turns_for_newest = 0;
         }
@@ -385,6 +385,8 @@ impl Cursor {
                 newest.extend(messages.pop_back().map(|(position, _)| position));
             } else if ends.has_oldest {
                 self.turns_for_newest += usize::from(room.is_refusing);
+                self.refused_front =
+                    messages.front().map(|(_, due)| *due).filter(|_| room.is_refusing);
                 oldest.extend(messages.pop_front().map(|(position, _)| position));
             }
         }
@@ -393,7 +395,7 @@ impl Cursor {
             self.last_wake =
                 Some(LastWake { at: now, count, started_messages: room.started_messages });
         }
-        (oldest, newest)
+        [oldest, newest].concat()
     }
 
     /// Returns how many messages to wake now. That is as many as the destination has room for. If

@@ -1,12 +1,12 @@
 //! Decides where a message stands in the queue for its destination: whether its call may pass
 //! held-back messages, and which place it gets if it is held back itself.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::Route;
 use outboxd_base::plugins::pacing::Caller;
 use outboxd_core::Order;
-use outboxd_core::failure::Previous;
+use outboxd_core::failure::{Dependency, Previous};
 use outboxd_core::pacing::Line;
 
 use super::attempt::{Attempts, LeasedMessage};
@@ -22,15 +22,15 @@ impl Attempts {
     /// Describes the call with this `number` to pacing.
     pub(super) fn caller(&self, leased: &LeasedMessage, route: &Route, number: u64) -> Caller {
         let Previous { past, carryover, due_for, .. } = &leased.previous;
-        let is_waiting_first_attempt = carryover.held_back && !past.is_retry;
+        let is_from_front =
+            |(cause, due)| self.waker.is_from_front(&leased.claim.message.topic, cause, due);
         Caller {
             plugin: route.plugin.clone(),
             outbox: self.slots.outbox_id,
             number,
             is_retry: past.is_retry,
             is_new: !past.is_retry && !carryover.held_back && *due_for < NEW_FOR,
-            is_from_front: is_waiting_first_attempt
-                && self.waker.is_from_front(&leased.claim.message),
+            is_from_front: !past.is_retry && leased.place_in_line().is_some_and(is_from_front),
             may_wait_long: leased.previous.hold_left().is_some(),
         }
     }
@@ -48,6 +48,12 @@ impl Attempts {
 }
 
 impl LeasedMessage {
+    /// If the message was woken, returns the cause of its line, and its due time there.
+    fn place_in_line(&self) -> Option<(Dependency, Instant)> {
+        let cause = self.previous.past.last.as_ref()?.wait?.cause;
+        Some((cause, self.requested_at.into_std() + self.previous.hold_left()?))
+    }
+
     /// Returns the delay that gives this message its place among the held-back ones.
     fn hold_delay(&self) -> Duration {
         // A message that was woken too early keeps its place. Its new delay counts from the write.

@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::outage::Outage;
 use outboxd_base::plugins::Plugins;
+use outboxd_core::Backoff;
 use outboxd_core::due_bounds::SWEEP_EVERY_MAX;
 use outboxd_core::failure::{DelayedMessage, Dependency, EarlyRetries, Outages, Position, Wait};
-use outboxd_core::{Backoff, Message};
 use outboxd_store::delivery::{DeliveryStore, Scan, Waiting, WaitingPage};
 use outboxd_store::{SleeperPage, StoreError};
 use parking_lot::Mutex;
@@ -152,9 +152,9 @@ impl Waker {
     }
 
     /// See [`HeldBackTopic::is_from_front`].
-    pub fn is_from_front(&self, message: &Message) -> bool {
+    pub fn is_from_front(&self, topic: &str, cause: Dependency, due: Instant) -> bool {
         let topics = self.topics.lock();
-        topics.get(&*message.topic).is_some_and(|topic| topic.held_back.is_from_front(message.id))
+        topics.get(topic).is_some_and(|topic| topic.held_back.is_from_front(cause, due))
     }
 
     /// Reads the first page of each topic, so that `run --once` knows which messages an earlier run

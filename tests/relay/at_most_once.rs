@@ -4,6 +4,7 @@
 mod chaos;
 mod edge_cases;
 mod email;
+mod outages;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -77,6 +78,7 @@ fn scripted_receiver() -> Receiver {
             _ if !is_first => Answer::status(200),
             "hang" => Answer::status(200).after(NEVER),
             "throttled" => Answer::status(503).header("retry-after", "1"),
+            "last-of-quota" => Answer::status(503).header("x-ratelimit-remaining", "0"),
             status => {
                 Answer::status(status.parse().unwrap()).header("location", &format!("{case}/200"))
             }
@@ -125,7 +127,7 @@ const HTTP_CASES: &[(&str, &str, usize)] = &[
     ("await ignored(() => sdk(422)); throw o.cancel('invalid')", "dead cancelled", 1),
     ("await Promise.all(['a', 'b'].map((body) => web(200, { body })))", "delivered", 2),
     // Nothing can have arrived since the checkpoint.
-    ("if (!o.saved()) { sdk(200); o.save('sent'); } sdk(408)", "delivered", 3),
+    ("if (!o.saved()) { sdk(200); o.save('sent'); } sdk(409)", "delivered", 3),
     ("if (!o.saved()) { sdk(200); o.save('sent'); } sdk(500)", "in doubt: POST */500 may have arrived", 2),
     ("o.save('same'); sdk(200); o.save('same'); failOnce()", "in doubt: POST */200 was accepted", 1),
     // Something may have arrived.
@@ -134,6 +136,8 @@ const HTTP_CASES: &[(&str, &str, usize)] = &[
     ("await web(200, { method: 'PUT' }); null.field", "in doubt: PUT */200 was accepted", 1),
     ("sdk(500)", "in doubt: POST */500 may have arrived: it got status 500", 1),
     ("await web(503)", "in doubt: *it got status 503", 1),
+    ("sdk(408)", "in doubt: *it got status 408", 1),
+    ("await web('last-of-quota')", "in doubt: *it got status 503", 1),
     ("sdk(302)", "in doubt: *it got status 302", 1),
     ("await web(307)", "in doubt: *it got status 307", 1),
     // An SDK's own retries: after an error, after an abort, and after a timeout that leaves the
@@ -198,10 +202,10 @@ fn a_webhook_is_retried_only_after_a_refusal() {
         "sms.toml",
         &format!("{}{AT_MOST_ONCE}retry.max_attempts = 999", webhook(&receiver.url("/0/{key}"))),
     );
-    let cases = [("200", "delivered", 1), ("408", "delivered", 2), ("throttled", "delivered", 2)];
+    let cases = [("200", "delivered", 1), ("425", "delivered", 2), ("throttled", "delivered", 2)];
     let cases = [
         cases,
-        [("307", "in doubt: *307", 1), ("500", "in doubt: *500", 1), ("504", "in doubt: *504", 1)],
+        [("307", "in doubt: *307", 1), ("408", "in doubt: *408", 1), ("504", "in doubt: *504", 1)],
     ]
     .concat();
     let publish = |key: &str| stage.publish_lines_of_key("sms", key, &["{}".into()]).remove(0);

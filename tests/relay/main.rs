@@ -15,6 +15,7 @@ mod cli;
 mod cli_edge_cases;
 mod clock;
 mod combinations;
+mod database_outages;
 mod deliver;
 mod demo;
 mod deploys;

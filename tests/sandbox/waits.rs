@@ -20,6 +20,10 @@ const DEADLINE: Duration = Duration::from_secs(4);
 struct LongQueue;
 
 impl Pacer for LongQueue {
+    fn admit_write(&self, _: &Caller, _: Line) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+
     fn pace_request(self: Arc<Self>, _: &Caller, request: PacingRequest) -> PacingDecision {
         let wait = DEADLINE + Duration::from_secs(1);
         let line = Line { destination: request.to.server, is_retry: false };

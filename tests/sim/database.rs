@@ -1,5 +1,6 @@
-//! A memory store whose statements take time, are counted, and can be made to hang.
+//! A memory store whose statements take time, are counted, and can be made to hang or fail.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -14,6 +15,15 @@ use outboxd_store::{
 };
 use tokio::time::sleep;
 
+pub type Failure = Box<dyn Fn(Write, &[MessageId]) -> Option<StoreError> + Send>;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Write {
+    Claim,
+    Renewal,
+    Results,
+}
+
 #[derive(Default)]
 pub struct Database {
     pub store: MemoryStore,
@@ -25,6 +35,8 @@ pub struct Database {
     pub publishing_hangs: AtomicBool,
     /// Loses the response of the next settle that claims a message.
     pub loses_successors: AtomicBool,
+    /// Returns the error with which a statement fails, given the messages whose rows it writes.
+    pub failure: Mutex<Option<Failure>>,
     pub statements: AtomicU64,
     pub claims: AtomicU64,
     pub released: AtomicU64,
@@ -39,6 +51,14 @@ impl Database {
                 ..MemoryMessage::default()
             });
         }
+    }
+
+    async fn check(&self, write: Write, ids: Vec<MessageId>) -> Result<(), StoreError> {
+        let error = self.failure.lock().unwrap().as_ref().and_then(|fail| fail(write, &ids));
+        let Some(error) = error else { return Ok(()) };
+        // As long as a settle waits for a lock.
+        sleep(Duration::from_millis(150)).await;
+        Err(error)
     }
 
     async fn statement(&self, hangs: Option<&AtomicBool>) {
@@ -60,11 +80,13 @@ impl DeliveryStore for Database {
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         self.claims.fetch_add(1, Relaxed);
         self.statement(Some(&self.claims_hang)).await;
+        self.check(Write::Claim, Vec::new()).await?;
         self.store.claim(lanes, terms).await
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
         self.statement(None).await;
+        self.check(Write::Renewal, held.iter().map(|held| held.id).collect()).await?;
         self.store.renew(held, lease).await
     }
 
@@ -85,6 +107,7 @@ impl DeliveryStore for Database {
             &self.settles_hang
         };
         self.statement(Some(hangs)).await;
+        self.check(Write::Results, settlements.iter().map(|result| result.id).collect()).await?;
         let settled = self.store.settle(settlements, notes, successors).await?;
         match !settled.successors.is_empty() && self.loses_successors.swap(false, Relaxed) {
             true => Err(StoreError::Unavailable("the connection was lost".into())),
@@ -99,6 +122,7 @@ impl DeliveryStore for Database {
     ) -> Result<Vec<LeaseStatus>, StoreError> {
         self.released.fetch_add(released.len() as u64, Relaxed);
         self.statement(Some(&self.settles_hang)).await;
+        self.check(Write::Results, released.iter().map(|result| result.id).collect()).await?;
         self.store.release(released, notes).await
     }
 

@@ -21,6 +21,7 @@ mod due_bounds;
 mod effects;
 mod embedded;
 mod faults;
+mod kept_results;
 mod ledger;
 mod liveness;
 mod matrix;

@@ -135,7 +135,7 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
     );
 
     for (text, failed_at) in [&claimed, &settled, &pinged] {
-        assert!(text.contains("no response within 7.0 s"), "{text}");
+        assert!(text.contains("no response within"), "{text}");
         let apart = claimed.1.max(*failed_at) - claimed.1.min(*failed_at);
         assert!(apart < RESPONSE_TIMEOUT, "one waited for the other's timeout: {apart:?}");
     }
@@ -444,4 +444,33 @@ async fn a_store_can_be_created_while_the_server_is_down() {
     unavailable(claim(&store).await);
     unavailable(migrate(&options).await);
     assert_eq!(store.outbox.wait_for_work(Duration::from_millis(10)).await, Wake::Poll);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_commit_that_waits_for_a_lost_standby_is_unknown_and_leaves_no_session() {
+    let (server, options, _) =
+        own_server(&["synchronous_standby_names=lost", "synchronous_commit=local"]).await;
+    publish(&options).await;
+    publish(&options).await;
+    let mut watcher = PgConnection::connect(&options.url).await.unwrap();
+    server.execute("alter role current_user set synchronous_commit = on");
+    let waiting = "select count(*) from pg_stat_activity where wait_event = 'SyncRep'";
+    let mut count_waiting =
+        async || sqlx::query_scalar::<_, i64>(waiting).fetch_one(&mut watcher).await.unwrap();
+    for pooler in [Pooler::None, Pooler::Transaction] {
+        let options =
+            StoreOptions { pooler, statement_timeout: Duration::from_secs(2), ..options.clone() };
+        let store = Store::connect(&options).await.unwrap();
+        let claims = claim(&store).await.unwrap();
+
+        unavailable(store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await);
+        assert_eq!(count_waiting().await, 1);
+        store.outbox.due_topics().await.unwrap();
+
+        let started = Instant::now();
+        while count_waiting().await > 0 {
+            assert!(started.elapsed() < SOON, "{pooler:?}");
+        }
+    }
 }

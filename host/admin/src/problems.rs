@@ -160,6 +160,16 @@ pub(crate) fn of_process(
         }
     }
     for status in adapt(handlers.clone()).statuses() {
+        if status.paused_servers > 0 {
+            let receivers = counted(status.paused_servers as u64, "receiver");
+            add(
+                "in-doubt",
+                format!(
+                    "Plugin {} holds back its messages for {receivers}, because several in a row ended in doubt. \"outboxd messages ls --in-doubt\" shows why.",
+                    status.plugin
+                ),
+            );
+        }
         if let Some(Bottleneck::Shared { name, problem: Some(_) }) = &status.waits_for {
             add(
                 "shared-limit",

@@ -1,5 +1,6 @@
 //! One broker of `[brokers]`: checks a message against its limits, sends it, and counts the result.
 
+use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -11,6 +12,7 @@ use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::error::BrokerError;
 use super::link::{Link, State};
 use super::mail::Mail;
 use super::message::{Outgoing, SendError};
@@ -63,6 +65,19 @@ impl Outgoing {
         }
         self.check_envelope(protocol)
     }
+
+    /// Returns the name by which this message is paced within its broker. That is its destination,
+    /// or the first recipient of an email, because a mail server may defer only some recipients.
+    #[doc(hidden)]
+    pub fn paced_as(&self, protocol: Protocol) -> Cow<'_, str> {
+        if protocol == Protocol::Smtp
+            && let Ok(mail) = Mail::of(self)
+            && let Some(recipient) = mail.recipients.first()
+        {
+            return Cow::Owned(recipient.to_string());
+        }
+        Cow::Borrowed(&self.destination)
+    }
 }
 
 impl Broker {
@@ -91,14 +106,16 @@ impl Broker {
     }
 
     /// Sends one message, and returns when the broker has confirmed it.
-    pub async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+    #[doc(hidden)]
+    pub async fn deliver(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let started = Instant::now();
         let sent = self.try_send(message).await;
         self.record_result(sent, started.elapsed())
     }
 
     /// Sends many messages without waiting in between. Returns a result for each, in their order.
-    pub async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
+    #[doc(hidden)]
+    pub async fn deliver_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), BrokerError>> {
         let started = Instant::now();
         let mut results: Vec<_> =
             messages.iter().map(|message| self.check_message(message)).collect();
@@ -119,9 +136,13 @@ impl Broker {
     }
 
     /// Counts the result of a send and returns it. An error gets the broker's name as a prefix.
-    fn record_result(&self, sent: Result<(), SendError>, took: Duration) -> Result<(), SendError> {
+    fn record_result(
+        &self,
+        sent: Result<(), BrokerError>,
+        took: Duration,
+    ) -> Result<(), BrokerError> {
         if let Err(error) = sent {
-            sends_counter(&self.name, error.kind()).increment(1);
+            sends_counter(&self.name, SendError::from(error.clone()).kind()).increment(1);
             self.failed.fetch_add(1, Ordering::Relaxed);
             *self.last_error.lock() = Some(redact::text(&error.to_string()).into_owned());
             return Err(error.at(format_args!("broker {:?}", self.name)));
@@ -133,7 +154,7 @@ impl Broker {
         Ok(())
     }
 
-    async fn try_send(&self, message: &Outgoing) -> Result<(), SendError> {
+    async fn try_send(&self, message: &Outgoing) -> Result<(), BrokerError> {
         self.check_message(message)?;
         self.connect();
         self.link.send(message).await
@@ -141,19 +162,19 @@ impl Broker {
 
     /// Checks a message against the protocol's rules, and the broker's allowed destinations and
     /// size limit.
-    fn check_message(&self, message: &Outgoing) -> Result<(), SendError> {
+    fn check_message(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let BrokerOptions { protocol, destinations, message_bytes_max, .. } = self.options();
         let name = &self.name;
         let destination = &message.destination;
         let bytes = message.body().len();
         message.check(*protocol)?;
         if !destinations.iter().any(|pattern| pattern.matches(destination)) {
-            return Err(SendError::Denied(format!(
+            return Err(BrokerError::Denied(format!(
                 "{destination:?} is not allowed by brokers.{name}.destinations of outboxd.toml; to allow it, add it there and restart the relay"
             )));
         }
         if bytes as u64 > *message_bytes_max {
-            return Err(SendError::Refused(format!(
+            return Err(BrokerError::Refused(format!(
                 "the body has {bytes} bytes, and brokers.{name}.message_max of outboxd.toml allows {message_bytes_max}"
             )));
         }

@@ -8,7 +8,8 @@ use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::message::{Outgoing, SendError};
+use super::error::BrokerError;
+use super::message::Outgoing;
 
 /// How long an unconfirmed write may still arrive at the broker, as a *late write*. By then the
 /// operating system has stopped retransmitting it.
@@ -19,7 +20,7 @@ pub struct Pending<'a> {
     pub message: &'a Outgoing,
     /// Set as soon as it is known, so that a timeout fails only the messages that are still
     /// unconfirmed.
-    pub result: Option<Result<(), SendError>>,
+    pub result: Option<Result<(), BrokerError>>,
 }
 
 /// An open connection to a broker, shared by all calls. The caller limits the time of each
@@ -28,7 +29,7 @@ pub struct Pending<'a> {
 pub trait Connection: Send + Sync {
     /// Sends a message that passed [`Outgoing::check`], and returns when the broker has confirmed
     /// it.
-    async fn send(&self, message: &Outgoing) -> Result<(), SendError>;
+    async fn send(&self, message: &Outgoing) -> Result<(), BrokerError>;
 
     /// Sends many messages without waiting in between, and sets the result of each.
     async fn send_all(&self, batch: &mut [Pending<'_>]) {
@@ -37,7 +38,7 @@ pub trait Connection: Send + Sync {
 
     /// Checks that the broker still responds. After an error, the connection is resumed or
     /// replaced.
-    async fn check(&self) -> Result<(), SendError>;
+    async fn check(&self) -> Result<(), BrokerError>;
 
     /// Whether the connection is known to be unusable. Messages then wait for the next connection.
     fn is_lost(&self) -> bool;
@@ -51,13 +52,13 @@ pub trait Connection: Send + Sync {
 
     /// Returns why the broker accepts no messages although the connection works, such as a memory
     /// alarm of RabbitMQ.
-    fn obstacle(&self) -> Option<SendError> {
+    fn obstacle(&self) -> Option<BrokerError> {
         None
     }
 
     /// Tests for an [obstacle](Self::obstacle) that the broker reveals only when something is
     /// published. No consumer receives the test message.
-    async fn probe(&self) -> Result<(), SendError> {
+    async fn probe(&self) -> Result<(), BrokerError> {
         Ok(())
     }
 
@@ -79,7 +80,7 @@ pub trait Connection: Send + Sync {
     }
 
     /// Waits until the client has reconnected.
-    async fn resume(&self) -> Result<(), SendError> {
+    async fn resume(&self) -> Result<(), BrokerError> {
         self.check().await
     }
 }
@@ -100,8 +101,8 @@ pub(crate) async fn send_each(
 /// Runs a client's code in a task of its own, so that a panic there becomes an error instead of
 /// ending the task that keeps the broker connected (`supervisor.rs`).
 pub(crate) async fn catch_panic<T: Send + 'static>(
-    work: impl Future<Output = Result<T, SendError>> + Send + 'static,
-) -> Result<T, SendError> {
+    work: impl Future<Output = Result<T, BrokerError>> + Send + 'static,
+) -> Result<T, BrokerError> {
     let joined = AbortOnDropHandle::new(tokio::spawn(work)).await;
-    joined.map_err(|error| SendError::Unavailable(format!("the client failed: {error}")))?
+    joined.map_err(|error| BrokerError::Unavailable(format!("the client failed: {error}")))?
 }

@@ -7,7 +7,7 @@
 //! 2. Its *link* (`link.rs`) provides the current connection. If that was dead, it sends again on
 //!    the next one.
 //! 3. A *session* (`session.rs`) wraps one connection, and applies the time limit.
-//! 4. A [`Connection`] (`connection.rs`) speaks the protocol. `clients/` has one for each protocol,
+//! 4. A *connection* (`connection.rs`) speaks the protocol. `clients/` has one for each protocol,
 //!    and most of them are behind a build feature.
 //!
 //! The other files:
@@ -20,16 +20,18 @@
 //! mail/                a message for an SMTP server, as an email
 //! supervisor.rs        the task that connects, checks the connection and reconnects
 //! renewal.rs           replaces a connection that still works
-//! rejections.rs        recognizes a rejected login; login_backoff.rs has the delays after one
+//! rejections.rs        when to retry a rejected login; login_backoff.rs has the delays
 //! route.rs             DNS lookups, SSRF protection and the time limit for connecting
 //! login.rs, tls.rs     credentials and certificates, which are read for each new connection
 //! token.rs             access tokens from named credentials
-//! throttling.rs        marks the errors that mean "slow down"
+//! error.rs             why a connection or a send has failed
 //! ```
 
 mod broker;
 mod clients;
+mod compat;
 mod connection;
+mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod kafka_properties;
@@ -46,7 +48,6 @@ mod renewal;
 mod route;
 mod session;
 mod supervisor;
-mod throttling;
 mod tls;
 mod token;
 mod url;
@@ -55,8 +56,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use broker::{Broker, BrokerInfo};
-pub use clients::connect;
-pub use connection::{Connection, Pending};
+#[doc(hidden)]
+pub use clients::connect as open_connection;
+pub use compat::{Connection, Pending, connect};
+#[doc(hidden)]
+pub use error::BrokerError;
 pub use kafka_properties::check_kafka_property;
 pub use message::{Outgoing, SendError};
 pub use options::{

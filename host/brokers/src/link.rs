@@ -1,8 +1,8 @@
 //! A *link* holds the current connection to a broker, and outlives each connection. Sends take
 //! their connection from it, or wait for one. `supervisor.rs` opens and replaces the connection.
 //!
-//! A [`Session`] is one such connection. `SendError::Unknown` means that the broker may or may not
-//! have stored the message.
+//! A [`Session`] is one such connection. `BrokerError::Unknown` means that the broker may or may
+//! not have stored the message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, RwLock, watch};
 use tokio::time::{Instant, timeout};
 
-use super::message::{Outgoing, SendError};
+use super::error::BrokerError;
+use super::message::Outgoing;
 use super::options::Protocol;
 use super::route::Route;
 use super::session::{SendFailure, Session};
@@ -40,9 +41,9 @@ pub(crate) enum State {
     Connecting,
     Up(Arc<Session>),
     /// The last attempt to connect failed.
-    Down(SendError),
+    Down(BrokerError),
     /// The last login was rejected. The same credentials are not tried before this time.
-    Rejected(SendError, Instant),
+    Rejected(BrokerError, Instant),
 }
 
 impl Link {
@@ -74,7 +75,7 @@ impl Link {
     /// Sends a message. If the connection turns out to be dead, the message is sent once more on
     /// the next connection. The relay's retry would send it again too, but later, and at the cost
     /// of an attempt.
-    pub(crate) async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+    pub(crate) async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.send_timeout();
         let first_error = match self.send_once(message).await {
             Err(failed) if self.may_resend(&failed) => failed.error,
@@ -84,14 +85,14 @@ impl Link {
             Ok(Ok(())) => Ok(()),
             Ok(Err(SendFailure { error, .. })) => Err(combine_errors(first_error, error)),
             // The deadline interrupted the second send, which may have arrived.
-            Err(_) => Err(SendError::Unknown(first_error.to_string())),
+            Err(_) => Err(BrokerError::Unknown(first_error.to_string())),
         }
     }
 
     /// Whether a failed send may be repeated on a new connection. An email that may have arrived is
     /// left to the plugin's retry policy, because a mail server doesn't detect duplicates.
     fn may_resend(&self, failed: &SendFailure) -> bool {
-        let may_have_arrived = matches!(failed.error, SendError::Unknown(_));
+        let may_have_arrived = failed.error.is_unconfirmed();
         let may_duplicate_email = may_have_arrived && self.route.options.protocol == Protocol::Smtp;
         failed.connection_was_dead && !may_duplicate_email
     }
@@ -111,7 +112,7 @@ impl Link {
 
     /// Like [`Link::send`], for many messages. Only those that failed on a dead connection are sent
     /// once more.
-    pub(crate) async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
+    pub(crate) async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), BrokerError>> {
         let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.send_timeout();
         let first_results = self.send_all_once(messages).await;
         let mut to_resend: Vec<&Outgoing> = Vec::new();
@@ -126,7 +127,7 @@ impl Link {
         let final_result = |sent: Result<(), SendFailure>| match sent {
             Err(first) if self.may_resend(&first) => match second_results.next() {
                 Some(sent) => sent.map_err(|failed| combine_errors(first.error, failed.error)),
-                None => Err(SendError::Unknown(first.error.to_string())),
+                None => Err(BrokerError::Unknown(first.error.to_string())),
             },
             sent => sent.map_err(|failed| failed.error),
         };
@@ -159,7 +160,7 @@ impl Link {
 
     /// Returns the current session. If there is no usable one, it waits for the result of the next
     /// attempt to connect.
-    async fn session(&self) -> Result<Arc<Session>, SendError> {
+    async fn session(&self) -> Result<Arc<Session>, BrokerError> {
         let mut changes = self.state.subscribe();
         match self.state() {
             State::Up(session) if !session.is_lost() && !session.connection.needs_renewal() => {
@@ -185,7 +186,7 @@ impl Link {
         match self.state() {
             State::Up(session) if !session.is_lost() => Ok(session),
             State::Down(error) | State::Rejected(error, _) => Err(error),
-            State::Up(_) | State::Connecting => Err(SendError::Unavailable(format!(
+            State::Up(_) | State::Connecting => Err(BrokerError::Unavailable(format!(
                 "no connection in {}",
                 humantime::format_duration(wait)
             ))),
@@ -195,13 +196,12 @@ impl Link {
 
 /// Returns the error for a message that failed twice. If the first send may have been stored, the
 /// error must not claim otherwise.
-fn combine_errors(first: SendError, second: SendError) -> SendError {
-    match (first, second) {
-        (SendError::Unknown(first), SendError::Unavailable(second) | SendError::Denied(second)) => {
-            SendError::Unknown(format!("{first}; then {second}"))
-        }
-        (_, second) => second,
+fn combine_errors(first: BrokerError, second: BrokerError) -> BrokerError {
+    if !first.is_unconfirmed() || !(second.is_unavailable() || second.is_denied()) {
+        return second;
     }
+    let why = format!("{first}; then {second}");
+    if second.reply().is_refusal() { BrokerError::Busy(why) } else { first.reworded(|_| why) }
 }
 
 #[cfg(test)]
@@ -210,12 +210,12 @@ mod tests {
 
     #[test]
     fn a_message_that_may_be_stored_is_not_reported_as_unsent() {
-        let unknown = SendError::Unknown("cut".into());
-        let unavailable = SendError::Unavailable("refused".into());
+        let unknown = BrokerError::Unknown("cut".into());
+        let unavailable = BrokerError::Unavailable("refused".into());
 
         assert_eq!(
             combine_errors(unknown.clone(), unavailable.clone()),
-            SendError::Unknown("cut; then refused".into())
+            BrokerError::Unknown("cut; then refused".into())
         );
         assert_eq!(combine_errors(unavailable, unknown.clone()), unknown);
     }

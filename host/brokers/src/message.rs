@@ -61,17 +61,9 @@ impl SendError {
         }
     }
 
-    /// Whether the broker or the network is at fault, and not the message or the configuration.
-    pub(crate) fn is_transient(&self) -> bool {
-        matches!(self, SendError::Unavailable(_) | SendError::Unknown(_))
-    }
-
     /// Prefixes the error's text with where it occurred, such as the name of a broker or a server.
-    pub fn at(mut self, place: impl std::fmt::Display) -> SendError {
-        let (Self::Denied(why) | Self::Refused(why) | Self::Unavailable(why) | Self::Unknown(why)) =
-            &mut self;
-        *why = format!("{place}: {}", safe_text(why, 1000));
-        self
+    pub fn at(self, place: impl std::fmt::Display) -> SendError {
+        crate::BrokerError::from(self).at(place).into()
     }
 }
 

@@ -1,19 +1,13 @@
-//! Recognizes a rejected login, and decides when the next login to that broker may be tried.
+//! Decides when the next login to a broker may be tried, after it has rejected one.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::error::BrokerError;
 use super::login::Fingerprint;
 use super::login_backoff::{DELAY_MAX, LoginBackoff};
-use super::message::SendError;
 use super::route::Route;
-
-/// The released `SendError` cannot get a variant for logins, so the clients mark their errors with
-/// these words.
-pub(crate) const LOGIN_REFUSED: &str = "the login is refused";
-const SMTP_LOGIN_REJECTED: &str = "the server rejected the login";
-const SMTP_LOGIN_DEFERRED: &str = "the server deferred the login";
 
 /// The longest delay after an SMTP server responds to a login with a 4xx. That can mean too many
 /// logins, but also an outage of the server's user database.
@@ -21,13 +15,6 @@ const DEFERRED_DELAY_MAX: Duration = Duration::from_secs(60);
 /// The longest delay if the token endpoint rejects the broker's credential. It is short, because
 /// the credential has its own backoff.
 const NO_TOKEN_DELAY_MAX: Duration = Duration::from_secs(1);
-
-impl SendError {
-    /// Whether an attempt to connect failed because the server rejected the credentials.
-    pub(crate) fn is_rejected_login(&self) -> bool {
-        matches!(self, SendError::Denied(why) if why.contains(LOGIN_REFUSED) || why.contains(SMTP_LOGIN_REJECTED))
-    }
-}
 
 /// A value that changes whenever a broker's secrets change, or those of its named credential.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,11 +43,11 @@ impl LoginRejections {
         &mut self,
         route: &Route,
         secrets: SecretsVersion,
-        error: &SendError,
+        error: &BrokerError,
     ) -> Option<Instant> {
         let delay_max = match error {
-            _ if error.is_rejected_login() => DELAY_MAX,
-            SendError::Unavailable(why) if why.contains(SMTP_LOGIN_DEFERRED) => DEFERRED_DELAY_MAX,
+            BrokerError::LoginRejected(_) => DELAY_MAX,
+            BrokerError::LoginDeferred(_) => DEFERRED_DELAY_MAX,
             _ if route.options.credential.as_ref().is_some_and(|source| source.is_rejected()) => {
                 NO_TOKEN_DELAY_MAX
             }

@@ -144,9 +144,10 @@ async fn hand_over(link: &Link, old: &Session, new: &Arc<Session>, reason: Reaso
 }
 
 async fn look_up(route: &Route) -> Addresses {
-    let found =
-        join_all(route.options.servers.iter().map(|server| route.limited(route.addresses(server))))
-            .await;
+    let found = join_all(
+        route.options.servers.iter().map(|server| route.within_limit(route.resolve(server))),
+    )
+    .await;
     found.into_iter().map(|lookup| lookup.unwrap_or_default().into_iter().collect()).collect()
 }
 
@@ -191,7 +192,7 @@ impl DnsHistory {
 mod tests {
     use super::*;
     use crate::connection::{Connection, LATE_WRITE_MAX};
-    use crate::{BrokerOptions, Outgoing, SendError};
+    use crate::{BrokerError, BrokerOptions, Outgoing};
 
     /// A connection that fences late writes, and whose sends time out.
     struct Fake {
@@ -200,12 +201,12 @@ mod tests {
 
     #[async_trait::async_trait]
     impl Connection for Fake {
-        async fn send(&self, _: &Outgoing) -> Result<(), SendError> {
+        async fn send(&self, _: &Outgoing) -> Result<(), BrokerError> {
             sleep(Duration::from_secs(6)).await;
-            Err(SendError::Unknown("timed out".into()))
+            Err(BrokerError::Unknown("timed out".into()))
         }
 
-        async fn check(&self) -> Result<(), SendError> {
+        async fn check(&self) -> Result<(), BrokerError> {
             Ok(())
         }
 
@@ -217,8 +218,8 @@ mod tests {
             true
         }
 
-        fn obstacle(&self) -> Option<SendError> {
-            self.is_blocked.then(|| SendError::Unavailable("blocked".into()))
+        fn obstacle(&self) -> Option<BrokerError> {
+            self.is_blocked.then(|| BrokerError::Unavailable("blocked".into()))
         }
     }
 

@@ -10,6 +10,7 @@ use outboxd_base::ip::usable;
 use secrecy::SecretString;
 use tokio::time::timeout;
 
+use super::error::BrokerError;
 use super::message::SendError;
 use super::options::{BrokerOptions, Protocol, Server};
 use super::tls::{Tls, TlsFiles, reword_certificate_errors};
@@ -39,26 +40,20 @@ impl Route {
     }
 
     /// Limits a wait for a server to [`Route::response_limit`].
-    pub async fn limited<T>(
+    #[doc(hidden)]
+    pub async fn within_limit<T>(
         &self,
-        response: impl Future<Output = Result<T, SendError>>,
-    ) -> Result<T, SendError> {
+        response: impl Future<Output = Result<T, BrokerError>>,
+    ) -> Result<T, BrokerError> {
         with_timeout(self.response_limit(), response).await
-    }
-
-    #[deprecated = "ignores the broker's timeout; use `Route::limited`"]
-    pub async fn in_time<T>(
-        response: impl Future<Output = Result<T, SendError>>,
-    ) -> Result<T, SendError> {
-        with_timeout(Route::ANSWER_WITHIN, response).await
     }
 
     /// Resolves a server's name to the addresses that SSRF protection allows. The rule is the same
     /// as for HTTP requests, except that on Kafka every address must be allowed.
-    pub async fn addresses(&self, server: &Server) -> Result<Vec<SocketAddr>, SendError> {
+    pub(crate) async fn resolve(&self, server: &Server) -> Result<Vec<SocketAddr>, BrokerError> {
         let found = tokio::net::lookup_host((server.host.as_str(), server.port)).await;
         let found = found.map_err(|error| {
-            SendError::Unavailable(format!("the name cannot be resolved: {error}"))
+            BrokerError::Unavailable(format!("the name cannot be resolved: {error}"))
         })?;
         let allowed = match self.options.protocol {
             // librdkafka looks the name up again, and may dial any of its addresses.
@@ -67,27 +62,30 @@ impl Route {
             }
             _ => usable(found.collect(), |address| (self.guard)(address)),
         };
-        allowed.map_err(SendError::Denied)
+        allowed.map_err(BrokerError::Denied)
     }
 
     /// Tries each address of each server until `open` succeeds. A denial is reported before other
     /// errors, since it needs an operator.
-    pub async fn first<T, F>(&self, open: impl Fn(Server, SocketAddr) -> F) -> Result<T, SendError>
+    pub(crate) async fn connect_first<T, F>(
+        &self,
+        open: impl Fn(Server, SocketAddr) -> F,
+    ) -> Result<T, BrokerError>
     where
-        F: Future<Output = Result<T, SendError>>,
+        F: Future<Output = Result<T, BrokerError>>,
     {
         // There are two races: one among the servers, and for each server one among its addresses.
         // A race that fails returns the errors of all its attempts.
         let open = &open;
         let try_server = |server: Server| async move {
             let addresses = self
-                .limited(self.addresses(&server))
+                .within_limit(self.resolve(&server))
                 .await
                 .map_err(|error| vec![error.at(&server)])?;
             let try_address = |address| {
                 let opened = open(server.clone(), address);
                 let server = server.clone();
-                async move { self.limited(opened).await.map_err(|error| vec![error.at(server)]) }
+                async move { self.within_limit(opened).await.map_err(|error| vec![error.at(server)]) }
             };
             let attempts: Vec<_> = addresses.into_iter().map(try_address).collect();
             race_staggered(attempts).await
@@ -98,21 +96,23 @@ impl Route {
             Err(errors) => errors,
         };
         errors.dedup();
-        if let Some(denial) = errors.iter().find(|error| matches!(error, SendError::Denied(_))) {
+        if let Some(denial) = errors.iter().find(|error| error.is_denied()) {
             return Err(denial.clone());
         }
-        let all = errors.iter().map(SendError::to_string).collect::<Vec<_>>().join("; ");
-        Err(SendError::Unavailable(reword_certificate_errors(&all)))
+        let all = errors.iter().map(BrokerError::to_string).collect::<Vec<_>>().join("; ");
+        let why = reword_certificate_errors(&all);
+        let is_throttled = errors.iter().any(|error| error.reply().is_refusal());
+        Err(if is_throttled { BrokerError::Throttled(why) } else { BrokerError::Unavailable(why) })
     }
 
     /// A current token of the broker's credential, if it has one.
-    pub(crate) async fn token(&self) -> Result<Option<Token>, SendError> {
+    pub(crate) async fn token(&self) -> Result<Option<Token>, BrokerError> {
         let Some(source) = &self.options.credential else { return Ok(None) };
-        source.token().await.map(Some).map_err(SendError::Unavailable)
+        source.token().await.map(Some).map_err(BrokerError::Unavailable)
     }
 
     /// If `error` is a rejected login, tells the credential to replace `token`.
-    pub(crate) fn report_rejected_token(&self, error: &SendError, token: Option<&SecretString>) {
+    pub(crate) fn report_rejected_token(&self, error: &BrokerError, token: Option<&SecretString>) {
         if error.is_rejected_login()
             && let Some(source) = &self.options.credential
             && let Some(token) = token
@@ -128,12 +128,13 @@ impl Route {
     }
 }
 
-async fn with_timeout<T>(
+pub(crate) async fn with_timeout<T>(
     limit: Duration,
-    response: impl Future<Output = Result<T, SendError>>,
-) -> Result<T, SendError> {
-    let no_response =
-        |_| SendError::Unavailable(format!("no response in {}", humantime::format_duration(limit)));
+    response: impl Future<Output = Result<T, BrokerError>>,
+) -> Result<T, BrokerError> {
+    let no_response = |_| {
+        BrokerError::Unavailable(format!("no response in {}", humantime::format_duration(limit)))
+    };
     timeout(limit, response).await.map_err(no_response)?
 }
 
@@ -141,8 +142,8 @@ async fn with_timeout<T>(
 /// the one before it fails or has had its head start, so an unresponsive server does not use up the
 /// time of the others.
 async fn race_staggered<T>(
-    attempts: Vec<impl Future<Output = Result<T, Vec<SendError>>>>,
-) -> Result<T, Vec<SendError>> {
+    attempts: Vec<impl Future<Output = Result<T, Vec<BrokerError>>>>,
+) -> Result<T, Vec<BrokerError>> {
     let mut waiting = attempts.into_iter();
     let mut running = FuturesUnordered::new();
     let mut errors = vec![];
@@ -166,14 +167,14 @@ mod tests {
     use super::*;
 
     /// Connects to servers that take as many seconds as their port says.
-    async fn first_port(servers: &str, timeout_s: u64) -> Result<u16, SendError> {
+    async fn first_port(servers: &str, timeout_s: u64) -> Result<u16, BrokerError> {
         let mut options = BrokerOptions::from_url(&format!("nats://{servers}")).unwrap();
         options.timeout = Duration::from_secs(timeout_s);
         let open = |_, address: SocketAddr| async move {
             tokio::time::sleep(Duration::from_secs(address.port().into())).await;
             Ok(address.port())
         };
-        Route { options, guard: Arc::new(|_| Ok(())) }.first(open).await
+        Route { options, guard: Arc::new(|_| Ok(())) }.connect_first(open).await
     }
 
     #[tokio::test(start_paused = true)]

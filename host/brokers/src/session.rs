@@ -11,8 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::clients::connect;
 use super::connection::{Connection, LATE_WRITE_MAX, Pending};
+use super::error::BrokerError;
 use super::login::Fingerprint;
-use super::message::{Outgoing, SendError};
+use super::message::Outgoing;
 use super::route::Route;
 
 /// A connection is replaced after this many denied or unconfirmed sends. Clients keep a little
@@ -34,14 +35,14 @@ pub(crate) struct Session {
 }
 
 pub(crate) struct SendFailure {
-    pub(crate) error: SendError,
+    pub(crate) error: BrokerError,
     /// The connection was closed or silent, so the send may succeed on the next one.
     pub(crate) connection_was_dead: bool,
 }
 
 /// Records an unconfirmed send when it is dropped, which also covers a call that is stopped. A send
-/// is *unconfirmed* if nobody knows whether it arrived (`SendError::Unknown`). A send whose result
-/// is certain disarms the guard with `mem::forget`.
+/// is *unconfirmed* if nobody knows whether it arrived (`BrokerError::Unknown`). A send whose
+/// result is certain disarms the guard with `mem::forget`.
 struct UnconfirmedGuard<'a>(&'a Session);
 
 impl Drop for UnconfirmedGuard<'_> {
@@ -51,7 +52,7 @@ impl Drop for UnconfirmedGuard<'_> {
 }
 
 impl Session {
-    pub(crate) async fn open(route: Route) -> Result<Arc<Session>, SendError> {
+    pub(crate) async fn open(route: Route) -> Result<Arc<Session>, BrokerError> {
         // Read this before connecting, so that a change during the login leads to a renewal.
         let credentials = route.options.fingerprint();
         Ok(Session::new(connect(&route).await?, credentials))
@@ -84,7 +85,7 @@ impl Session {
                 Err(self.handle_timeout(limit, is_silent))
             }
         };
-        let is_unconfirmed = matches!(sent, Err(SendError::Unknown(_)));
+        let is_unconfirmed = sent.as_ref().is_err_and(BrokerError::is_unconfirmed);
         if !is_unconfirmed {
             std::mem::forget(guard);
         }
@@ -109,7 +110,7 @@ impl Session {
         let sent: Vec<_> =
             batch.into_iter().map(|pending| pending.result.unwrap_or_else(timeout_error)).collect();
         let any_is_unconfirmed =
-            sent.iter().any(|result| matches!(result, Err(SendError::Unknown(_))));
+            sent.iter().any(|result| result.as_ref().is_err_and(BrokerError::is_unconfirmed));
         if !any_is_unconfirmed {
             std::mem::forget(guard);
         }
@@ -118,14 +119,14 @@ impl Session {
 
     fn record_result(
         &self,
-        sent: Result<(), SendError>,
+        sent: Result<(), BrokerError>,
         started: Instant,
     ) -> Result<(), SendFailure> {
         let Err(error) = sent else {
             self.confirmed.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         };
-        if matches!(error, SendError::Denied(_) | SendError::Unknown(_)) {
+        if error.is_denied() || error.is_unconfirmed() {
             self.failures.fetch_add(1, Ordering::Relaxed);
         }
         let connection_was_dead =
@@ -136,15 +137,15 @@ impl Session {
     /// Returns the error for a send that timed out. `is_silent` means that no other send was
     /// confirmed meanwhile. The session is then abandoned, unless the client reconnects by itself,
     /// or the broker has reported an obstacle, such as a memory alarm of RabbitMQ.
-    fn handle_timeout(&self, limit: Duration, is_silent: bool) -> SendError {
+    fn handle_timeout(&self, limit: Duration, is_silent: bool) -> BrokerError {
         let why = format!("no confirmation in {}", humantime::format_duration(limit));
         if let Some(obstacle) = self.connection.obstacle() {
-            return SendError::Unknown(format!("{why}: {obstacle}"));
+            return BrokerError::Unknown(format!("{why}: {obstacle}"));
         }
         if is_silent && !self.connection.can_resume() {
             self.abandoned.cancel();
         }
-        SendError::Unknown(why)
+        BrokerError::Unknown(why)
     }
 
     pub(crate) fn is_lost(&self) -> bool {

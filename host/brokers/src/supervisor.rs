@@ -16,8 +16,8 @@ use outboxd_base::outage::Outage;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::connection::catch_panic;
+use super::error::BrokerError;
 use super::link::{Link, State};
-use super::message::SendError;
 use super::rejections::{LoginRejections, SecretsVersion};
 use super::renewal::renew;
 use super::route::Route;
@@ -60,7 +60,7 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
                         next = renew(&link, &session, &name) => next,
                     };
                 };
-                let was_interrupted = matches!(ended, Err(SendError::Unavailable(_)));
+                let was_interrupted = ended.as_ref().is_err_and(BrokerError::is_unavailable);
                 resumable = was_interrupted.then_some(session);
                 if let Err(error) = ended {
                     health.report_down(&error);
@@ -70,7 +70,7 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
             Err(error) => {
                 let delay = health.report_down(&error);
                 // A client that was denied must not keep connecting by itself.
-                if matches!(error, SendError::Denied(_)) {
+                if error.is_denied() {
                     resumable = None;
                 }
                 // A rejected login has its own backoff. Other failures wait for the outage's delay.
@@ -89,7 +89,7 @@ pub(crate) async fn supervise(link: Arc<Link>, name: String) {
 async fn open_or_resume(
     route: Route,
     resumable: Option<Arc<Session>>,
-) -> Result<Arc<Session>, SendError> {
+) -> Result<Arc<Session>, BrokerError> {
     match resumable {
         Some(session) => session.connection.resume().await.map(|()| session),
         None => Session::open(route).await,
@@ -97,16 +97,16 @@ async fn open_or_resume(
 }
 
 /// Checks the connection until it must be replaced. Returns an error if the reason is an outage.
-async fn monitor(link: &Link, session: &Session, health: &mut Health) -> Result<(), SendError> {
+async fn monitor(link: &Link, session: &Session, health: &mut Health) -> Result<(), BrokerError> {
     let checks = async {
         let mut interval = CHECK_INTERVAL;
         loop {
             wait_or_wake(link, CHECK_INTERVAL_MIN, interval).await;
             if session.connection.is_lost() {
-                return Err(SendError::Unavailable("the connection was lost".into()));
+                return Err(BrokerError::Unavailable("the connection was lost".into()));
             }
             let connection = session.connection.clone();
-            link.route.limited(catch_panic(async move { connection.check().await })).await?;
+            link.route.within_limit(catch_panic(async move { connection.check().await })).await?;
             interval = match session.connection.obstacle() {
                 // The connection works, but the broker accepts no messages. Keep the connection,
                 // and check again after the outage's backoff delay.
@@ -133,7 +133,7 @@ async fn wait_or_wake(link: &Link, at_least: Duration, at_most: Duration) {
 /// and a message needs a connection.
 async fn wait_after_rejection(
     link: &Link,
-    error: SendError,
+    error: BrokerError,
     secrets_version: SecretsVersion,
     until: Instant,
 ) {
@@ -174,7 +174,7 @@ impl Health {
     }
 
     /// Returns the delay before the next attempt.
-    fn report_down(&mut self, error: &SendError) -> Duration {
+    fn report_down(&mut self, error: &BrokerError) -> Duration {
         self.gauge.set(0.0);
         self.outage.note(error)
     }

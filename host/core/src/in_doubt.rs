@@ -5,13 +5,13 @@
 //! is *in doubt* if its call fails after a write that may have arrived, or if its lease expires.
 //!
 //! Such a message is stored as a dead letter with the reason `exhausted` and an error that begins
-//! with [`PREFIX`]. It has no reason of its own, because [`Reason`] is released and can't grow. A
-//! handler can't forge the combination, since it can't cause the reason `exhausted`.
+//! with a fixed prefix. It has no reason of its own, because [`Reason`] is released and can't grow.
+//! A handler can't forge the combination, since it can't cause the reason `exhausted`.
 
 use crate::{Outcome, Reason};
 
 /// The start of the error of a message in doubt.
-pub const PREFIX: &str = "in doubt: ";
+const PREFIX: &str = "in doubt: ";
 
 pub const REASON: Reason = Reason::Exhausted;
 
@@ -32,6 +32,10 @@ pub fn is_in_doubt(reason: Option<&str>, error: Option<&str>) -> bool {
     reason == Some(REASON.as_str()) && error.is_some_and(|error| error.starts_with(PREFIX))
 }
 
+/// A server responds with these when it stops waiting for its own handler, which may continue. 499
+/// is how gRPC gateways report a cancelled call.
+const TIMEOUT_STATUSES: [u16; 2] = [408, 499];
+
 /// Whether a write has arrived at its target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arrival {
@@ -47,11 +51,15 @@ pub enum Arrival {
 impl Arrival {
     /// Classifies a response. A 3xx or 5xx leaves the result unknown: the target may redirect after
     /// doing the work, and a gateway's error may hide a success.
-    pub fn of_status(status: u16, is_throttled: bool) -> Arrival {
+    ///
+    /// This is the whole list of the responses that allow a repeat. It must not follow pacing,
+    /// which may guess. For example, the last request that a quota lets through also gets the
+    /// headers that say that none is left.
+    pub fn of_status(status: u16, has_retry_after: bool) -> Arrival {
         match status {
             200..300 => Arrival::Accepted,
-            400..500 => Arrival::No,
-            _ if is_throttled => Arrival::No,
+            400..500 if !TIMEOUT_STATUSES.contains(&status) => Arrival::No,
+            503 | 529 if has_retry_after => Arrival::No,
             _ => Arrival::Unknown(format!("got status {status}")),
         }
     }
@@ -135,6 +143,11 @@ impl Writes {
             .for_each(|write| write.is_checkpointed |= write.arrival != Arrival::InFlight);
     }
 
+    /// Returns whether the call could be ended now, and made again later.
+    pub fn is_repeatable(&self) -> bool {
+        !self.is_closed && self.doubt().is_none()
+    }
+
     /// Ends the call, and returns why it must not be repeated, or `None` if it may be. Later writes
     /// are refused, so a request that is still connecting can't be sent afterwards.
     pub fn close(&mut self) -> Option<String> {
@@ -175,7 +188,7 @@ mod tests {
         assert_eq!(writes_with(&[]).doubt(), None);
         assert_eq!(writes_with(&[400, 429, 529]).doubt(), None);
         assert_eq!(writes_with(&[200, 429]).doubt().unwrap(), "POST /200 was accepted");
-        for status in [302, 307, 500, 503] {
+        for status in [302, 307, 408, 499, 500, 503] {
             let expected = format!("POST /{status} may have arrived: it got status {status}");
             assert_eq!(writes_with(&[status]).doubt(), Some(expected));
             assert!(writes_with(&[status]).begin("POST /again".into(), None).is_err());

@@ -17,6 +17,8 @@ pub mod concurrency;
 pub mod connection;
 mod database_url;
 mod decide;
+#[doc(hidden)]
+pub mod doubt_pauses;
 pub mod due_bounds;
 mod endpoint_copy;
 mod endpoint_health;

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use outboxd_base::plugins::pacing::RequestId;
-use outboxd_brokers::{Broker, Outgoing, Protocol, SendError};
+use outboxd_brokers::{Broker, BrokerError, Outgoing, Protocol, SendError};
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{Target, TopicPattern, safe_text};
@@ -92,17 +92,19 @@ impl CallEgress {
             if let Some(protocol) = self.mocked_protocol(name) {
                 message.check(protocol)?;
             }
-            let send = async { vec![script.brokers.respond(name, message)] };
-            return self.send_tracking_arrival(&[message], send).await.remove(0);
+            let send =
+                async { vec![script.brokers.respond(name, message).map_err(BrokerError::from)] };
+            return Ok(self.send_tracking_arrival(&[message], send).await.remove(0)?);
         }
         let broker = self.broker(name)?;
         let started = Instant::now();
         let pending = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
         let sent = self
-            .send_tracking_arrival(&[message], async { vec![broker.send(message).await] })
+            .send_tracking_arrival(&[message], async { vec![broker.deliver(message).await] })
             .await
             .remove(0);
         self.end_send(pending, std::slice::from_ref(&sent));
+        let sent = sent.map_err(SendError::from);
         if matches!(sent, Err(SendError::Unavailable(_))) {
             self.note_missing_token(name, broker);
         }
@@ -174,9 +176,10 @@ impl CallEgress {
         let started = Instant::now();
         let records =
             Vec::from_iter(messages.iter().map(|message| self.record_send(name, message)));
-        let sent = self.send_tracking_arrival(messages, broker.send_all(messages)).await;
-        records.iter().zip(&sent).for_each(|(record, sent)| record.end(sent));
+        let sent = self.send_tracking_arrival(messages, broker.deliver_all(messages)).await;
         self.end_send(pending, &sent);
+        let sent = Vec::from_iter(sent.into_iter().map(|sent| sent.map_err(SendError::from)));
+        records.iter().zip(&sent).for_each(|(record, sent)| record.end(sent));
         if sent.iter().any(|result| matches!(result, Err(SendError::Unavailable(_)))) {
             self.note_missing_token(name, broker);
         }
@@ -193,8 +196,8 @@ impl CallEgress {
     async fn send_tracking_arrival(
         &self,
         messages: &[&Outgoing],
-        send: impl Future<Output = Vec<Result<(), SendError>>>,
-    ) -> Vec<Result<(), SendError>> {
+        send: impl Future<Output = Vec<Result<(), BrokerError>>>,
+    ) -> Vec<Result<(), BrokerError>> {
         let tracked_send = match self.begin_email(|| recipients_of(messages)) {
             Ok(tracked_send) => tracked_send,
             Err(error) => return vec![Err(error); messages.len()],
@@ -228,7 +231,7 @@ impl CallEgress {
     fn end_send(
         &self,
         (pending, pacing_id): (PendingResponse, Option<RequestId>),
-        sent: &[Result<(), SendError>],
+        sent: &[Result<(), BrokerError>],
     ) {
         let is_one_per_message = self.batch.get().is_some_and(|batch| batch.len() == sent.len());
         self.report_to_pacing(pacing_id, pacing_reply(sent, is_one_per_message));
@@ -238,7 +241,7 @@ impl CallEgress {
             .find(|health| sent.iter().any(|result| broker_health(result) == *health));
         pending.end(worst.unwrap_or(Target::Unseen));
         let may_be_stored =
-            sent.iter().any(|result| matches!(result, Ok(()) | Err(SendError::Unknown(_))));
+            sent.iter().any(|result| result.as_ref().err().is_none_or(BrokerError::is_unconfirmed));
         if !may_be_stored {
             self.effect_count.fetch_sub(1, Ordering::Relaxed);
         }
@@ -321,10 +324,10 @@ fn recipients_of(emails: &[&Outgoing]) -> String {
 
 /// Returns what the results of one request say about the broker's load. `is_one_per_message` means
 /// that the request had one part for each outbox message of a batch call.
-fn pacing_reply(sent: &[Result<(), SendError>], is_one_per_message: bool) -> Reply {
+fn pacing_reply(sent: &[Result<(), BrokerError>], is_one_per_message: bool) -> Reply {
     let replies = || {
         sent.iter()
-            .map(|result| result.as_ref().map_or_else(SendError::reply, |()| Reply::Accepted))
+            .map(|result| result.as_ref().map_or_else(BrokerError::reply, |()| Reply::Accepted))
     };
     match replies().next() {
         None => Reply::Other,
@@ -343,11 +346,11 @@ fn pacing_reply(sent: &[Result<(), SendError>], is_one_per_message: bool) -> Rep
 
 /// Returns what the result of a send says about the broker's health. `Unseen` means that it says
 /// nothing.
-fn broker_health(sent: &Result<(), SendError>) -> Target {
+fn broker_health(sent: &Result<(), BrokerError>) -> Target {
     match sent {
         Ok(()) => Target::Answered,
         Err(error) if error.reply() == Reply::Throttled => Target::Answered,
-        Err(SendError::Denied(_) | SendError::Refused(_)) => Target::Unseen,
-        Err(SendError::Unavailable(_) | SendError::Unknown(_)) => Target::Failed,
+        Err(error) if error.is_transient() => Target::Failed,
+        Err(_) => Target::Unseen,
     }
 }

@@ -206,7 +206,7 @@ impl Terms {
                 "endpoint" => recipients.endpoints.push(value.into()),
                 // The cause of a message in doubt is `exhausted: TEXT` in full, but operators see
                 // and type only the text.
-                "cause" if value.starts_with(in_doubt::PREFIX) => {
+                "cause" if in_doubt::is_in_doubt(Some(in_doubt::REASON.as_str()), Some(value)) => {
                     query.causes.push(format!("{}: {value}", in_doubt::REASON.as_str()));
                 }
                 "cause" => query.causes.push(value.into()),

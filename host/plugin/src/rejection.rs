@@ -1,5 +1,8 @@
 //! Why a version does not load.
 
+pub(crate) const NO_HANDLER: &str =
+    "it does not export a handler; write \"export function handle(message) { … }\"";
+
 /// An error for the operator, on one line.
 #[derive(Debug)]
 pub(crate) enum Rejection {
@@ -8,6 +11,8 @@ pub(crate) enum Rejection {
     /// The cause may go away without any file changing, like a missing privilege or a shortage of
     /// memory. The load is retried later.
     Transient(String),
+    /// A source file exports no handler, so it may not be meant as a plugin.
+    NoHandler,
 }
 
 impl From<String> for Rejection {
@@ -18,7 +23,9 @@ impl From<String> for Rejection {
 
 impl From<Rejection> for String {
     fn from(rejection: Rejection) -> Self {
-        let (Rejection::Permanent(error) | Rejection::Transient(error)) = rejection;
-        error
+        match rejection {
+            Rejection::Permanent(error) | Rejection::Transient(error) => error,
+            Rejection::NoHandler => NO_HANDLER.into(),
+        }
     }
 }

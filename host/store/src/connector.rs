@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use outboxd_core::connection::SeenAddresses;
 use parking_lot::Mutex;
 use sqlx::{ConnectOptions, Connection};
@@ -18,7 +19,6 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use crate::connections::DatabaseConnection;
 use crate::error::READ_ONLY;
 use crate::{StoreError, UrlReader, tls};
 
@@ -29,9 +29,13 @@ const NEXT_SERVER_AFTER: Duration = Duration::from_secs(1);
 const PRIMARY_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// What differs between PostgreSQL and MySQL while connecting.
-pub(crate) trait Driver: DatabaseConnection + Connection + Sized {
+#[async_trait]
+pub(crate) trait Driver: Connection + Sized + 'static {
     /// The URL parameter that turns TLS off.
     const WITHOUT_TLS: &'static str;
+
+    /// Whether the server accepts writes.
+    async fn is_writable(&mut self) -> sqlx::Result<bool>;
 
     /// Parses a URL into its servers. Never shows the URL in an error.
     fn servers(url: &str) -> Result<Vec<Server<Self>>, StoreError>;
@@ -260,9 +264,9 @@ async fn open_writable<C: Driver>(
     }
     // A server that rejected the credentials or is full may be the primary, so its error is more
     // useful than "read-only".
-    let rejection = errors
-        .iter()
-        .position(|error| matches!(error, StoreError::Broken(_)) || is_too_many_connections(error));
+    let rejection = errors.iter().position(|error| {
+        matches!(error, StoreError::Broken(_)) || error.is_too_many_connections()
+    });
     match (rejection, read_only) {
         (Some(index), _) => Err(errors.swap_remove(index)),
         (None, Some(opened)) => Ok(opened),
@@ -289,11 +293,6 @@ async fn open_and_check<C: Driver>(server: Server<C>) -> Result<(Opened<C>, bool
     })?;
     let is_writable = opened.connection.is_writable().await?;
     Ok((opened, is_writable))
-}
-
-/// Whether this is the "too many connections" error of PostgreSQL or MySQL.
-fn is_too_many_connections(error: &StoreError) -> bool {
-    ["(53300)", "(1040)"].iter().any(|code| error.reason().ends_with(code))
 }
 
 /// Connects to one server. Like libpq, it continues without TLS if the URL only prefers TLS and no

@@ -57,6 +57,11 @@ impl StoreError {
         ["(57014)", "(1969)", "(3024)"].iter().any(|code| self.reason().ends_with(code))
     }
 
+    /// Whether the server has no free connection, by the codes of PostgreSQL and MySQL.
+    pub(crate) fn is_too_many_connections(&self) -> bool {
+        ["(53300)", "(1040)"].iter().any(|code| self.reason().ends_with(code))
+    }
+
     /// The error for a statement that did not respond in time.
     pub(crate) fn timed_out(after: Duration) -> Self {
         StoreError::Unavailable(format!(
@@ -130,6 +135,13 @@ const PERMANENT_POOLER_ERRORS: [&str; 4] = [
     "password authentication failed",
 ];
 
+const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+/// Whether PostgreSQL gave up waiting for a lock.
+pub(crate) fn is_lock_timeout(error: &sqlx::Error) -> bool {
+    error.as_database_error().and_then(DatabaseError::code).as_deref() == Some(LOCK_NOT_AVAILABLE)
+}
+
 /// Classifies PostgreSQL's errors by their SQLSTATE.
 fn postgres_error(error: &PgDatabaseError) -> StoreError {
     let code = error.code();
@@ -146,8 +158,7 @@ fn postgres_error(error: &PgDatabaseError) -> StoreError {
         ("08" | "40" | "53" | "57" | "58" | "XX", _) => {
             StoreError::Unavailable(format!("{message} ({code})"))
         }
-        // Lock not available.
-        (_, "55P03") => StoreError::Locked(format!("{message} ({code})")),
+        (_, LOCK_NOT_AVAILABLE) => StoreError::Locked(format!("{message} ({code})")),
         // Read-only transaction, as after a failover.
         (_, "25006") => StoreError::Unavailable(format!("{READ_ONLY} ({code})")),
         // A migration made a cached plan stale, which is temporary. The other "feature not

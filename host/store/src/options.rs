@@ -74,8 +74,7 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// The client-side timeout of a statement. It includes the name lookup, the TLS handshake and
-    /// authentication.
+    /// The client-side timeout of a statement, and of opening a connection.
     pub(crate) fn client_timeout(&self) -> Duration {
         self.statement_timeout + CLIENT_TIMEOUT_MARGIN
     }

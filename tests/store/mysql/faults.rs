@@ -86,7 +86,7 @@ async fn a_server_that_is_frozen_killed_or_read_only_is_unavailable_until_it_is_
     server.restart();
 
     until("the settle is written", async || !is_unavailable().await).await;
-    assert_eq!(store.state_of(id).await, State::Delivered);
+    assert_eq!(relay.admin.show(id).await.unwrap().unwrap().summary.state, "delivered");
 }
 
 #[tokio::test]
@@ -193,4 +193,28 @@ async fn results_that_are_larger_than_a_packet_together_are_written() {
     assert_eq!(store.outbox.settle(&results).await.unwrap(), [LeaseStatus::Held; 1200]);
 
     assert_eq!(store.admin.stats().await.unwrap()[0].dead, 1200);
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn the_session_of_a_statement_that_timed_out_is_ended_and_no_other() {
+    let store = TestStore::mysql().await;
+    let proxy = Proxy::for_socket(TestMySql::shared().socket());
+    let url = TestMySql::url_through(&proxy, &store.options.url);
+    let options =
+        StoreOptions { url, statement_timeout: Duration::from_secs(2), ..store.options.clone() };
+    let relay = Store::connect(&options).await.unwrap();
+    let mut watching = store.mysql_connection().await;
+    let list = "select concat(id) from information_schema.processlist where db = database()";
+    let others = texts(&mut watching, list).await;
+    relay.outbox.due_topics().await.unwrap();
+    let session =
+        texts(&mut watching, list).await.into_iter().find(|id| !others.contains(id)).unwrap();
+
+    proxy.half_open();
+    relay.outbox.due_topics().await.unwrap_err();
+    assert!(texts(&mut watching, list).await.contains(&session));
+    relay.outbox.due_topics().await.unwrap();
+
+    until("the session ends", async || !texts(&mut watching, list).await.contains(&session)).await;
 }

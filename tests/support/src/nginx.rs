@@ -17,7 +17,8 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Starts nginx with default settings and these `locations`.
+    /// Starts nginx with default settings and these `locations`. They can use the `limit_req` zone
+    /// `all`, which allows ten requests a second.
     pub fn start(stage: &Stage, locations: &str) -> Nginx {
         Nginx::listening(stage, "", locations)
     }
@@ -30,7 +31,7 @@ impl Nginx {
             .map(|name| format!("{name}_temp_path temp;"));
         let config = format!(
             "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}\n\
-             http {{ access_log off; {} server {{ listen 127.0.0.1:{port} {options}; {locations} }} }}",
+             http {{ access_log off; limit_req_zone $server_port zone=all:64k rate=10r/s; {} server {{ listen 127.0.0.1:{port} {options}; {locations} }} }}",
             folders.join(" ")
         );
         std::fs::write(stage.path().join("nginx.conf"), config).expect("written");

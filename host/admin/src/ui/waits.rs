@@ -83,7 +83,7 @@ fn delay_reason(message: &MessageDetail) -> Markup {
         @if is_redriven_or_replayed {
             "Its place in a redrive or replay. It is due " (due) "."
         } @else if is_held_back {
-            "Its turn at a destination that is slow, or is refusing requests. That uses no attempt. It is due " (due) " at the latest."
+            "Its turn at a destination that is slow, is refusing requests, or has put several messages in doubt. That uses no attempt. It is due " (due) " at the latest."
         } @else if let Some(reason) = &summary.reason {
             "Its retry after a failure with reason " code { (text(reason, 100)) } ". It is due " (due) " at the latest."
         } @else {

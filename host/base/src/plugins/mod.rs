@@ -294,6 +294,8 @@ pub struct PluginStatus {
     pub waits_for: Option<Bottleneck>,
     /// How many of its destinations have refused a request lately.
     pub paced_destinations: usize,
+    /// How many of its servers are paused, because their messages keep ending in doubt.
+    pub paused_servers: usize,
 }
 
 /// A limit that can keep a message from starting.

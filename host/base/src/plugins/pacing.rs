@@ -16,6 +16,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Destination, Line, Paces, Reply, Ticket};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -35,6 +36,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub trait Pacer: Send + Sync {
     /// Decides when a request may be sent.
     fn pace_request(self: Arc<Self>, caller: &Caller, request: PacingRequest) -> PacingDecision;
+
+    /// Returns how long a write under `retry.at_most_once` waits, or `None` if its call is held
+    /// back in `line`. See [`outboxd_core::doubt_pauses`].
+    fn admit_write(&self, caller: &Caller, line: Line) -> Option<Duration>;
 
     /// Reads or changes the pacing state of a plugin's destinations.
     fn with_paces(&self, plugin: &str, change: &mut dyn FnMut(&mut Paces, Instant));
@@ -59,6 +64,8 @@ pub struct Caller {
     /// Whether the call should wait longer before it is held back. That is the case for a batch,
     /// and for a held-back message that was woken because its turn is near.
     pub may_wait_long: bool,
+    /// Set if the plugin isn't paced, so that only [`CallPacing::admit_write`] applies.
+    pub is_pacing_off: bool,
 }
 
 /// Asks the [`Pacer`] for permission to send a request.
@@ -173,6 +180,29 @@ impl CallPacing {
         }
     }
 
+    pub fn is_off(&self) -> bool {
+        self.caller.is_pacing_off
+    }
+
+    /// Waits until a write under `retry.at_most_once` may be sent. Like [`CallPacing::begin`], it
+    /// never returns if the call is held back. That can also happen after other requests, so the
+    /// call must still be safe to repeat.
+    pub async fn admit_write(&self, server: Dependency) {
+        let line = Line { destination: server, is_retry: false };
+        match self.pacer.admit_write(&self.caller, line) {
+            Some(Duration::ZERO) => {}
+            Some(wait) => Box::pin(sleep(wait)).await,
+            None => {
+                self.state.lock().held_back_in.get_or_insert(line);
+                self.held_back.notify_one();
+            }
+        }
+        // A concurrent request may have been held back too.
+        if self.state.lock().held_back_in.is_some() {
+            std::future::pending().await
+        }
+    }
+
     /// Asks the pacer once, and records its decision. The state stays locked meanwhile, so that a
     /// call is never held back while another of its requests is allowed. The returned ID is valid
     /// only with `SendAfter`.
@@ -223,8 +253,8 @@ impl CallPacing {
         state.last_replied = Some(id.0);
     }
 
-    /// Prevents the call from being held back from now on. Use it when the call has done something
-    /// that running it again would repeat or notice.
+    /// Keeps [`CallPacing::begin`] from holding the call back. Use it when the call has done
+    /// something that running it again would repeat or notice.
     pub fn rule_out_holding(&self) {
         self.state.lock().must_finish = true;
     }

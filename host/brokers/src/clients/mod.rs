@@ -16,24 +16,24 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 
 use super::connection::Connection;
-use super::message::SendError;
+use super::error::BrokerError;
 use super::route::Route;
 
-/// Opens a connection and logs in. The error is `Denied` or `Unavailable`.
-pub async fn connect(route: &Route) -> Result<Arc<dyn Connection>, SendError> {
+/// Opens a connection and logs in.
+pub async fn connect(route: &Route) -> Result<Arc<dyn Connection>, BrokerError> {
     // The box hides the clients' futures, which nest too deeply for the compiler's check that they
     // are `Send`.
     open(route).boxed().await.map_err(|error| {
         match (&error, advice::about_tls(&error.to_string(), &route.options)) {
-            (SendError::Unavailable(why), Some(advice)) => {
-                SendError::Unavailable(format!("{why}; {advice}"))
+            (BrokerError::Unavailable(why), Some(advice)) => {
+                BrokerError::Unavailable(format!("{why}; {advice}"))
             }
             _ => error,
         }
     })
 }
 
-async fn open(route: &Route) -> Result<Arc<dyn Connection>, SendError> {
+async fn open(route: &Route) -> Result<Arc<dyn Connection>, BrokerError> {
     match route.options.protocol {
         #[cfg(feature = "kafka")]
         super::options::Protocol::Kafka => Ok(Arc::new(kafka::connect(route).await?)),
@@ -45,6 +45,6 @@ async fn open(route: &Route) -> Result<Arc<dyn Connection>, SendError> {
         super::options::Protocol::Redis => Ok(Arc::new(redis::connect(route).await?)),
         super::options::Protocol::Smtp => Ok(Arc::new(smtp::connect(route).await?)),
         #[allow(unreachable_patterns, reason = "a build may lack clients")]
-        _ => Err(SendError::Denied("this outboxd was built without the broker's client".into())),
+        _ => Err(BrokerError::Denied("this outboxd was built without the broker's client".into())),
     }
 }

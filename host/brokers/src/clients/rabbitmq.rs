@@ -31,9 +31,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::{Connection, Pending, send_each};
-use crate::message::{AmqpProperty, Outgoing, SendError};
+use crate::error::BrokerError;
+use crate::message::{AmqpProperty, Outgoing};
 use crate::options::{Protocol, Server};
-use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
 /// The shortest heartbeat interval, in seconds. A connection is closed after two missed heartbeats.
@@ -60,8 +60,8 @@ pub(super) struct RabbitMq {
     _alarm_watcher: AbortOnDropHandle<()>,
 }
 
-pub(super) async fn connect(route: &Route) -> Result<RabbitMq, SendError> {
-    let connection = route.first(|server, address| open(route, server, address)).await?;
+pub(super) async fn connect(route: &Route) -> Result<RabbitMq, BrokerError> {
+    let connection = route.connect_first(|server, address| open(route, server, address)).await?;
     let channel_numbers = connection.configuration().channel_max();
     // Use at most half of the channel numbers at a time, so that closed channels can use up the
     // rest.
@@ -96,7 +96,7 @@ async fn open(
     route: &Route,
     server: Server,
     address: SocketAddr,
-) -> Result<lapin::Connection, SendError> {
+) -> Result<lapin::Connection, BrokerError> {
     let login = route.options.current_login();
     let mut uri = AMQPUri { vhost: route.options.vhost.clone(), ..AMQPUri::default() };
     // Two intervals exceed a send's timeout, so missed heartbeats don't close the connection of a
@@ -126,12 +126,12 @@ async fn open(
     lapin::Connection::connector(uri, runtime, take_stream, properties).await.map_err(|error| {
         match close_reason(&error) {
             Some((AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED), why)) => {
-                SendError::Denied(format!("{LOGIN_REFUSED}: {why}"))
+                BrokerError::login_refused(why)
             }
             // The password was accepted. The virtual host is missing, forbidden or at its limit of
             // connections.
             Some((AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED), why)) => {
-                SendError::Denied(format!("the connection is not allowed: {why}"))
+                BrokerError::Denied(format!("the connection is not allowed: {why}"))
             }
             _ if matches!(error.kind(), ErrorKind::ParsingError(_)) => {
                 unavailable("the response is not AMQP")
@@ -158,7 +158,7 @@ impl RabbitMq {
         &self,
         channel: &Channel,
         message: &Outgoing,
-    ) -> Result<Confirmation, SendError> {
+    ) -> Result<Confirmation, BrokerError> {
         let destination = &message.destination;
         let (exchange, routing_key) = destination.split_once('/').unwrap_or(("", destination));
         let exchange = short_string(exchange)?;
@@ -175,7 +175,7 @@ impl RabbitMq {
     async fn publish_all(
         &self,
         messages: &[&Outgoing],
-    ) -> Result<Vec<Result<Confirmation, SendError>>, SendError> {
+    ) -> Result<Vec<Result<Confirmation, BrokerError>>, BrokerError> {
         if let Some(obstacle) = self.obstacle() {
             return Err(obstacle);
         }
@@ -203,7 +203,7 @@ impl RabbitMq {
         // A message that is too large closes the channel, and all unconfirmed messages get its
         // error. To find the real cause, each failed message is then sent again on its own.
         let has_refusal = group.len() > 1
-            && results.iter().any(|result| matches!(result, Err(SendError::Refused(_))));
+            && results.iter().any(|result| matches!(result, Err(BrokerError::Refused(_))));
         for (pending, result) in group.iter_mut().zip(results) {
             let must_resend = has_refusal && result.is_err();
             pending.result = if must_resend { None } else { Some(result) };
@@ -215,7 +215,7 @@ impl RabbitMq {
 
 #[async_trait]
 impl Connection for RabbitMq {
-    async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+    async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
         if let Some(obstacle) = self.obstacle() {
             return Err(obstacle);
         }
@@ -244,7 +244,7 @@ impl Connection for RabbitMq {
     }
 
     /// Sends nothing, because the heartbeats already close a connection that doesn't respond.
-    async fn check(&self) -> Result<(), SendError> {
+    async fn check(&self) -> Result<(), BrokerError> {
         if self.is_lost() { Err(unavailable("the connection was closed")) } else { Ok(()) }
     }
 
@@ -253,7 +253,7 @@ impl Connection for RabbitMq {
     }
 
     /// Returns the error for a memory or disk alarm, during which the server accepts no messages.
-    fn obstacle(&self) -> Option<SendError> {
+    fn obstacle(&self) -> Option<BrokerError> {
         let reason = self.alarm.borrow().clone()?;
         Some(unavailable(format!(
             "RabbitMQ blocks publishers ({}); free memory or disk space on its nodes, or raise their limits",
@@ -265,7 +265,7 @@ impl Connection for RabbitMq {
     /// byte to the default exchange with an empty routing key, which no queue can have as its name.
     /// A user who may not write there is blocked all the same, since the server checks the alarm
     /// first.
-    async fn probe(&self) -> Result<(), SendError> {
+    async fn probe(&self) -> Result<(), BrokerError> {
         let channel = self.channel().await.map_err(unavailable)?;
         let mut alarm = self.alarm.clone();
         let options = BasicPublishOptions::default();
@@ -295,8 +295,8 @@ impl Connection for RabbitMq {
 /// unknown.
 fn classify_confirmations(
     messages: &[&Outgoing],
-    confirmations: Vec<Result<Confirmation, SendError>>,
-) -> Vec<Result<(), SendError>> {
+    confirmations: Vec<Result<Confirmation, BrokerError>>,
+) -> Vec<Result<(), BrokerError>> {
     // The IDs of the returned messages. `None` stands for a return without an ID.
     let mut returned = HashSet::new();
     for confirmation in confirmations.iter().flatten() {
@@ -313,38 +313,37 @@ fn classify_confirmations(
     let denial = confirmations
         .iter()
         .filter_map(|confirmation| confirmation.as_ref().err())
-        .find(|error| matches!(error, SendError::Denied(_)))
+        .find(|error| error.is_denied())
         .cloned();
-    let classify =
-        |(message, confirmation): (&&Outgoing, Result<Confirmation, SendError>)| match confirmation
-        {
+    let classify = |(message, confirmation): (&&Outgoing, Result<Confirmation, BrokerError>)| {
+        match confirmation {
             Ok(Confirmation::Ack(_)) if returned.is_empty() => Ok(()),
             Ok(Confirmation::Ack(_)) if returned.contains(&Some(message.id.clone())) => {
                 Err(unroutable(message))
             }
             Ok(Confirmation::Ack(_)) if has_return_without_id || may_miss_returns => {
-                Err(SendError::Unknown(unroutable(message).to_string()))
+                Err(BrokerError::Unknown(unroutable(message).to_string()))
             }
             Ok(Confirmation::Ack(_)) => Ok(()),
             Ok(Confirmation::Nack(_) | Confirmation::NotRequested) => Err(rejected(message)),
-            Err(error @ SendError::Unknown(_)) => Err(denial.clone().unwrap_or(error)),
+            Err(error @ BrokerError::Unknown(_)) => Err(denial.clone().unwrap_or(error)),
             Err(error) => Err(error),
-        };
+        }
+    };
     messages.iter().zip(confirmations).map(classify).collect()
 }
 
-fn unroutable(message: &Outgoing) -> SendError {
-    SendError::Denied(format!("no queue accepts {:?}; declare or bind one", message.destination))
+fn unroutable(message: &Outgoing) -> BrokerError {
+    BrokerError::Denied(format!("no queue accepts {:?}; declare or bind one", message.destination))
 }
 
 /// The error for a negative confirm. It is `Unknown`, because other queues of the exchange may have
 /// taken the message.
-fn rejected(message: &Outgoing) -> SendError {
-    SendError::Unknown(format!("a queue of {:?} is full or has failed", message.destination))
-        .throttled_if(true)
+fn rejected(message: &Outgoing) -> BrokerError {
+    BrokerError::Busy(format!("a queue of {:?} is full or has failed", message.destination))
 }
 
-fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
+fn properties(message: &Outgoing) -> Result<BasicProperties, BrokerError> {
     let mut properties = BasicProperties::default()
         .with_delivery_mode(PERSISTENT)
         .with_message_id(short_string(&message.id)?);
@@ -378,7 +377,7 @@ fn with_property(
     all: BasicProperties,
     property: AmqpProperty,
     value: &str,
-) -> Result<BasicProperties, SendError> {
+) -> Result<BasicProperties, BrokerError> {
     if value.is_empty() {
         return Ok(all);
     }
@@ -390,21 +389,21 @@ fn with_property(
     })
 }
 
-fn short_string(text: &str) -> Result<ShortString, SendError> {
+fn short_string(text: &str) -> Result<ShortString, BrokerError> {
     ShortString::try_new(text)
-        .map_err(|_| SendError::Refused(format!("AMQP allows only 255 bytes for {text:?}")))
+        .map_err(|_| BrokerError::Refused(format!("AMQP allows only 255 bytes for {text:?}")))
 }
 
-fn classify_error(error: lapin::Error) -> SendError {
+fn classify_error(error: lapin::Error) -> BrokerError {
     match close_reason(&error) {
         Some((AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED), why))
             if why.contains("message size") =>
         {
-            SendError::Refused(why.into())
+            BrokerError::Refused(why.into())
         }
         // A soft error closes only the channel, as a missing exchange or permission does.
-        Some((AMQPErrorKind::Soft(_), why)) => SendError::Denied(why.into()),
-        _ => SendError::Unknown(error.to_string()),
+        Some((AMQPErrorKind::Soft(_), why)) => BrokerError::Denied(why.into()),
+        _ => BrokerError::Unknown(error.to_string()),
     }
 }
 
@@ -416,6 +415,6 @@ fn close_reason(error: &lapin::Error) -> Option<(&AMQPErrorKind, &str)> {
     }
 }
 
-fn unavailable(error: impl ToString) -> SendError {
-    SendError::Unavailable(error.to_string())
+fn unavailable(error: impl ToString) -> BrokerError {
+    BrokerError::Unavailable(error.to_string())
 }

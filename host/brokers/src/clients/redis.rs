@@ -4,9 +4,9 @@
 //! Each message becomes an entry of a stream. To skip duplicates, its ID is also stored in a key
 //! that expires.
 //!
-//! A [`Route`] has the broker's settings and its SSRF check. In a [`SendError`], `Denied` needs an
-//! operator, `Refused` blames the message, `Unavailable` means that the message was not stored, and
-//! `Unknown` means that it may have been.
+//! A [`Route`] has the broker's settings and its SSRF check. In a [`BrokerError`], `Denied` needs
+//! an operator, `Refused` blames the message, `Unavailable` means that the message was not stored,
+//! and `Unknown` means that it may have been.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -29,9 +29,9 @@ use redis::{
 use secrecy::{ExposeSecret as _, SecretString};
 
 use crate::connection::{Connection, Pending, send_each};
-use crate::message::{Outgoing, SendError};
+use crate::error::BrokerError;
+use crate::message::Outgoing;
 use crate::options::{Protocol, RedisOptions, Server};
-use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
 /// A Lua script that adds an entry unless the message is a duplicate. `KEYS` are the stream and the
@@ -62,26 +62,26 @@ enum Nodes {
     Cluster(ClusterConnection),
 }
 
-pub(super) async fn connect(route: &Route) -> Result<Redis, SendError> {
+pub(super) async fn connect(route: &Route) -> Result<Redis, BrokerError> {
     let connector = Connector { route: Arc::new(route.clone()), ssrf_denial: Arc::default() };
     let nodes = match &route.options.redis.sentinel {
         Some(name) => {
             let primary = connector.ask_sentinels(name).await?;
             // `limited` adds a timeout.
             route
-                .limited(connector.open(primary.clone()))
+                .within_limit(connector.open(primary.clone()))
                 .await
                 .map_err(|error| error.at(primary))?
         }
         // Use the first server that is a primary or a node of a cluster.
-        None => route.first(|server, _| connector.open(server)).await?,
+        None => route.connect_first(|server, _| connector.open(server)).await?,
     };
     Ok(Redis { connector, nodes, is_lost: AtomicBool::new(false) })
 }
 
 #[async_trait]
 impl Connection for Redis {
-    async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+    async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let add = self.add_command_for(message)?;
         let reply = match &self.nodes {
             Nodes::Primary(_, connection) => add.query_async(&mut connection.clone()).await,
@@ -126,7 +126,7 @@ impl Connection for Redis {
         }
     }
 
-    async fn check(&self) -> Result<(), SendError> {
+    async fn check(&self) -> Result<(), BrokerError> {
         let (server, connection) = match &self.nodes {
             Nodes::Primary(server, connection) => (server, connection),
             Nodes::Cluster(connection) => {
@@ -137,7 +137,7 @@ impl Connection for Redis {
             }
         };
         if self.connector.role(connection).await? != Role::Primary {
-            return Err(SendError::Unavailable(format!("{server} has become a replica")));
+            return Err(BrokerError::Unavailable(format!("{server} has become a replica")));
         }
         // After a failover, the old primary accepts entries until it learns that it was replaced,
         // and then discards them. So ask the sentinels too, but don't fail if they are unavailable.
@@ -149,7 +149,7 @@ impl Connection for Redis {
             .await
             && primary != *server
         {
-            return Err(SendError::Unavailable(format!("the sentinels have replaced {server}")));
+            return Err(BrokerError::Unavailable(format!("the sentinels have replaced {server}")));
         }
         Ok(())
     }
@@ -169,17 +169,17 @@ fn is_stored(reply: &Value) -> bool {
 }
 
 impl Redis {
-    fn classify_reply(&self, reply: Result<Value, RedisError>) -> Result<(), SendError> {
+    fn classify_reply(&self, reply: Result<Value, RedisError>) -> Result<(), BrokerError> {
         let reply = reply.map_err(|error| self.classify_send_error(&error))?;
         if is_stored(&reply) {
             Ok(())
         } else {
-            Err(SendError::Unknown("the reply to XADD is not the ID of an entry".into()))
+            Err(BrokerError::Unknown("the reply to XADD is not the ID of an entry".into()))
         }
     }
 
     /// Builds the command that adds a message to its stream.
-    fn add_command_for(&self, message: &Outgoing) -> Result<Cmd, SendError> {
+    fn add_command_for(&self, message: &Outgoing) -> Result<Cmd, BrokerError> {
         let RedisOptions { length: entries_max, remember: dedup_window, .. } =
             &self.connector.route.options.redis;
         let stream = &message.destination;
@@ -211,14 +211,14 @@ impl Redis {
     fn dedup_key(
         &self,
         Outgoing { destination: stream, id, .. }: &Outgoing,
-    ) -> Result<String, SendError> {
+    ) -> Result<String, BrokerError> {
         if matches!(self.nodes, Nodes::Primary(..)) || !stream.contains('}') {
             return Ok(format!("{{{stream}}}:outboxd:{id}"));
         }
         // A name with a closing brace can't be a hash tag. If the stream has its own tag, use that.
         match stream.split_once('{').and_then(|(_, rest)| rest.split_once('}')) {
             Some((tag, _)) if !tag.is_empty() => Ok(format!("{{{tag}}}:{stream}:outboxd:{id}")),
-            _ => Err(SendError::Refused(format!(
+            _ => Err(BrokerError::Refused(format!(
                 "stream {stream:?} has a brace that closes no hash tag; remove it"
             ))),
         }
@@ -226,7 +226,7 @@ impl Redis {
 
     /// Classifies the error of a send. If it shows that the connection is unusable, this marks it
     /// as lost.
-    fn classify_send_error(&self, error: &RedisError) -> SendError {
+    fn classify_send_error(&self, error: &RedisError) -> BrokerError {
         // An error without a code comes from the client or the network, not from the server.
         if matches!(error.code(), None | Some("READONLY" | "NOAUTH")) {
             self.is_lost.store(true, Ordering::Relaxed);
@@ -234,14 +234,15 @@ impl Redis {
         let why = error.to_string();
         match (error.code(), self.connector.ssrf_denial.lock().clone()) {
             // Inside a script, a missing privilege is reported as `ERR`.
-            (Some("NOPERM" | "NOAUTH" | "WRONGTYPE" | "ERR"), _) => SendError::Denied(why),
+            (Some("NOPERM" | "NOAUTH" | "WRONGTYPE" | "ERR"), _) => BrokerError::Denied(why),
             // The node that has the stream is unreachable, probably because of SSRF protection.
             (None | Some("MOVED" | "ASK"), Some(ssrf_denial)) => ssrf_denial,
             // A server that is out of memory or busy with a script counts as throttling.
-            (Some(code), _) => {
-                SendError::Unavailable(why).throttled_if(matches!(code, "OOM" | "BUSY"))
-            }
-            (None, None) => SendError::Unknown(why),
+            (Some(code), _) => match code {
+                "OOM" | "BUSY" => BrokerError::Throttled(why),
+                _ => BrokerError::Unavailable(why),
+            },
+            (None, None) => BrokerError::Unknown(why),
         }
     }
 }
@@ -253,7 +254,7 @@ struct Connector {
     route: Arc<Route>,
     /// The last address that SSRF protection denied, as an error. It is kept here because the
     /// cluster client does not pass it on.
-    ssrf_denial: Arc<Mutex<Option<SendError>>>,
+    ssrf_denial: Arc<Mutex<Option<BrokerError>>>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -266,7 +267,7 @@ enum Role {
 
 impl Connector {
     /// Connects to a primary, or to the whole cluster if `server` is one of its nodes.
-    async fn open(&self, server: Server) -> Result<Nodes, SendError> {
+    async fn open(&self, server: Server) -> Result<Nodes, BrokerError> {
         let options = &self.route.options;
         let login = self.route.options.current_login();
         let settings = credentials(login.user.as_ref(), login.password.as_ref())
@@ -280,16 +281,16 @@ impl Connector {
                 self.join_cluster(node).await
             }
             Role::Replica => {
-                Err(SendError::Unavailable("it is a replica; name the primary in url too".into()))
+                Err(BrokerError::Unavailable("it is a replica; name the primary in url too".into()))
             }
-            Role::Sentinel => Err(SendError::Denied(
+            Role::Sentinel => Err(BrokerError::Denied(
                 "it is a sentinel; set sentinel to the name of the primary".into(),
             )),
         }
     }
 
     /// Returns the primary of this name, according to the first sentinel that responds.
-    async fn ask_sentinels(&self, name: &str) -> Result<Server, SendError> {
+    async fn ask_sentinels(&self, name: &str) -> Result<Server, BrokerError> {
         let ask = |sentinel, _| async move {
             let login = self.route.options.current_login();
             let settings =
@@ -303,14 +304,14 @@ impl Connector {
             match address.map_err(|error| self.classify_error(error))? {
                 Some((host, port)) => Ok(Server { host, port }),
                 None => {
-                    Err(SendError::Denied(format!("the sentinel has no primary named {name:?}")))
+                    Err(BrokerError::Denied(format!("the sentinel has no primary named {name:?}")))
                 }
             }
         };
-        self.route.first(ask).await.map_err(|error| match error {
-            SendError::Denied(why) if why.contains(LOGIN_REFUSED) => {
-                SendError::Denied(format!("{why}; check sentinel_user and sentinel_password"))
-            }
+        self.route.connect_first(ask).await.map_err(|error| match error {
+            BrokerError::LoginRejected(why) => BrokerError::LoginRejected(format!(
+                "{why}; check sentinel_user and sentinel_password"
+            )),
             error => error,
         })
     }
@@ -319,7 +320,7 @@ impl Connector {
         &self,
         server: &Server,
         settings: RedisConnectionInfo,
-    ) -> Result<ConnectionInfo, SendError> {
+    ) -> Result<ConnectionInfo, BrokerError> {
         let Server { host, port } = server.clone();
         let address = match self.route.options.tls {
             Some(_) => ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None },
@@ -331,7 +332,7 @@ impl Connector {
             .set_tcp_settings(TcpSettings::default().set_nodelay(true)))
     }
 
-    async fn connect_to(&self, node: ConnectionInfo) -> Result<MultiplexedConnection, SendError> {
+    async fn connect_to(&self, node: ConnectionInfo) -> Result<MultiplexedConnection, BrokerError> {
         let client = match self.certificates()? {
             Some(certificates) => Client::build_with_tls(node, certificates),
             None => Client::open(node),
@@ -347,7 +348,7 @@ impl Connector {
     }
 
     /// Asks a server for its role with `HELLO`, which every user may send.
-    async fn role(&self, connection: &MultiplexedConnection) -> Result<Role, SendError> {
+    async fn role(&self, connection: &MultiplexedConnection) -> Result<Role, BrokerError> {
         let hello =
             cmd("HELLO").query_async::<HashMap<String, Value>>(&mut connection.clone()).await;
         let hello = hello.map_err(|error| self.classify_error(error))?;
@@ -370,7 +371,7 @@ impl Connector {
         asked: &Server,
         node: &ConnectionInfo,
         mut connection: MultiplexedConnection,
-    ) -> Result<(), SendError> {
+    ) -> Result<(), BrokerError> {
         let reply =
             cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
         let slot_ranges = reply.map_err(|error| self.classify_error(error))?;
@@ -379,7 +380,7 @@ impl Connector {
         primaries.sort_by_key(Server::to_string);
         primaries.dedup();
         if primaries.is_empty() {
-            return Err(SendError::Unavailable("the cluster has assigned no slots".into()));
+            return Err(BrokerError::Unavailable("the cluster has assigned no slots".into()));
         }
         let attempts = primaries.iter().map(|primary| {
             Box::pin(async move {
@@ -394,7 +395,7 @@ impl Connector {
         select_ok(attempts).await.map(drop)
     }
 
-    async fn join_cluster(&self, node: ConnectionInfo) -> Result<Nodes, SendError> {
+    async fn join_cluster(&self, node: ConnectionInfo) -> Result<Nodes, BrokerError> {
         let mut builder = ClusterClient::builder([node])
             .async_dns_resolver(self.clone())
             .tcp_settings(TcpSettings::default().set_nodelay(true))
@@ -419,7 +420,7 @@ impl Connector {
         }
     }
 
-    fn certificates(&self) -> Result<Option<TlsCertificates>, SendError> {
+    fn certificates(&self) -> Result<Option<TlsCertificates>, BrokerError> {
         let identity = |(chain, key): (String, String)| ClientTlsConfig {
             client_cert: chain.into(),
             client_key: key.into(),
@@ -431,16 +432,16 @@ impl Connector {
     }
 
     /// Classifies an error from connecting or from a check.
-    fn classify_error(&self, error: RedisError) -> SendError {
+    fn classify_error(&self, error: RedisError) -> BrokerError {
         match (error.kind(), error.code()) {
             (ErrorKind::AuthenticationFailed, _) | (_, Some("NOAUTH" | "WRONGPASS" | "NOPERM")) => {
-                SendError::Denied(format!("{LOGIN_REFUSED}: {error}"))
+                BrokerError::login_refused(error)
             }
             _ => self
                 .ssrf_denial
                 .lock()
                 .clone()
-                .unwrap_or_else(|| SendError::Unavailable(error.to_string())),
+                .unwrap_or_else(|| BrokerError::Unavailable(error.to_string())),
         }
     }
 }
@@ -452,8 +453,8 @@ impl AsyncDNSResolver for Connector {
         port: u16,
     ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
         Box::pin(async move {
-            let found = self.route.addresses(&Server { host: host.into(), port }).await;
-            if let Err(ssrf_denial @ SendError::Denied(_)) = &found {
+            let found = self.route.resolve(&Server { host: host.into(), port }).await;
+            if let Err(ssrf_denial @ BrokerError::Denied(_)) = &found {
                 *self.ssrf_denial.lock() = Some(ssrf_denial.clone());
             }
             Ok(Box::new(found.map_err(std::io::Error::other)?.into_iter())

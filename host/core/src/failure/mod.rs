@@ -25,6 +25,10 @@
 //! 14. A target that is distant, slow or fully used has failed nothing. Waiting inside the relay
 //!     uses no attempt and no timeout, isn't listed as a failure, and counts toward the age.
 //! 15. The messages of a batch that fails or is throttled return together.
+//! 16. A relay keeps its results while the database is unavailable. Meanwhile it starts no calls
+//!     for that outbox, and afterwards it saves before it claims.
+//!
+//! With `retry.at_most_once`, [`crate::doubt_pauses`] overrides rules 1 and 5.
 
 mod conclude;
 mod dead_letter;

@@ -11,14 +11,13 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::SystemTime;
 
 use http::{Request, Response};
-use outboxd_brokers::SendError;
+use outboxd_brokers::BrokerError;
 use outboxd_core::in_doubt::Arrival;
-use outboxd_core::pacing::Reply;
 use outboxd_core::{one_line, request_line};
 
 use super::error::EgressError;
 use super::state::CallEgress;
-use super::target_health::HealthSignal;
+use super::target_health::retry_after;
 use crate::guard::destination::Destination;
 use crate::http::body::{RequestBody, buffer_body, full};
 
@@ -92,9 +91,9 @@ impl CallEgress {
     pub(crate) fn begin_email(
         &self,
         recipients: impl FnOnce() -> String,
-    ) -> Result<TrackedSend<'_>, SendError> {
+    ) -> Result<TrackedSend<'_>, BrokerError> {
         self.begin_tracking(Some(|| format!("the email to {}", recipients())), None)
-            .map_err(SendError::Denied)
+            .map_err(BrokerError::Denied)
     }
 
     /// `describe_write` names the write in errors, and is `None` for a read.
@@ -127,9 +126,8 @@ impl TrackedSend<'_> {
     pub(crate) fn end_with_response<B>(self, response: &Response<B>) {
         self.egress.set_last_response(self.write);
         self.end(|| {
-            let (_, reply) =
-                HealthSignal::of(response.status(), response.headers(), SystemTime::now());
-            Arrival::of_status(response.status().as_u16(), reply == Reply::Throttled)
+            let has_retry_after = retry_after(response.headers(), SystemTime::now()).is_some();
+            Arrival::of_status(response.status().as_u16(), has_retry_after)
         });
     }
 }
@@ -151,8 +149,8 @@ pub(crate) fn arrival_without_response(error: &EgressError) -> Arrival {
 
 /// Combines the results of emails that were sent together. One unknown result makes the whole send
 /// unknown.
-pub(crate) fn arrival_of_emails(sent: &[Result<(), SendError>]) -> Arrival {
-    match sent.iter().find(|result| matches!(result, Err(SendError::Unknown(_)))) {
+pub(crate) fn arrival_of_emails(sent: &[Result<(), BrokerError>]) -> Arrival {
+    match sent.iter().find(|result| result.as_ref().is_err_and(BrokerError::is_unconfirmed)) {
         Some(Err(error)) => Arrival::Unknown(format!("got no confirmation ({error})")),
         _ if sent.iter().any(Result::is_ok) => Arrival::Accepted,
         _ => Arrival::No,

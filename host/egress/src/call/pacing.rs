@@ -67,6 +67,13 @@ impl CallEgress {
             _ => None,
         };
         let destination = destination_for_key(key);
+        let writes = self.at_most_once_writes.as_ref();
+        if is_write && writes.is_some_and(|writes| writes.lock().is_repeatable()) {
+            self.call_deadline().queue_time.count(pacing.admit_write(destination.server)).await;
+        }
+        if pacing.is_off() {
+            return None;
+        }
         let call_ends = self.call_deadline().at();
         let request_ends = until.map_or(call_ends, |until| until.min(call_ends));
         let time_left = request_ends.saturating_duration_since(Instant::now());

@@ -40,8 +40,7 @@ impl HealthSignal {
         if status.is_success() {
             return (Target::Answered.into(), Reply::Accepted);
         }
-        let requested_delay =
-            headers.get_all(RETRY_AFTER).iter().find_map(|value| parse_retry_after(value, now));
+        let requested_delay = retry_after(headers, now);
         let used_up = quota::used_up(headers, now);
         let asks_to_wait = requested_delay.is_some() || used_up.is_some();
         let reply = Reply::of_http(status.as_u16(), asks_to_wait);
@@ -58,6 +57,11 @@ impl HealthSignal {
         };
         (HealthSignal { target, retry_after }, reply)
     }
+}
+
+/// Returns the delay of the first valid `Retry-After` header.
+pub(super) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    headers.get_all(RETRY_AFTER).iter().find_map(|value| parse_retry_after(value, now))
 }
 
 impl From<Target> for HealthSignal {

@@ -81,7 +81,7 @@ impl Host for CallState {
 
     async fn save(&mut self, checkpoint: Vec<u8>) -> wasmtime::Result<()> {
         // A call that is held back is run again as if it had never started. After a save, the
-        // second run would see the checkpoint, so this call may no longer be held back.
+        // second run would see the checkpoint, so pacing no longer holds this call back.
         if let Some(pacing) = &self.call.bounds.pacing {
             pacing.rule_out_holding();
         }

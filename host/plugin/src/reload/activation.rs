@@ -18,7 +18,7 @@ use super::swap::{Candidate, RunHistory, Swap, log_changes};
 use super::validator::VersionOrigin;
 use crate::compile::Content;
 use crate::manifest::Manifest;
-use crate::runtime::script::NO_HANDLER;
+use crate::rejection::Rejection;
 use crate::serving::{Canary, CanaryProgress, Plugin, PluginSet};
 
 impl Loader {
@@ -35,7 +35,7 @@ impl Loader {
         for (name, state) in &mut folder.fallbacks {
             // `finish` makes the state `Valid` or `Rejected`. Only the first failure is logged.
             if let Some(LoadResult { result: Err(error), is_retry: false, .. }) = state.finish() {
-                log_unusable_fallback(name, &error);
+                log_unusable_fallback(name, &String::from(error));
             }
         }
         self.update_fallbacks(folder).await;
@@ -97,12 +97,12 @@ impl Loader {
             }
             // This source file is not a plugin after all. What looked like the export of a handler
             // is part of a comment or a string.
-            (Err(error), Fallback::None) if error == NO_HANDLER && content.manifest.is_none() => {
+            (Err(Rejection::NoHandler), Fallback::None) if content.manifest.is_none() => {
                 log_ignored(&path.file_name().unwrap_or_default().to_string_lossy());
                 self.problems.clear(name);
             }
             (Err(error), fallback) => {
-                self.problems.reject(name, path, &content.digest, error, fallback)
+                self.problems.reject(name, path, &content.digest, error.into(), fallback)
             }
         }
     }

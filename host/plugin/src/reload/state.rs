@@ -108,7 +108,7 @@ impl Load {
 /// The result of a load.
 pub(super) struct LoadResult {
     pub(super) files: Arc<VersionFiles>,
-    pub(super) result: Result<Arc<Version>, String>,
+    pub(super) result: Result<Arc<Version>, Rejection>,
     pub(super) is_retry: bool,
 }
 
@@ -122,10 +122,10 @@ impl State {
         let is_retry = load.retries > 0;
         *self = match &result {
             Ok(version) => State::Valid(files.clone(), version.clone()),
-            Err(Rejection::Permanent(_)) => State::Rejected(None),
+            Err(Rejection::Permanent(_) | Rejection::NoHandler) => State::Rejected(None),
             Err(Rejection::Transient(_)) => State::Rejected(Some(load.next_retry())),
         };
-        Some(LoadResult { files, result: result.map_err(String::from), is_retry })
+        Some(LoadResult { files, result, is_retry })
     }
 
     pub(super) fn due_retry(&self) -> Option<Retry> {

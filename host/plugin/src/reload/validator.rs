@@ -137,7 +137,10 @@ impl Validator {
         // Such a rejection is retried later.
         let may_be_overload = started.elapsed() >= manifest.limits.deadline
             || is_nearly_full(&self.sandbox.engine, self.sandbox.slots);
-        checked.map_err(if may_be_overload { Rejection::Transient } else { Rejection::Permanent })
+        checked.map_err(|rejection| match rejection {
+            Rejection::Permanent(error) if may_be_overload => Rejection::Transient(error),
+            rejection => rejection,
+        })
     }
 
     /// Returns warnings about the manifest, and about grants that name a secret or a credential
@@ -223,7 +226,7 @@ async fn smoke_test(
     sandbox: &Arc<Sandbox>,
     version: &Version,
     content: &Content,
-) -> Result<(), String> {
+) -> Result<(), Rejection> {
     script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(&version.name))
         .await?;
     version.code.check_batch_handler(sandbox).await?;
@@ -233,7 +236,7 @@ async fn smoke_test(
         Some(&content.component) == builtin::component_of("component = 'builtin:print'").as_ref()
     };
     if content.is_built_in && !is_print_plugin() {
-        built_in::check(sandbox, version).await
+        Ok(built_in::check(sandbox, version).await?)
     } else {
         Ok(())
     }
@@ -246,7 +249,7 @@ async fn instantiate(
     name: &str,
     content: &Content,
     mut manifest: Manifest,
-) -> Result<Arc<Version>, String> {
+) -> Result<Arc<Version>, Rejection> {
     // A component can be an interpreter, which gets its code separately. For a source file, the
     // component is the JavaScript engine, which first compiles the source to bytecode.
     let mut interpreted_code = content.code.clone();

@@ -24,14 +24,11 @@ use super::guest_code::{ENGINE_EXPORT, GuestCode};
 use super::sandbox::Sandbox;
 use crate::limits::{Limits, MEMORY_BYTES_MAX};
 use crate::manifest::{Ceiling, Manifest};
+use crate::rejection::{self, NO_HANDLER};
 
 mod bindings {
     wasmtime::component::bindgen!({ path: "../../wit/script", world: "script", exports: { default: async } });
 }
-
-/// The error for a source that is not a plugin.
-pub(crate) const NO_HANDLER: &str =
-    "it does not export a handler; write \"export function handle(message) { … }\"";
 
 /// The functions that expose a component's memories and globals. Wizer, the tool that takes
 /// snapshots of initialized components, adds them.
@@ -51,7 +48,7 @@ pub(crate) async fn compile(
     source: Bytes,
     source_map: Option<String>,
     imports: &[u8],
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, rejection::Rejection> {
     let code = link_without_grants(sandbox, engine, file, imports)?;
     let name = file.to_owned();
     let compiled = code.with_instance(sandbox, move |store, instance| {
@@ -69,7 +66,7 @@ pub(crate) async fn compile(
     let compiled = compiled
         .await
         .map_err(|error| format!("it cannot be compiled: {}", without_limit_hints(&error)))?;
-    compiled.map_err(|rejection| describe(file, rejection))
+    compiled.map_err(|mistake| reject(file, mistake))
 }
 
 /// Runs a script's top-level code as each delivery will, with the plugin's settings and limits. It
@@ -78,7 +75,7 @@ pub(crate) async fn check(
     sandbox: &Arc<Sandbox>,
     code: &Arc<GuestCode>,
     file: &str,
-) -> Result<(), String> {
+) -> Result<(), rejection::Rejection> {
     let runs_in_engine = !code.setup.script.is_empty()
         && code.component.get_export_index(None, ENGINE_EXPORT).is_some();
     if !runs_in_engine {
@@ -101,7 +98,7 @@ pub(crate) async fn check(
         .boxed()
     });
     let checked = checked.await.map_err(|error| format!("its top-level code failed: {error}"))?;
-    checked.map_err(|rejection| describe(file, rejection))
+    checked.map_err(|mistake| reject(file, mistake))
 }
 
 /// Runs the top-level code of a compiled bundle, and returns the engine's memories and globals
@@ -208,6 +205,13 @@ fn without_limit_hints(error: &str) -> String {
     ["cpu", "memory", "deadline"]
         .iter()
         .fold(error.into(), |error, key| error.replace(&format!(" (limits.{key})"), ""))
+}
+
+fn reject(file: &str, mistake: Rejection) -> rejection::Rejection {
+    match mistake {
+        Rejection::NoHandler => rejection::Rejection::NoHandler,
+        Rejection::Invalid(_) => describe(file, mistake).into(),
+    }
 }
 
 /// Formats a rejection as `FILE:LINE:COLUMN: message`, on one line.

@@ -1,11 +1,12 @@
 //! Decides when a running call may send a request, and how many held-back messages can be woken.
 //!
-//! Two things can keep a request from being sent at once:
+//! Three things can keep a request from being sent at once:
 //!
 //! - Its destination is *paced*: it has refused requests, so they now keep a minimum gap. A
 //!   plugin's `held_back` tracks that.
 //! - Its *server* (an origin, a broker or an endpoint) has reached its limit on calls in flight. A
 //!   plugin's `automatic` tracks that.
+//! - Under `retry.at_most_once`, its server is paused. A plugin's `doubt_pauses` tracks that.
 //!
 //! The call then waits briefly, or it is ended and its message is *held back* in the table.
 //! Held-back messages wait in a [`Line`], until the *waker* task makes them due. Each destination
@@ -15,7 +16,7 @@
 use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::OpenBatch;
-use outboxd_base::plugins::pacing::{Caller, PacingDecision, PacingRequest};
+use outboxd_base::plugins::pacing::{BRIEF_WAIT, Caller, PacingDecision, PacingRequest};
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Line, Paces};
 
@@ -31,7 +32,7 @@ pub struct LineRoom {
     /// Whether the destination has refused a request recently.
     pub is_refusing: bool,
     /// Whether the line's messages are retries for a destination that refuses every request, so
-    /// that they would only be refused again.
+    /// that they would only be refused again. It is also set while their server is paused.
     pub is_refused: bool,
     /// How many of the plugin's messages have started so far.
     pub started_messages: u64,
@@ -77,6 +78,17 @@ impl<M> Capacity<M> {
             self.to_wake.push(caller.outbox);
         }
         (decision, has_moved)
+    }
+
+    /// Returns how long a write under `retry.at_most_once` waits, or `None` if it is held back.
+    pub fn admit_write(&mut self, caller: &Caller, line: Line, now: Instant) -> Option<Duration> {
+        let plugin = self.existing_plugin(&caller.plugin);
+        let is_limited = plugin.doubt_pauses.room(line.destination, now, now).is_some();
+        if is_limited && plugin.held_back.must_queue(caller, line, now) {
+            return None;
+        }
+        // A message may be woken one `BRIEF_WAIT` before its turn.
+        plugin.doubt_pauses.admit(caller.number, line.destination, 2 * BRIEF_WAIT, now)
     }
 
     /// Returns how long a batch waits before its call starts.
@@ -126,11 +138,16 @@ impl<M> Capacity<M> {
         let line = plugin.held_back.line(cause);
         let allowed_by_pacing = plugin.held_back.requests_allowed(line, now);
         let allowed_by_server = plugin.automatic.room(line, now);
+        let allowed_by_doubts = plugin.doubt_pauses.room(line.destination, now + BRIEF_WAIT, now);
         LineRoom {
-            calls: [allowed_by_pacing, allowed_by_server].into_iter().flatten().min(),
+            calls: [allowed_by_pacing, allowed_by_server, allowed_by_doubts]
+                .into_iter()
+                .flatten()
+                .min(),
             messages_per_call: plugin.batch_load().map(|load| load.messages_per_call),
             is_refusing: plugin.held_back.paces.refuses_some(line.destination, now),
-            is_refused: plugin.held_back.is_refused(line, now),
+            is_refused: plugin.held_back.is_refused(line, now)
+                || plugin.doubt_pauses.is_paused(line.destination),
             started_messages: plugin.started_messages,
         }
     }

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use outboxd_core::EndpointStanding;
 use outboxd_core::concurrency::CallEnd;
+use outboxd_core::doubt_pauses::Ending;
 
 /// Identifies an outbox within one relay.
 pub type OutboxId = u64;
@@ -52,6 +53,8 @@ pub struct Slot {
 #[derive(Clone, Copy, PartialEq)]
 pub enum Finished {
     Called(CallEnd),
+    /// Like `Called`, and its message is now in doubt.
+    InDoubt(CallEnd),
     NotCalled,
     /// Its call was ended, because it has to wait for its destination.
     HeldBack,
@@ -60,6 +63,14 @@ pub enum Finished {
 impl Finished {
     /// Returns how the call ended, or `None` if there was no call or it was held back.
     pub(super) fn call_end(self) -> Option<CallEnd> {
-        if let Finished::Called(end) = self { Some(end) } else { None }
+        if let Finished::Called(end) | Finished::InDoubt(end) = self { Some(end) } else { None }
+    }
+
+    pub(super) fn ending(self) -> Ending {
+        match self {
+            Finished::Called(CallEnd::Success) => Ending::Delivered,
+            Finished::InDoubt(_) => Ending::InDoubt,
+            _ => Ending::Harmless,
+        }
     }
 }

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::{Bottleneck, PluginLimits};
 use outboxd_core::concurrency::{CONCURRENCY_START, Restraint};
+use outboxd_core::doubt_pauses::DoubtPauses;
 use outboxd_core::failure::SlotUse;
 use outboxd_core::{Bucket, EndpointCalls};
 
@@ -40,6 +41,7 @@ pub(super) struct PluginAccount<M> {
     pub outboxes: Outboxes<M>,
     /// Tracks its messages that wait in the table for their turn at a destination.
     pub held_back: HeldBack,
+    pub doubt_pauses: DoubtPauses,
     pub prefetch: Prefetch,
     /// How many of its messages have started so far.
     pub started_messages: u64,
@@ -71,6 +73,7 @@ impl<M> PluginAccount<M> {
             automatic: AutomaticSlots::new(now),
             outboxes: Outboxes::new(),
             held_back: HeldBack::default(),
+            doubt_pauses: DoubtPauses::default(),
             prefetch: Prefetch::new(now),
             started_messages: 0,
             batch: None,
@@ -97,6 +100,9 @@ impl<M> PluginAccount<M> {
         let has_old_batches = self.outboxes.total.running > limits.concurrency;
         if limits.batch.is_none() && !has_old_batches {
             self.batch = None;
+        }
+        if self.limits.at_most_once && !limits.at_most_once {
+            self.doubt_pauses = DoubtPauses::default();
         }
         self.limits = limits;
         self.update_slots(now);
@@ -301,6 +307,7 @@ impl<M> PluginAccount<M> {
         {
             self.endpoint_calls.end(endpoint_health);
         }
+        self.doubt_pauses.finish(slot.number, finished.ending(), now);
         // With a fixed concurrency, the automatic limit learns nothing from the call.
         let end = if self.is_automatic() { finished.call_end() } else { None };
         self.automatic.finish(slot.number, slot.info.is_retry, end, now);

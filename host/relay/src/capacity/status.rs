@@ -74,5 +74,6 @@ fn status<M>(name: &Arc<str>, plugin: &mut PluginAccount<M>, now: Instant) -> Pl
             .filter(|(at, _)| is_recent(*at))
             .map(|(_, bottleneck)| bottleneck),
         paced_destinations: plugin.held_back.paces.active(now),
+        paused_servers: plugin.doubt_pauses.paused_count(now),
     }
 }

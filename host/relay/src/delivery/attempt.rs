@@ -78,7 +78,7 @@ pub struct Attempts {
     /// The relay's runtime, as opposed to the one that runs plugins.
     pub runtime: Handle,
     pub draw_jitter: DrawJitter,
-    /// How long after a lease has expired the relay keeps trying to write its result.
+    /// How long after a lease has expired a relay that has to end keeps trying to write its result.
     pub settle_grace: Duration,
     /// Counts the claimed messages that have no result yet.
     pub running: TaskTracker,
@@ -115,7 +115,8 @@ impl Attempts {
         worker: &Worker<LeasedMessage>,
     ) -> Finished {
         let mut report = self.call(&mut leased, route, worker).await;
-        let finished = report.call_end(route).map_or(Finished::NotCalled, Finished::Called);
+        let call_end = report.call_end(route);
+        let mut finished = call_end.map_or(Finished::NotCalled, Finished::Called);
         // With `at_most_once`, `doubt` is set if a write of the call may have arrived. A failed
         // call must then not be repeated, not even as a message that was held back or throttled.
         let result = &mut report.result;
@@ -125,6 +126,7 @@ impl Attempts {
             let (_, error, _) = result.handled.outcome.parts();
             result.handled.outcome = in_doubt::outcome(doubt, error);
             result.paced = Paced::No;
+            finished = call_end.map_or(finished, Finished::InDoubt);
         }
         if let Paced::HeldBack(line) = report.result.paced {
             let not_sent = self.hold_back(route, line, &leased, report.result.batch_max);
@@ -214,6 +216,10 @@ impl Attempts {
         if self.stopping.is_cancelled() {
             return not_called(host_fault(Reason::Interrupted, STOPPED_ERROR.into()));
         }
+        if self.results.stall.is_active() {
+            let error = "the database was unavailable when the attempt was about to start".into();
+            return not_called(host_fault(Reason::Interrupted, error));
+        }
         let has_lost_lease = claim.lapses > 0;
         if route.limits.at_most_once && has_lost_lease {
             return not_called(in_doubt::outcome(in_doubt::LOST_LEASE, None));
@@ -286,7 +292,7 @@ impl Attempts {
         joining: Option<TaskTrackerToken>,
     ) -> CallControl {
         let mut pacing = None;
-        if route.limits.pacing.unwrap_or(self.paces_by_default) {
+        if self.is_paced(route) || route.limits.at_most_once {
             let caller = self.caller(leased, route, worker.slot.number);
             pacing = Some(Arc::new(CallPacing::new(self.slots.pool.clone(), caller)));
         }
@@ -339,9 +345,16 @@ impl Attempts {
             _running,
             ..
         } = leased;
-        let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else {
+        let Some(FinalLease { lease_id, attempt, trusted_until, has_timed_out }) =
+            lease.stop_renewing()
+        else {
             return;
         };
+        // Releasing the message would refund the attempt of a call that may have had an effect.
+        if has_timed_out && report.was_stopped_after_effects() {
+            metrics::counter!("outboxd_settles_fenced_total").increment(1);
+            return;
+        }
         // `rest` is the pause of the message's key, and `wait` is set if it will be tried again.
         let (Conclusion { transition, rest, wait }, carryover) =
             self.decide_next_state(&claim, &previous, attempt, &report, requested_at);
@@ -414,7 +427,7 @@ impl Attempts {
             suspect_permit.is_some() || route.is_some_and(|route| route.limits.at_most_once);
         let counted_in = CountedIn::ResultBuffer { _permit: buffer_permit };
         let resources = Resources {
-            give_up_at: until + self.settle_grace,
+            give_up_at: trusted_until + self.settle_grace,
             counted_in,
             blocks_key,
             _suspect_permit: suspect_permit,
@@ -575,6 +588,12 @@ impl AttemptReport {
             (_, Some(status)) if is_slow && is_gateway_timeout(status) => CallEnd::TimedOut,
             _ => CallEnd::Other,
         })
+    }
+
+    fn was_stopped_after_effects(&self) -> bool {
+        let outcome = &self.result.handled.outcome;
+        self.result.had_effects
+            && matches!(outcome, Outcome::Fault { reason: Reason::Interrupted, .. })
     }
 
     fn not_called(handled: Handled, route: Option<&Route>) -> Self {

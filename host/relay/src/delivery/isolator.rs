@@ -1,5 +1,5 @@
-//! Writes a batch of results that met a locked row or was rejected. It splits the batch into
-//! smaller and smaller parts, until only the result that causes the problem is left.
+//! Writes a batch of results that met a locked row, was rejected or keeps failing. It splits the
+//! batch into smaller and smaller parts, until only the result that causes the problem is left.
 //!
 //! A result that waits for a lock keeps its lease for as long as the lock lasts, since its message
 //! would otherwise be delivered again. These leases are renewed here, between two tries, because a
@@ -42,7 +42,7 @@ pub struct Isolator {
     /// The parts that may still contain results that can be written. They are tried before
     /// `locked`.
     splitting: VecDeque<ResultBatch>,
-    /// The single results that have met a lock, and since when they have waited.
+    /// The single results that have met a lock or keep failing, and since when they have waited.
     locked: VecDeque<(ResultBatch, Instant)>,
 }
 
@@ -98,7 +98,7 @@ impl Isolator {
     }
 
     /// Tries to write a part once, and queues whatever has to be tried again. `since` is when the
-    /// part started to wait for a lock. Results that are past their time to give up are dropped.
+    /// part started to wait for a lock.
     async fn write(&mut self, mut part: ResultBatch, since: Instant) {
         match self.writer.try_once(&part).await {
             Ok(()) => {}
@@ -119,23 +119,31 @@ impl Isolator {
                 {
                     return;
                 }
-                let part = part.without_expired(Instant::now());
-                match part.settlements.len() {
-                    1 => self.locked.push_back((part, since)),
-                    _ => self.splitting.extend(part.split()),
-                }
+                self.narrow_down(part, since);
             }
-            // The error has nothing to do with one row, so the same part is tried again.
             Err(error) => {
                 let backoff = self.writer.outage.note(&error);
                 sleep(backoff).await;
                 // The statement may have succeeded although its response was lost.
                 part.may_be_written = true;
-                let part = part.without_expired(Instant::now());
+                if self.writer.is_database_available().await {
+                    return self.narrow_down(part, since);
+                }
+                // The error has nothing to do with its rows, so the same part is tried again.
+                let part = self.writer.without_abandoned(part);
                 if !part.settlements.is_empty() {
                     self.splitting.push_front(part);
                 }
             }
+        }
+    }
+
+    /// Splits a part that has failed, or lets a single result wait for its next try.
+    fn narrow_down(&mut self, part: ResultBatch, since: Instant) {
+        let part = self.writer.without_abandoned(part);
+        match part.settlements.len() {
+            1 => self.locked.push_back((part, since)),
+            _ => self.splitting.extend(part.split()),
         }
     }
 

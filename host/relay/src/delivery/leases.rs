@@ -3,7 +3,8 @@
 //!
 //! The relay *trusts* a lease for nine tenths of its duration, counted on this host's monotonic
 //! clock from when the lease was requested. The database granted it after that moment, so it cannot
-//! expire there first.
+//! expire there first. After that, its call is stopped. But the lease is only *lost* once the
+//! database says so, and until then a result can still be saved under it.
 //!
 //! If the database's clock jumps, a relay can claim a message whose call it is still running. The
 //! call then continues under the new lease, because a second call would send a duplicate.
@@ -49,6 +50,8 @@ struct Lease {
     /// How many of the message's leases had expired at the time of this claim.
     lapses: u32,
     trusted_until: Instant,
+    /// Whether its call was stopped because it wasn't renewed in time.
+    has_timed_out: bool,
     stop: CancellationToken,
 }
 
@@ -57,17 +60,17 @@ pub struct HeldLease {
     leases: Arc<Leases>,
     /// The message, and the lease under which its call started.
     original: Held,
-    /// Cancelled when the lease is lost, and by [`Leases::interrupt`].
+    /// Cancelled when the lease is lost or has timed out, and by [`Leases::interrupt`].
     pub stop: CancellationToken,
 }
 
-/// The state of a lease when its call ends, which decides whether the result may be settled.
+/// The lease and the attempt number under which a call's result is settled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FinalLease {
-    /// The result may be settled before `until`, under this lease and attempt number.
-    Trusted { until: Instant, lease_id: LeaseId, attempt: Attempt },
-    /// The lease was lost while the call ran.
-    Lost,
+pub struct FinalLease {
+    pub lease_id: LeaseId,
+    pub attempt: Attempt,
+    pub trusted_until: Instant,
+    pub has_timed_out: bool,
 }
 
 impl Leases {
@@ -92,6 +95,7 @@ impl Leases {
             attempt,
             lapses,
             trusted_until,
+            has_timed_out: false,
             stop: stop.clone(),
         };
         let mut by_message = self.by_message.lock();
@@ -100,7 +104,7 @@ impl Leases {
         self.lose(
             &mut by_message,
             original.id,
-            "it was revoked, and this relay claimed the message again",
+            "it was revoked or has expired, and this relay claimed the message again",
         );
         if by_message.is_empty() {
             self.first_held.notify_waiters();
@@ -118,7 +122,7 @@ impl Leases {
         let Some(lease) = by_message.get_mut(&id) else { return false };
         // If the old lease hasn't expired, it was revoked, and `hold` stops its call instead.
         let has_expired = claim.lapses > lease.lapses;
-        if !has_expired {
+        if !has_expired || lease.has_timed_out {
             return false;
         }
         lease.lease_id = claim.lease_id;
@@ -246,13 +250,12 @@ impl Leases {
         while end.run_until_cancelled(tick()).await.is_some() {
             let now = Instant::now();
             let mut by_message = self.by_message.lock();
-            let expired: Vec<MessageId> = by_message
-                .iter()
-                .filter(|(_, lease)| lease.trusted_until <= now)
-                .map(|(id, _)| *id)
-                .collect();
-            for id in expired {
-                self.lose(&mut by_message, id, "it could not be renewed in time");
+            for (id, lease) in by_message.iter_mut() {
+                if lease.trusted_until <= now && !lease.has_timed_out {
+                    lease.has_timed_out = true;
+                    lease.stop.cancel();
+                    warn!(message.id = %id, lease.id = %lease.lease_id, "the lease of message {id} could not be renewed in time, so any call for it is stopped");
+                }
             }
         }
     }
@@ -279,17 +282,13 @@ impl HeldLease {
         let lease = by_message
             .get(&self.original.id)
             .filter(|lease| lease.original_lease_id == self.original.lease_id);
-        lease.is_some_and(|lease| Instant::now() < lease.trusted_until)
+        lease.is_some_and(|lease| !lease.has_timed_out && Instant::now() < lease.trusted_until)
     }
 
-    /// Stops renewing the lease because the call has ended.
-    pub fn stop_renewing(self) -> FinalLease {
-        match self.remove() {
-            Some(Lease { trusted_until: until, lease_id, attempt, .. }) => {
-                FinalLease::Trusted { until, lease_id, attempt }
-            }
-            None => FinalLease::Lost,
-        }
+    /// Stops renewing the lease because the call has ended. Returns `None` if it is lost.
+    pub fn stop_renewing(self) -> Option<FinalLease> {
+        let Lease { lease_id, attempt, trusted_until, has_timed_out, .. } = self.remove()?;
+        Some(FinalLease { lease_id, attempt, trusted_until, has_timed_out })
     }
 
     fn remove(&self) -> Option<Lease> {

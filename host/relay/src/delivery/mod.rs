@@ -28,6 +28,7 @@ mod claimer;
 mod conclusion;
 mod dispatcher;
 mod endpoints;
+mod expired_leases;
 mod failing_endpoints;
 #[cfg(test)]
 mod fakes;
@@ -45,6 +46,7 @@ mod rounds;
 pub(crate) mod settings;
 mod shared_limits;
 mod slots;
+mod stall;
 mod successors;
 mod waker;
 mod workers;

@@ -22,6 +22,7 @@ use outboxd_store::{Due, DueTopic};
 use tokio::time::Instant;
 
 use super::claimer::ClaimOutcome;
+use super::expired_leases::ExpiredLeases;
 use super::rounds::{Load, Round};
 use crate::capacity::{ClaimMode, ClaimPlan, Reservation};
 
@@ -65,6 +66,8 @@ pub enum Step {
 pub enum WaitFor {
     /// Until the result buffer has space.
     Buffer,
+    /// Until results can be saved again, but no longer than this.
+    EndOfStall(Duration),
     /// Until all results are written.
     Results,
     /// Until something may be due or a plugin has capacity, but no longer than this.
@@ -113,6 +116,10 @@ pub struct RelayState {
     pub buffer_free: usize,
     /// Whether no result waits to be written.
     pub all_is_written: bool,
+    /// See [`super::stall`].
+    pub is_stalled: bool,
+    /// Whether any result waits for a locked row.
+    pub has_locked_results: bool,
     /// The most lease expiries that a message may have had to be claimed.
     pub lease_expiries_max: u32,
     pub jitter: Jitter,
@@ -172,6 +179,7 @@ pub struct Planner {
     prefetch_until: Option<Instant>,
     /// A claim has found a message whose lease had expired, or has skipped those and found nothing.
     suspects_expired_leases: bool,
+    expired_leases: ExpiredLeases,
     /// Nothing was in flight when the due topics were read, and nothing has been claimed since.
     idle_since_read: bool,
     /// Whether any message was claimed, or held for its key.
@@ -199,6 +207,10 @@ impl Planner {
         reserve: impl Fn(&[DueTopic], ClaimMode) -> ClaimPlan,
     ) -> Step {
         self.start_or_end_rounds(state.now);
+        self.expired_leases.set_has_locked_results(state.has_locked_results, state.now);
+        if state.is_stalled {
+            return self.stalled_step(state);
+        }
         if state.buffer_free == 0 {
             return Step::Wait(WaitFor::Buffer);
         }
@@ -217,12 +229,25 @@ impl Planner {
                 return Step::Claim(claim_request);
             }
         }
+        self.expired_leases.record_available(state.now);
         match self.until {
             Until::Stopped if self.round.is_some() => {
                 Step::Wait(WaitFor::Round(self.wait_max(state)))
             }
             Until::Stopped => Step::Wait(WaitFor::Work(self.wait_max(state))),
             Until::NothingIsDue => self.end_or_wait(state),
+        }
+    }
+
+    /// The step while results can't be saved. It keeps reading, because the loop restores a missing
+    /// table only after an error of its own.
+    fn stalled_step(&mut self, state: &RelayState) -> Step {
+        self.expired_leases.record_unavailable(state.now);
+        self.awaited_plugins.clear();
+        if self.is_cache_expired(state.now) {
+            self.start_read(state)
+        } else {
+            Step::Wait(WaitFor::EndOfStall(self.poll_interval))
         }
     }
 
@@ -294,9 +319,13 @@ impl Planner {
             self.prefetch_until = None;
             self.suspects_expired_leases = claims.is_empty();
         }
+        self.expired_leases.record_available(now);
+        let has_expired_lease = claims.iter().any(|(claim, _)| claim.lapses > 0);
+        if claim_request.lease_expiries_max > 0 && !has_expired_lease {
+            self.expired_leases.record_none_found();
+        }
         // If a careful claim finds no such message, claims may prefetch for one poll interval.
         if claim_request.mode == ClaimMode::Careful {
-            let has_expired_lease = claims.iter().any(|(claim, _)| claim.lapses > 0);
             self.suspects_expired_leases = has_expired_lease;
             self.prefetch_until =
                 if has_expired_lease { None } else { Some(now + self.poll_interval) };
@@ -357,7 +386,8 @@ impl Planner {
     }
 
     /// Records a failed statement.
-    pub fn record_failure(&mut self) {
+    pub fn record_failure(&mut self, requested_at: Instant) {
+        self.expired_leases.record_unavailable(requested_at);
         self.found_nothing = false;
         self.due_cached_until = None;
         self.awaited_plugins.clear();
@@ -423,7 +453,9 @@ impl Planner {
         self.waits_for_shared_limit = plan.waits_for_shared_limit;
         self.awaited_plugins = plan.awaited_plugins;
         let skips_expired_leases = plan.prefetches && mode == ClaimMode::Prefetch;
-        let lease_expiries_max = if skips_expired_leases { 0 } else { state.lease_expiries_max };
+        let awaits_results = self.expired_leases.are_skipped(state.now);
+        let lease_expiries_max =
+            if skips_expired_leases || awaits_results { 0 } else { state.lease_expiries_max };
         let ClaimPlan { reservations, has_shared_limit, .. } = plan;
         let already_claimed = 0;
         let lanes = Vec::from_iter(reservations.iter().flat_map(|reservation| {
@@ -464,7 +496,8 @@ impl Planner {
         if (state.has_queued && self.round.is_none()) || may_have_missed_wakeup {
             wait = wait.min(READ_INTERVAL_MIN);
         }
-        for deadline in [self.next_read, self.claim_again_at].into_iter().flatten() {
+        let skipped_until = self.expired_leases.skipped_until(state.now);
+        for deadline in [self.next_read, self.claim_again_at, skipped_until].into_iter().flatten() {
             wait = wait.min(deadline.saturating_duration_since(state.now));
         }
         wait

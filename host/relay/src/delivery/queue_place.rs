@@ -19,6 +19,10 @@ const NEW_FOR: Duration = Duration::from_secs(1);
 const WRITE_MARGIN: Duration = Duration::from_millis(200);
 
 impl Attempts {
+    pub(super) fn is_paced(&self, route: &Route) -> bool {
+        route.limits.pacing.unwrap_or(self.paces_by_default)
+    }
+
     /// Describes the call with this `number` to pacing.
     pub(super) fn caller(&self, leased: &LeasedMessage, route: &Route, number: u64) -> Caller {
         let Previous { past, carryover, due_for, .. } = &leased.previous;
@@ -32,6 +36,7 @@ impl Attempts {
             is_new: !past.is_retry && !carryover.held_back && *due_for < NEW_FOR,
             is_from_front: !past.is_retry && leased.place_in_line().is_some_and(is_from_front),
             may_wait_long: leased.previous.hold_left().is_some(),
+            is_pacing_off: !self.is_paced(route),
         }
     }
 

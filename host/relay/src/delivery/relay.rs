@@ -36,6 +36,7 @@ use super::results::Results;
 use super::settings::{Concurrency, Settings};
 use super::slots::SlotPool;
 use super::waker::Waker;
+use super::writer::RetryTerms;
 use super::{endpoints, publishing};
 use crate::capacity::{Capacity, ClaimMode, ClaimPlan, Demand};
 
@@ -336,7 +337,7 @@ impl Relay {
             match result {
                 Err(error) if until == Until::NothingIsDue => return Err(error),
                 Err(error) => {
-                    planner.record_failure();
+                    planner.record_failure(state.now);
                     attempts.end_reservation();
                     guard_state.at = None;
                     let backoff = outage.note(&error);
@@ -421,6 +422,8 @@ impl Relay {
             has_batch_plugin,
             buffer_free: attempts.results.buffer_free(),
             all_is_written,
+            is_stalled: attempts.results.stall.is_active(),
+            has_locked_results: !attempts.results.locked.is_empty(),
             lease_expiries_max: attempts.lease_expiries_max(),
             jitter: (self.draw_jitter)(),
         }
@@ -507,10 +510,15 @@ impl Relay {
     /// Waits as the planner has asked, and returns what ended the wait.
     async fn wait(&self, wait: &WaitFor, attempts: &Attempts) -> Woken {
         match *wait {
-            WaitFor::Buffer => {
+            WaitFor::Buffer => tokio::select! {
+                biased;
                 // Getting a permit shows that there is space.
-                drop(attempts.results.buffer_permit().await);
-                Woken::Room
+                _ = attempts.results.buffer_permit() => Woken::Room,
+                () = attempts.results.stall.wait_for_start() => Woken::Work,
+            },
+            WaitFor::EndOfStall(at_most) => {
+                timeout(at_most, attempts.results.stall.wait_for_end()).await.ok();
+                Woken::Work
             }
             WaitFor::Results => {
                 attempts.results.wait_until_written().await;
@@ -609,9 +617,10 @@ impl Relay {
         let successor_claim_for = move |batch: &ResultBatch| {
             weak_attempts.upgrade()?.successor_claim(&batch.settlements, lease)
         };
+        let terms = RetryTerms { lease, until, stopping: attempts.stopping.clone() };
         background.spawn(
             batcher
-                .run(lease, self.reports.clone(), end_renewals.clone(), successor_claim_for)
+                .run(terms, self.reports.clone(), end_renewals.clone(), successor_claim_for)
                 .in_current_span(),
         );
         Tasks { attempts, end_renewals, background }

@@ -47,8 +47,8 @@ impl Urgency {
 
 /// What a result occupies until it is written, and its deadline. Dropping this frees the permits.
 pub struct Resources {
-    /// No further try to write it starts after this time, which is the lease's expiry plus a grace
-    /// period.
+    /// A relay that has to end stops trying to write it at this time, which is the lease's expiry
+    /// plus a grace period.
     pub give_up_at: Instant,
     pub counted_in: CountedIn,
     /// Whether messages wait for the slot that it has of its key.

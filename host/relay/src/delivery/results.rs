@@ -25,7 +25,8 @@ use super::isolator::Isolator;
 use super::locked::LockedBacklog;
 use super::result_batch::{PendingResult, ResultBatch, Statement, Urgency};
 use super::rounds::Round;
-use super::writer::{SuccessorClaim, Writer};
+use super::stall::Stall;
+use super::writer::{RetryTerms, SuccessorClaim, Writer};
 
 /// The most results in one statement.
 const BATCH_MAX: usize = 500;
@@ -53,6 +54,7 @@ pub struct Results {
     buffer_size: usize,
     /// Counts the results that have left the result buffer to wait for a row lock.
     pub locked: Arc<LockedBacklog>,
+    pub stall: Stall,
 }
 
 /// The receiving side. It runs until every [`Results`] is dropped.
@@ -62,6 +64,7 @@ pub struct Batcher {
     changes: Arc<Changes>,
     store: Arc<dyn DeliveryStore>,
     locked: Arc<LockedBacklog>,
+    stall: Stall,
 }
 
 #[derive(Clone)]
@@ -119,6 +122,7 @@ impl Results {
             permits: Arc::new(Semaphore::new(buffer_size)),
             buffer_size,
             locked: LockedBacklog::new(buffer_size),
+            stall: Stall::default(),
         };
         let batcher = Batcher {
             plain: plain_queue,
@@ -126,6 +130,7 @@ impl Results {
             changes: results.changes.clone(),
             store,
             locked: results.locked.clone(),
+            stall: results.stall.clone(),
         };
         (results, batcher)
     }
@@ -208,21 +213,29 @@ fn write_at(
 impl Batcher {
     /// Writes results until every [`Results`] is dropped.
     ///
-    /// The leases of results that wait for a lock are extended by `lease` at a time, until `end` is
-    /// cancelled. `successor_claim_for` decides whether a batch's settle also claims the next
+    /// The leases of results that wait for a lock are renewed until `end` is cancelled.
+    /// `successor_claim_for` decides whether a batch's settle also claims the next
     /// messages of its ordered keys.
     pub async fn run(
         self,
-        lease: Duration,
+        terms: RetryTerms,
         reports: Reports,
         end: CancellationToken,
         successor_claim_for: impl Fn(&ResultBatch) -> Option<SuccessorClaim>,
     ) {
         let outage = |doing: &str| Outage::reported(reports.add_on_demand("results"), doing);
-        let writer = |doing| Writer::new(outage(doing), self.store.clone(), self.changes.clone());
+        let writer = |doing| {
+            Writer::new(
+                outage(doing),
+                self.store.clone(),
+                self.changes.clone(),
+                self.stall.clone(),
+                terms.clone(),
+            )
+        };
         // The isolator splits a failed batch until only the locked or rejected result is left.
         let isolator =
-            Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
+            Isolator::new(writer("settling locked rows"), self.locked.clone(), terms.lease, end);
         let (to_isolator, failed_batches) = mpsc::unbounded_channel();
         tokio::join!(
             self.plain.write_all(writer("settling"), to_isolator.clone(), &successor_claim_for),
@@ -257,6 +270,9 @@ impl Queue {
                         let _ = to_isolator.send(failed);
                     }
                 }
+            }
+            if self.results.is_empty() {
+                writer.end_stall();
             }
         }
     }
@@ -367,7 +383,7 @@ mod tests {
         let started_at = Instant::now();
         results.set_round(Some(Round { started_at, interval: ROUND }));
         results.submit(delivered(&results, ROUTINE).await);
-        tokio::spawn(batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None));
+        tokio::spawn(batcher.run(terms(), Reports::default(), CancellationToken::new(), |_| None));
         tokio::task::yield_now().await;
         assert!(!results.all_is_written());
 
@@ -403,9 +419,12 @@ mod tests {
                 ..delivered(&results, Urgency::IMMEDIATE).await
             });
             let started = Instant::now();
-            tokio::spawn(
-                batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None),
-            );
+            tokio::spawn(batcher.run(
+                terms(),
+                Reports::default(),
+                CancellationToken::new(),
+                |_| None,
+            ));
 
             results.wait_until_written().await;
 
@@ -420,9 +439,13 @@ mod tests {
         let permits = results.permits.clone();
 
         drop(results);
-        batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None).await;
+        batcher.run(terms(), Reports::default(), CancellationToken::new(), |_| None).await;
 
         assert_eq!(permits.available_permits(), 100);
+    }
+
+    fn terms() -> RetryTerms {
+        RetryTerms { lease: LEASE, ..RetryTerms::default() }
     }
 
     fn results(permits: usize) -> (Results, Batcher) {

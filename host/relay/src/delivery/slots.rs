@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::pacing::{Caller, Pacer, PacingDecision, PacingRequest};
 use outboxd_core::failure::Dependency;
-use outboxd_core::pacing::Paces;
+use outboxd_core::pacing::{Line, Paces};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep_until;
@@ -235,6 +235,10 @@ impl<M: Runnable> Pacer for SlotPool<M> {
             self.update(|_, _| {});
         }
         decision
+    }
+
+    fn admit_write(&self, caller: &Caller, line: Line) -> Option<Duration> {
+        self.with(|capacity, now| capacity.admit_write(caller, line, now))
     }
 
     fn with_paces(&self, plugin: &str, change: &mut dyn FnMut(&mut Paces, Instant)) {

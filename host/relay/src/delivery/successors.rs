@@ -26,7 +26,7 @@ impl Attempts {
         // A lane is one topic's part of a claim. These allow one message for each freed key.
         let mut lanes = Successors::possible(results);
         lanes.retain(|lane| self.admits_successors(lane));
-        if lanes.is_empty() || self.all_are_crash_suspects() {
+        if lanes.is_empty() || self.all_are_crash_suspects() || self.results.stall.is_active() {
             return None;
         }
         // A shutdown waits until all tokens of `running` are dropped. Take one before checking for

@@ -1,20 +1,37 @@
 //! Writes batches of results, and retries until it knows that they were written.
 //!
-//! If a row is locked or the database rejects a result, the batch goes to [`super::isolator`].
-//! Later batches are not blocked, and the batch's other results only briefly.
+//! While the database is unavailable, results are kept for as long as that takes, and delivery is
+//! stalled ([`super::stall`]). A write is fenced, so it is still safe after its lease has expired.
+//!
+//! If only the batch fails, for example because a row is locked or the database rejects a result,
+//! it goes to [`super::isolator`]. Later batches are not blocked, and the batch's other results
+//! only briefly.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use outboxd_base::outage::Outage;
 use outboxd_core::failure::Previous;
-use outboxd_core::{Claim, LeaseStatus, Settlement};
+use outboxd_core::{Claim, Held, LeaseId, LeaseStatus, MessageId, Settlement};
 use outboxd_store::StoreError;
 use outboxd_store::delivery::{DeliveryStore, Settled, Successors};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
+use uuid::Uuid;
 
 use super::changes::Changes;
+use super::planner::Until;
 use super::result_batch::ResultBatch;
+use super::stall::{Stall, StallGuard};
+
+/// A batch is isolated after this many failures in a row while the database was available. A single
+/// one may just be a broken connection.
+const FAILURES_MAX: u32 = 3;
+
+/// A lease that no row has. Renewing it can fail only for a reason that concerns the whole table.
+const NO_LEASE: Held = Held { id: MessageId(Uuid::nil()), lease_id: LeaseId(Uuid::nil()) };
 
 /// Claimed messages, each with what its earlier attempts have recorded.
 type Claims = Vec<(Claim, Previous)>;
@@ -27,44 +44,129 @@ pub struct SuccessorClaim {
     pub start: Box<dyn FnOnce(Claims) + Send>,
 }
 
+/// Decides for how long a write is retried.
+#[derive(Clone, Default)]
+pub struct RetryTerms {
+    pub lease: Duration,
+    pub until: Until,
+    /// Cancelled at shutdown.
+    pub stopping: CancellationToken,
+}
+
 /// Writes batches of results, one statement at a time.
 pub struct Writer {
     pub store: Arc<dyn DeliveryStore>,
     /// Logs failed writes. Its `note` returns the backoff delay, and `over` records a success.
     pub outage: Outage,
     changes: Arc<Changes>,
+    stall: Stall,
+    own_stall: Option<StallGuard>,
+    terms: RetryTerms,
+    /// When a write first failed although the relay has to end.
+    ending_since: Option<Instant>,
 }
 
 impl Writer {
-    pub fn new(outage: Outage, store: Arc<dyn DeliveryStore>, changes: Arc<Changes>) -> Self {
-        Writer { store, outage, changes }
+    pub fn new(
+        outage: Outage,
+        store: Arc<dyn DeliveryStore>,
+        changes: Arc<Changes>,
+        stall: Stall,
+        terms: RetryTerms,
+    ) -> Self {
+        Writer { store, outage, changes, stall, own_stall: None, terms, ending_since: None }
     }
 
-    /// Retries until every result is written. It gives up on a result once its lease and a grace
-    /// period have ended. Returns the batch, for the isolator, if a row is locked or rejected.
-    pub async fn write(&mut self, mut batch: ResultBatch) -> Option<ResultBatch> {
-        while !batch.settlements.is_empty() {
-            match self.try_once(&batch).await {
-                Ok(()) => return None,
-                Err(StoreError::Locked(_) | StoreError::Refused(_)) => return Some(batch),
-                Err(error) => {
+    /// Retries until every result is written or abandoned. Returns the batch, for the isolator, if
+    /// it fails although the database is available.
+    pub async fn write(&mut self, batch: ResultBatch) -> Option<ResultBatch> {
+        if batch.settlements.is_empty() {
+            return None;
+        }
+        let error = self.try_stalling_if_slow(&batch, None).await.err()?;
+        self.retry(batch, error).await
+    }
+
+    /// Continues [`Writer::write`] after a try has failed with `error`.
+    async fn retry(
+        &mut self,
+        mut batch: ResultBatch,
+        mut error: StoreError,
+    ) -> Option<ResultBatch> {
+        let mut failures = 0;
+        loop {
+            match error {
+                StoreError::Refused(_) => return Some(batch),
+                StoreError::Locked(_) if self.must_end() || self.is_database_available().await => {
+                    return Some(batch);
+                }
+                StoreError::Locked(_) => {
+                    self.begin_stall();
                     sleep(self.outage.note(&error)).await;
                 }
+                StoreError::Unavailable(_) | StoreError::Broken(_) => {
+                    batch.may_be_written = true;
+                    sleep(self.outage.note(&error)).await;
+                    if self.is_database_available().await {
+                        failures += 1;
+                    } else {
+                        failures = 0;
+                        self.begin_stall();
+                    }
+                }
             }
-            batch.may_be_written = true;
-            batch = batch.without_expired(Instant::now());
+            if failures == FAILURES_MAX {
+                return Some(batch);
+            }
+            batch = self.without_abandoned(batch);
+            if batch.settlements.is_empty() {
+                return None;
+            }
+            error = self.try_stalling_if_slow(&batch, None).await.err()?;
         }
-        None
+    }
+
+    /// Returns whether the relay has to end soon, and so can't wait for the database.
+    fn must_end(&self) -> bool {
+        self.terms.until == Until::NothingIsDue || self.terms.stopping.is_cancelled()
+    }
+
+    /// If the relay has to end, drops the results whose time is up. After a long outage that is all
+    /// of them, so it first keeps trying for one more lease.
+    pub fn without_abandoned(&mut self, batch: ResultBatch) -> ResultBatch {
+        let now = Instant::now();
+        if self.must_end() && now >= *self.ending_since.get_or_insert(now) + self.terms.lease {
+            return batch.without_expired(now);
+        }
+        batch
+    }
+
+    /// After a batch has failed, returns whether the database accepts other writes. A relay that
+    /// has to end doesn't find that out, and assumes an outage.
+    pub async fn is_database_available(&self) -> bool {
+        !self.must_end() && self.store.renew(&[NO_LEASE], self.terms.lease).await.is_ok()
+    }
+
+    fn begin_stall(&mut self) {
+        if !self.must_end() {
+            self.own_stall.get_or_insert_with(|| self.stall.begin());
+        }
+    }
+
+    /// Lets delivery continue. Call it when no result waits for this writer.
+    pub fn end_stall(&mut self) {
+        self.own_stall = None;
     }
 
     /// Like [`Writer::write`], but its first try also claims successors.
     pub async fn write_and_claim(
         &mut self,
-        mut batch: ResultBatch,
+        batch: ResultBatch,
         claim: SuccessorClaim,
     ) -> Option<ResultBatch> {
         let SuccessorClaim { successors, start } = claim;
-        let error = match self.try_once_with_successors(&batch, Some(&successors)).await {
+        let requested_at = Instant::now();
+        let error = match self.try_stalling_if_slow(&batch, Some(&successors)).await {
             Ok(claims) => {
                 start(claims);
                 return None;
@@ -73,23 +175,23 @@ impl Writer {
         };
         // Report that nothing was claimed, which a shutdown may be waiting for.
         start(Vec::new());
-        if matches!(error, StoreError::Locked(_) | StoreError::Refused(_)) {
-            return Some(batch);
+        // If the try may have succeeded without a response, undo its claim after settling again.
+        let may_have_claimed = !matches!(error, StoreError::Locked(_) | StoreError::Refused(_));
+        let unwritten = self.retry(batch, error).await;
+        if may_have_claimed {
+            self.release_successors(successors, requested_at).await;
         }
-        // The try may have succeeded without a response. So settle again, and then undo its claim.
-        let lease_ends_at = Instant::now() + successors.lease;
-        sleep(self.outage.note(&error)).await;
-        batch.may_be_written = true;
-        let unwritten = self.write(batch.without_expired(Instant::now())).await;
-        self.release_successors(&successors, lease_ends_at).await;
         unwritten
     }
 
     /// Undoes the claim of a try whose response was lost. It may have claimed successors, whose
     /// keys would otherwise wait until those leases expire.
-    async fn release_successors(&mut self, successors: &Successors, lease_ends_at: Instant) {
-        while Instant::now() < lease_ends_at
-            && let Err(error) = self.store.release_successors(successors).await
+    async fn release_successors(&mut self, mut successors: Successors, requested_at: Instant) {
+        let give_up_at = Instant::now() + successors.lease;
+        // The store looks for leases that end within this time of now, which must span the outage.
+        successors.lease = successors.lease.max(requested_at.elapsed());
+        while Instant::now() < give_up_at
+            && let Err(error) = self.store.release_successors(&successors).await
         {
             sleep(self.outage.note(&error)).await;
             if !matches!(error, StoreError::Unavailable(_)) {
@@ -99,20 +201,36 @@ impl Writer {
     }
 
     pub async fn try_once(&mut self, batch: &ResultBatch) -> Result<(), StoreError> {
-        self.try_once_with_successors(batch, None).await.map(drop)
+        let settled = batch.write(&*self.store, None).await?;
+        self.record_written(batch, &settled);
+        Ok(())
     }
 
-    /// Runs the statement once, and returns the successors that it has claimed.
-    async fn try_once_with_successors(
+    /// Runs the statement once, and returns the successors that it has claimed. If it hangs, the
+    /// stall begins before the leases of the waiting results can expire.
+    async fn try_stalling_if_slow(
         &mut self,
         batch: &ResultBatch,
         successors: Option<&Successors>,
     ) -> Result<Claims, StoreError> {
-        let Settled { statuses, successors } = batch.write(&*self.store, successors).await?;
+        let store = self.store.clone();
+        let mut write = pin!(batch.write(&*store, successors));
+        // Only the wait times out. The statement runs to its end.
+        let settled = match timeout(self.terms.lease / 3, &mut write).await {
+            Ok(settled) => settled?,
+            Err(_elapsed) => {
+                self.begin_stall();
+                write.await?
+            }
+        };
+        self.record_written(batch, &settled);
+        Ok(settled.successors)
+    }
+
+    fn record_written(&mut self, batch: &ResultBatch, settled: &Settled) {
         self.outage.over();
-        count_lost(&batch.settlements, &statuses, batch.may_be_written);
-        self.changes.record(batch, &successors);
-        Ok(successors)
+        count_lost(&batch.settlements, &settled.statuses, batch.may_be_written);
+        self.changes.record(batch, &settled.successors);
     }
 }
 

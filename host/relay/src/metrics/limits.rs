@@ -16,7 +16,7 @@ pub async fn export_limits_until(plugins: Arc<dyn Plugins>, end: CancellationTok
     let mut previous: Vec<Gauge> = Vec::new();
     while end.run_until_cancelled(tokio::time::sleep(EXPORT_EVERY)).await.is_some() {
         let mut current = Vec::new();
-        for PluginStatus { plugin, concurrency, waits_for, paced_destinations } in
+        for PluginStatus { plugin, concurrency, waits_for, paced_destinations, .. } in
             plugins.statuses()
         {
             if let Some(concurrency) = concurrency {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use outboxd_brokers::{Route, SendError, connect};
+use outboxd_brokers::{Route, open_connection};
 use outboxd_store::Finding;
 
 use super::manifests::PluginFolder;
@@ -28,8 +28,8 @@ pub async fn examine(config: &Config, folder: &PluginFolder) -> Vec<Finding> {
 
 async fn check_broker(name: &str, route: &Route) -> Finding {
     let broker = format!("{name} ({})", route.options.url());
-    match connect(route).await {
-        Ok(connection) => match route.limited(connection.probe()).await {
+    match open_connection(route).await {
+        Ok(connection) => match route.within_limit(connection.probe()).await {
             Ok(()) => {
                 Finding::ok(CHECK, format!("{broker} is reachable and accepts the connection"))
             }
@@ -39,7 +39,7 @@ async fn check_broker(name: &str, route: &Route) -> Finding {
                 "check the broker's log",
             ),
         },
-        Err(SendError::Denied(why)) => Finding::fail(
+        Err(why) if why.is_denied() => Finding::fail(
             CHECK,
             format!("{broker}: {why}"),
             format!("correct brokers.{name} in outboxd.toml"),

@@ -94,8 +94,7 @@ pub(crate) fn checkpoint(
     result: Result<Vec<CheckpointRow>, StoreError>,
 ) -> Result<Option<Checkpoint>, StoreError> {
     match result {
-        // The database's error names the missing column.
-        Err(StoreError::Broken(reason)) if reason.contains("m.checkpoint") => Ok(None),
+        Err(error) if error.is_missing_object() => Ok(None),
         rows => Ok(rows?.pop().and_then(|(column,)| Checkpoint::from_column(&column?))),
     }
 }

@@ -113,7 +113,7 @@ pub(crate) fn ignore_missing_checkpoint_column(
     result: Result<u64, StoreError>,
 ) -> Result<(), StoreError> {
     match result {
-        Err(StoreError::Broken(reason)) if reason.contains("checkpoint") => Ok(()),
+        Err(error) if error.is_missing_object() => Ok(()),
         result => result.map(drop),
     }
 }

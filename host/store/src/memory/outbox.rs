@@ -137,8 +137,8 @@ impl DeliveryStore for MemoryStore {
         let mut released = 0;
         for (id, row) in &mut table.rows {
             let is_successor = row.lease_id == Some(lease_of_successor(successors, *id));
-            let is_lease_running = row.available_at > now;
-            if is_successor && is_lease_running {
+            let is_recent = row.available_at + milliseconds(successors.lease) > now;
+            if is_successor && is_recent {
                 row.state = State::Pending;
                 row.attempts = row.attempts.saturating_sub(1);
                 row.available_at = now;

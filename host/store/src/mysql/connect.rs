@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use sqlx::mysql::{MySqlConnection, MySqlRow};
+use sqlx::mysql::MySqlRow;
 
 use super::Statements;
-use super::driver::{MySqlConnector, connector};
+use super::connection::{NamedConnection, opener};
+use super::driver::connector;
 use super::literal::{Sql, fill};
 use super::session::{IDLE_TIMEOUT_S, Readable, Session, server_error, whole_seconds};
 use super::wake::NewMessagePoll;
 use crate::admin::purge::Undeletable;
 use crate::claiming::ClaimState;
-use crate::connection_health::ConnectionHealth;
-use crate::connections::{Connections, Opener, SETTLE_LOCK_TIMEOUT};
+use crate::connections::SETTLE_LOCK_TIMEOUT;
 use crate::effects::BinaryGate;
 use crate::error::mysql_error;
 use crate::job::{Output, Work};
@@ -21,6 +21,7 @@ use crate::refusals::RefusalLog;
 use crate::row::milliseconds;
 use crate::servers::admission::Class;
 use crate::servers::poll::Member;
+use crate::servers::pool::{Connections, DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
 use crate::wake::Signal;
 use crate::{Notify, OnDelivered, Privileges, StoreError, StoreOptions};
@@ -65,17 +66,17 @@ impl MySql {
     /// Creates the store without connecting. Connections are opened when statements need them.
     pub(crate) fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
         let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
-        let connector = connector(options)?;
-        let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
-        let group = |options: &StoreOptions, _: Class| {
-            Group::new(options, connector.clone(), &sql, &health)
-        };
+        let pool =
+            DatabasePool::new(ServerPool::for_one_outbox(), opener(connector(options)?), options);
+        let outbox_id = new_id();
+        let group =
+            |options: &StoreOptions, class| Group::new(&pool, options, &sql, outbox_id, class);
         let no_shared_poll = None;
         Ok(Self::assemble(options, sql.clone(), no_shared_poll, group))
     }
 
     /// Builds the store. `group` creates the connections for each [`Class`] of work. The class sets
-    /// a statement's priority, which matters only if outboxes share a server's connections.
+    /// a statement's priority while connections are scarce.
     pub(super) fn assemble(
         options: &StoreOptions,
         sql: Arc<Statements>,
@@ -117,45 +118,31 @@ type RepeatableJob = Box<dyn for<'s, 'c> FnMut(&'s mut Session<'c>) -> Work<'s, 
 
 /// Connections with the same settings.
 pub(super) struct Group {
-    connections: Connections<MySqlConnection>,
+    connections: Connections<NamedConnection>,
     sql: Arc<Statements>,
     lock_timeout: Duration,
     statement_timeout: Duration,
 }
 
 impl Group {
-    fn new(
+    /// Borrows connections from `pool`, with the timeouts of `options`. See [`Connections::new`].
+    pub(super) fn new(
+        pool: &Arc<DatabasePool<NamedConnection>>,
         options: &StoreOptions,
-        connector: MySqlConnector,
         sql: &Arc<Statements>,
-        health: &ConnectionHealth,
+        outbox_id: u64,
+        class: Class,
     ) -> Self {
         let StoreOptions { statement_timeout, lock_timeout, connections_max, .. } = *options;
-        let statements = sql.clone();
-        let settings = settings(sql, statement_timeout, lock_timeout);
-        let open: Opener<MySqlConnection> = Box::new(move || {
-            let connector = connector.clone();
-            let statements = statements.clone();
-            let settings = settings.clone();
-            Box::pin(async move {
-                let mut connection = connector.open().await?.connection;
-                Session::new(&mut connection, &statements).execute(settings).await?;
-                Ok(connection)
-            })
-        });
-        Group::with_connections(
-            Connections::new(open, health.clone(), connections_max, options.client_timeout()),
-            options,
-            sql,
-        )
-    }
-
-    pub(super) fn with_connections(
-        connections: Connections<MySqlConnection>,
-        options: &StoreOptions,
-        sql: &Arc<Statements>,
-    ) -> Self {
-        let StoreOptions { statement_timeout, lock_timeout, .. } = *options;
+        let settings = settings(sql, statement_timeout, lock_timeout).to_string().into();
+        let connections = Connections::new(
+            pool,
+            outbox_id,
+            class,
+            settings,
+            connections_max,
+            options.client_timeout(),
+        );
         Group { connections, sql: sql.clone(), lock_timeout, statement_timeout }
     }
 
@@ -175,7 +162,7 @@ impl Group {
         let sql = self.sql.clone();
         let lock_timeout = self.lock_timeout;
         // Below, returning `Err(..)` closes the connection, while `Ok(Err(..))` keeps it open.
-        let running = self.connections.run(move |connection| {
+        let running = self.connections.run(move |NamedConnection { connection, .. }| {
             Box::pin(async move {
                 let mut session = Session::new(connection, &sql);
                 let started = Instant::now();

@@ -10,7 +10,6 @@ use outboxd_core::mysql_url;
 use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlSslMode};
 
-use crate::connections::{DatabaseConnection, close_at_once};
 use crate::connector::{Connector, Driver, Server};
 use crate::{StoreError, StoreOptions};
 
@@ -20,6 +19,7 @@ pub(crate) fn connector(options: &StoreOptions) -> Result<MySqlConnector, StoreE
     Connector::new(&options.url, options.url_reader.as_ref(), &options.seen_addresses, None)
 }
 
+#[async_trait]
 impl Driver for MySqlConnection {
     const WITHOUT_TLS: &'static str = "ssl-mode=disabled";
 
@@ -69,23 +69,12 @@ impl Driver for MySqlConnection {
         let is_preferred = matches!(options.get_ssl_mode(), MySqlSslMode::Preferred);
         is_preferred.then(|| options.clone().ssl_mode(MySqlSslMode::Disabled))
     }
-}
 
-#[async_trait]
-impl DatabaseConnection for MySqlConnection {
     async fn is_writable(&mut self) -> sqlx::Result<bool> {
         let query = sqlx::raw_sql(
             "select 1 from dual where concat(@@read_only) in ('0', 'OFF') and not @@innodb_read_only",
         );
         Ok(!query.fetch_all(self).await?.is_empty())
-    }
-
-    async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()> {
-        sqlx::raw_sql(sqlx::AssertSqlSafe(settings)).execute(self).await.map(drop)
-    }
-
-    fn close_without_waiting(self) {
-        close_at_once(self);
     }
 }
 

@@ -17,6 +17,7 @@
 mod admin;
 mod claim;
 mod connect;
+mod connection;
 mod counts;
 mod doctor;
 mod driver;
@@ -36,6 +37,7 @@ mod shared;
 mod wake;
 
 pub(crate) use connect::MySql;
+pub(crate) use connection::NamedConnection;
 pub(crate) use doctor::examine;
 pub(crate) use driver::connector;
 pub(crate) use migrate::{check_version, enable_features, migrate, migrate_explicitly, print};

@@ -2,24 +2,22 @@
 //! poll*, which checks many outboxes for due work in one round trip.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
-use sqlx::mysql::MySqlConnection;
 
-use super::connect::{Group, settings};
+use super::connect::Group;
+use super::connection::{NamedConnection, opener};
 use super::driver::connector;
 use super::literal::{Sql, fill};
 use super::wake::POLL_INTERVAL;
 use super::{MySql, Statements};
-use crate::connection_health::ConnectionHealth;
-use crate::connections::{Connections, Opener};
 use crate::row::milliseconds;
 use crate::servers::SharedDatabase;
 use crate::servers::admission::Class;
 use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, POLL_LOCK_TIMEOUT, Poller, Probe};
-use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
+use crate::servers::pool::{DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
 use crate::text::Text;
 use crate::{Notify, Store, StoreError, StoreOptions};
@@ -32,7 +30,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(10);
 /// configured poll interval.
 const INTERVAL_PER_OUTBOX: Duration = Duration::from_millis(5);
 
-type Pool = Arc<DatabasePool<MySqlConnection>>;
+type Pool = Arc<DatabasePool<NamedConnection>>;
 
 pub(crate) struct Shared {
     pool: Pool,
@@ -45,45 +43,16 @@ impl Shared {
     /// Creates the shared resources without connecting.
     pub(crate) fn new(
         options: &StoreOptions,
-        server: Arc<ServerPool<MySqlConnection>>,
+        server: Arc<ServerPool<NamedConnection>>,
         poll_interval: Duration,
     ) -> Result<Self, StoreError> {
-        let connector = connector(options)?;
-        let open: Opener<MySqlConnection> = Box::new(move || {
-            let connector = connector.clone();
-            Box::pin(async move { Ok(connector.open().await?.connection) })
-        });
-        let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
-        let pool = DatabasePool::new(server, open, health, options.client_timeout());
+        let pool = DatabasePool::new(server, opener(connector(options)?), options);
         let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
         let poll_options = StoreOptions { lock_timeout: POLL_LOCK_TIMEOUT, ..options.clone() };
-        let group = borrowing_group(&pool, &poll_options, &sql, new_id(), Class::Poll);
+        let group = Group::new(&pool, &poll_options, &sql, new_id(), Class::Poll);
         let polls = BatchedPoll { pool: pool.clone(), group, notify: options.notify };
         Ok(Shared { pool, sql, poller: Poller::start(polls, poll_interval) })
     }
-}
-
-/// Returns connections that an outbox borrows from the shared pool, with the timeouts of `options`.
-///
-/// The pool limits the connections of each outbox ID, and of each [`Class`] of statements, so that
-/// none can take them all. Work that belongs to no outbox uses a new ID.
-fn borrowing_group(
-    pool: &Pool,
-    options: &StoreOptions,
-    sql: &Arc<Statements>,
-    outbox_id: u64,
-    class: Class,
-) -> Group {
-    let settings = settings(sql, options.statement_timeout, options.lock_timeout).to_string();
-    let borrower = Borrower::new(
-        pool,
-        outbox_id,
-        class,
-        settings.into(),
-        options.connections_max,
-        options.client_timeout(),
-    );
-    Group::with_connections(Connections::Shared(borrower), options, sql)
 }
 
 #[async_trait]
@@ -93,9 +62,8 @@ impl SharedDatabase for Shared {
         let outbox_id = new_id();
         let sql = Arc::new(Statements::new(&Names::mysql(&options.table)));
         self.poller.add(&member, sql.batched_poll.clone());
-        let group = |options: &StoreOptions, class| {
-            borrowing_group(&self.pool, options, &sql, outbox_id, class)
-        };
+        let group =
+            |options: &StoreOptions, class| Group::new(&self.pool, options, &sql, outbox_id, class);
         Ok(Store::from_backend(Arc::new(MySql::assemble(
             options,
             sql.clone(),
@@ -118,7 +86,7 @@ impl SharedDatabase for Shared {
 
     /// Names the server, the database and the table, whichever URL leads to them.
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
-        let group = borrowing_group(&self.pool, options, &self.sql, new_id(), Class::Admin);
+        let group = Group::new(&self.pool, options, &self.sql, new_id(), Class::Admin);
         let mut rows: Vec<(Text, Text, bool)> =
             group.rows(fill!(self.sql.database_identity, options.table.schema())).await?;
         let (server, database, ignores_case) = rows.pop().ok_or(sqlx::Error::RowNotFound)?;

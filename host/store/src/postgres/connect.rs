@@ -1,21 +1,19 @@
 //! Defines the [`Postgres`] store, and builds it from its options.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use super::Statements;
-use super::driver::connector;
-use super::group::Group;
+use super::group::{Group, pool};
 use super::listener::Listener;
 use super::settings::Purpose;
 use super::vacuum::Vacuum;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
 use crate::claiming::ClaimState;
-use crate::connection_health::ConnectionHealth;
 use crate::effects::BinaryGate;
 use crate::refusals::RefusalLog;
 use crate::servers::poll::Member;
+use crate::servers::pool::{ServerPool, new_id};
 use crate::wake::Signal;
 use crate::{OnDelivered, Privileges, StoreError, StoreOptions};
 
@@ -68,15 +66,15 @@ impl Postgres {
     /// Creates the store without connecting. Connections are opened when statements need them.
     pub(crate) fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
         let signal = Arc::new(Signal::default());
-        let listener =
-            options.listens().then(|| Listener::start(options, signal.clone())).transpose()?;
-        let connector = connector(options)?;
-        let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
-        let group = |options: &StoreOptions, purpose| {
-            Group::new(options, connector.clone(), &health, purpose)
-        };
+        let server = ServerPool::for_one_outbox();
+        let pool = pool(server.clone(), options)?;
+        let start_listener = || Listener::start(options, signal.clone(), pool.shortage.clone());
+        let listener = options.listens().then(start_listener).transpose()?;
+        let outbox_id = new_id();
+        let group =
+            |options: &StoreOptions, purpose| Group::new(&pool, options, outbox_id, purpose);
         let sql = Statements::of(options);
-        let vacuum = Vacuum::new(options, &sql)?;
+        let vacuum = Vacuum::new(server, options, &sql)?;
         Ok(Self::assemble(options, Parts { sql, signal, listener, member: None, vacuum }, group))
     }
 

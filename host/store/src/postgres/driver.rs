@@ -10,7 +10,6 @@ use outboxd_core::PostgresUrl;
 use sqlx::ConnectOptions;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 
-use crate::connections::{DatabaseConnection, close_at_once};
 use crate::connector::{Authorize, Connector, Driver, Server};
 use crate::{PasswordSource, Pooler, StoreError, StoreOptions};
 
@@ -80,6 +79,7 @@ pub(crate) async fn addresses(options: &StoreOptions) -> Result<Vec<SocketAddr>,
     Ok(addresses)
 }
 
+#[async_trait]
 impl Driver for PgConnection {
     const WITHOUT_TLS: &'static str = "sslmode=disable";
 
@@ -118,22 +118,11 @@ impl Driver for PgConnection {
         matches!(options.get_ssl_mode(), PgSslMode::Prefer)
             .then(|| options.clone().ssl_mode(PgSslMode::Disable))
     }
-}
 
-#[async_trait]
-impl DatabaseConnection for PgConnection {
     async fn is_writable(&mut self) -> sqlx::Result<bool> {
         let query =
             sqlx::raw_sql("select 1 where current_setting('transaction_read_only') = 'off'");
         Ok(!query.fetch_all(self).await?.is_empty())
-    }
-
-    async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()> {
-        sqlx::raw_sql(sqlx::AssertSqlSafe(settings)).execute(self).await.map(drop)
-    }
-
-    fn close_without_waiting(self) {
-        close_at_once(self);
     }
 }
 

@@ -4,23 +4,33 @@
 //! the settings once. On any other, each statement is wrapped in a transaction that sets them.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgConnection;
 
 use super::citus::guard::{Connect, Guard};
-use super::driver::{PgConnector, application_name, connector};
+use super::driver::{application_name, connector};
 use super::session::{Session, opener};
 use super::settings::{self, Purpose};
-use crate::connection_health::ConnectionHealth;
-use crate::connections::Connections;
+use crate::error::is_lock_timeout;
 use crate::job::{Job, Output, Work, job};
+use crate::servers::pool::{Connections, DatabasePool, ServerPool, new_id};
 use crate::{StoreError, StoreOptions};
+
+pub(super) type Pool = Arc<DatabasePool<Session>>;
+
+/// Creates the pool of the database URL, without connecting.
+pub(super) fn pool(
+    server: Arc<ServerPool<Session>>,
+    options: &StoreOptions,
+) -> Result<Pool, StoreError> {
+    let open = opener(connector(options)?, options.pooler, application_name());
+    Ok(DatabasePool::new(server, open, options))
+}
 
 /// Connections with the same settings.
 pub(crate) struct Group {
-    connections: Connections<Session>,
+    pub(super) connections: Connections<Session>,
     /// The SQL that begins a transaction with the settings, for connections that aren't direct.
     begin: Arc<str>,
     /// Only set for a shard on Citus.
@@ -35,28 +45,21 @@ enum Transaction {
 }
 
 impl Group {
+    /// Borrows connections from `pool`. See [`Connections::new`].
     pub(super) fn new(
+        pool: &Pool,
         options: &StoreOptions,
-        connector: PgConnector,
-        health: &ConnectionHealth,
+        outbox_id: u64,
         purpose: Purpose,
     ) -> Self {
-        let name = if purpose == Purpose::Vacuum { "outboxd vacuum" } else { application_name() };
-        let open = opener(connector, options.pooler, name, settings::session_sql(options, purpose));
         let connections = Connections::new(
-            open,
-            health.clone(),
+            pool,
+            outbox_id,
+            purpose.class(),
+            settings::switch_sql(options, purpose),
             purpose.connections_max(options),
             options.client_timeout(),
         );
-        Group::with_connections(connections, options, purpose)
-    }
-
-    pub(super) fn with_connections(
-        connections: Connections<Session>,
-        options: &StoreOptions,
-        purpose: Purpose,
-    ) -> Self {
         Group { connections, begin: settings::begin_sql(options, purpose), guard: None }
     }
 
@@ -64,8 +67,8 @@ impl Group {
     pub(super) fn with_shard_guard(self, options: &StoreOptions, purpose: Purpose) -> Self {
         let Some(shard) = &options.shard else { return self };
         let connect: Connect = Box::new(move |options: &StoreOptions| {
-            let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
-            Ok(Group::new(options, connector(options)?, &health, purpose).connections)
+            let pool = pool(ServerPool::for_one_outbox(), options)?;
+            Ok(Group::new(&pool, options, new_id(), purpose).connections)
         });
         let guard = Guard::new(options, shard, self.begin.clone(), connect);
         Group { guard: Some(Box::new(guard)), ..self }
@@ -103,8 +106,9 @@ impl Group {
             .map(drop)
     }
 
-    /// Runs `work`, in a transaction if it needs one. There is no rollback, because an error closes
-    /// the connection, which ends the transaction too.
+    /// Runs `work`, in a transaction if it needs one. An error closes the connection, which ends
+    /// the transaction too. Only a lock timeout doesn't: behind a lock, the application's sessions
+    /// pile up, and the server may have no room for a new connection.
     async fn run_job(
         &self,
         transaction: Transaction,
@@ -114,19 +118,23 @@ impl Group {
             return guard.run(&self.connections, work).await;
         }
         let begin = self.begin.clone();
-        let on_session: Job<Session> = Box::new(move |session| {
-            if session.is_direct && transaction == Transaction::UnlessDirect {
-                return work(&mut session.connection);
-            }
+        let running = self.connections.run(move |session| {
             Box::pin(async move {
-                sqlx::raw_sql(AssertSqlSafe(session.begin(&begin)))
-                    .execute(&mut session.connection)
-                    .await?;
-                let output = work(&mut session.connection).await?;
-                sqlx::raw_sql("commit").execute(&mut session.connection).await?;
-                Ok(output)
+                let is_transaction = transaction == Transaction::Always || !session.is_direct;
+                if is_transaction {
+                    session.begin(&begin, "").await?;
+                }
+                let result = match work(&mut session.connection).await {
+                    Err(error) if !is_lock_timeout(&error) => return Err(error),
+                    result => result,
+                };
+                if is_transaction {
+                    let end = if result.is_ok() { "commit" } else { "rollback" };
+                    sqlx::raw_sql(end).execute(&mut session.connection).await?;
+                }
+                Ok(result)
             })
         });
-        self.connections.run_job(on_session).await
+        Ok(running.await??)
     }
 }

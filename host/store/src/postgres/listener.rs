@@ -14,7 +14,7 @@ use std::time::Duration;
 use outboxd_core::quoted;
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgListener;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -60,6 +60,8 @@ const WAIT_TO_REGISTER_MIN: Duration = Duration::from_millis(25);
 pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(100);
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
+pub(super) const CONNECTION_NEEDED: &str = "delivery gets no other connection, and needs this one";
+
 /// The handle of a listening task, which ends when this is dropped. While the task has no
 /// connection, the regular poll finds due messages.
 pub(crate) struct Listener {
@@ -70,7 +72,12 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn start(options: &StoreOptions, signal: Arc<Signal>) -> Result<Self, StoreError> {
+    /// The listener gives up its connection when `shortage` is notified.
+    pub(crate) fn start(
+        options: &StoreOptions,
+        signal: Arc<Signal>,
+        shortage: Arc<Notify>,
+    ) -> Result<Self, StoreError> {
         let (state_sender, state) = watch::channel(Listening::Lost);
         let source = SubscriptionSource {
             connector: listen_connector(options)?,
@@ -81,7 +88,7 @@ impl Listener {
         let sql = Statements::new(&Names::postgres(&options.table));
         let relay = Uuid::new_v4();
         Ok(Self::with_task(state, |idle| {
-            ListenTask { source, sql, relay, signal, idle, state_sender }.listen()
+            ListenTask { source, sql, relay, signal, shortage, idle, state_sender }.listen()
         }))
     }
 
@@ -158,6 +165,7 @@ struct ListenTask {
     sql: Statements,
     relay: Uuid,
     signal: Arc<Signal>,
+    shortage: Arc<Notify>,
     idle: watch::Receiver<bool>,
     state_sender: watch::Sender<Listening>,
 }
@@ -180,7 +188,11 @@ impl ListenTask {
                         // Messages may have been published before this connection listened.
                         self.signal.raise();
                         match self.receive(&mut subscription.listener).await {
-                            Ok(replacement) => subscription = replacement,
+                            Ok(Some(replacement)) => subscription = replacement,
+                            Ok(None) => {
+                                backoff = BACKOFF_MAX;
+                                break StoreError::Unavailable(CONNECTION_NEEDED.into());
+                            }
                             Err(error) => break error,
                         }
                     };
@@ -211,8 +223,12 @@ impl ListenTask {
     }
 
     /// Raises the signal for each notification, and keeps the registration up to date. Returns the
-    /// replacement connection when it is ready, or an error when this connection is lost.
-    async fn receive(&mut self, listener: &mut PgListener) -> Result<Subscription, StoreError> {
+    /// replacement connection when it is ready, `None` if this one has to be given up, or an error
+    /// when it is lost.
+    async fn receive(
+        &mut self,
+        listener: &mut PgListener,
+    ) -> Result<Option<Subscription>, StoreError> {
         let mut replacement =
             AbortOnDropHandle::new(tokio::spawn(self.source.clone().replacement()));
         // Write the registration on this connection too, and recheck after it.
@@ -229,7 +245,8 @@ impl ListenTask {
                     Ok(None) => return Err(StoreError::Unavailable("the connection was closed".into())),
                     Err(error) => return Err(error.into()),
                 },
-                opened = &mut replacement => return opened.map_err(StoreError::aborted),
+                opened = &mut replacement => return opened.map(Some).map_err(StoreError::aborted),
+                () = self.shortage.notified() => return Ok(None),
                 // The relay has become idle or busy.
                 changed = self.idle.changed() => {
                     if changed.is_err() {

@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::driver::PgConnector;
-use crate::connections::{DatabaseConnection, Opener};
-use crate::connector::Opened;
+use crate::connections::{DatabaseConnection, Opener, close_at_once};
+use crate::connector::{Driver as _, Opened};
 use crate::table::literal;
 use crate::{Pooler, StoreError};
 
@@ -34,6 +34,26 @@ pub(crate) struct Session {
     pub(super) connection: PgConnection,
     /// Whether the backend was started for this connection.
     pub(super) is_direct: bool,
+    /// Behind a pooler, this is the backend of the latest transaction.
+    backend: Option<Backend>,
+}
+
+/// Identifies a backend. Its process ID alone would not, since those are reused.
+#[derive(Clone, Copy)]
+struct Backend {
+    pid: i32,
+    /// When the transaction that read `pid` began. Microseconds since 1970.
+    seen_us: i64,
+}
+
+const BACKEND_COLUMNS: &str =
+    "pg_backend_pid() as pid, (extract(epoch from now()) * 1000000)::bigint as seen_us";
+
+impl Backend {
+    /// Reads a row that starts with [`BACKEND_COLUMNS`].
+    fn read(row: &PgRow) -> sqlx::Result<Backend> {
+        Ok(Backend { pid: row.try_get(0)?, seen_us: row.try_get(1)? })
+    }
 }
 
 impl Session {
@@ -58,6 +78,7 @@ impl Session {
         Ok(Session {
             connection: connector.open_with(&unnamed).await?.connection,
             is_direct: false,
+            backend: None,
         })
     }
 
@@ -77,13 +98,14 @@ impl Session {
         // Setting the name to null in the `where` clause is the reset. Only if the marker survives
         // it does the query return a row, and give the connection its real name.
         let rename_if_direct = format!(
-            "select set_config('application_name', {}, false) where set_config('application_name', null, true) = '{marker}'",
+            "select {BACKEND_COLUMNS}, set_config('application_name', {}, false) where set_config('application_name', null, true) = '{marker}'",
             literal(name)
         );
         let renamed =
             sqlx::raw_sql(AssertSqlSafe(rename_if_direct)).fetch_all(&mut connection).await?;
         let is_direct = !renamed.is_empty();
-        Ok((Session { connection, is_direct }, server.options.application_name(name)))
+        let backend = renamed.first().map(Backend::read).transpose()?;
+        Ok((Session { connection, is_direct, backend }, server.options.application_name(name)))
     }
 
     /// Returns true if a pooler is seen lending this connection's backend to another client, or
@@ -118,15 +140,29 @@ impl Session {
             }
         }
         if let Some(connection) = second_client {
-            DatabaseConnection::close_without_waiting(connection);
+            close_at_once(connection);
         }
         Ok(is_shared)
     }
 
-    /// Returns the SQL that begins a transaction. A direct connection already has its settings, and
-    /// any other needs `with_settings`.
-    pub(super) fn begin<'a>(&self, with_settings: &'a str) -> &'a str {
-        if self.is_direct { "begin" } else { with_settings }
+    /// Begins a transaction, and runs the statement `first`, which may be empty, in the same round
+    /// trip. Returns its rows. A direct connection already has its settings, and any other begins
+    /// with the SQL `with_settings`.
+    pub(super) async fn begin(
+        &mut self,
+        with_settings: &str,
+        first: &str,
+    ) -> sqlx::Result<Vec<PgRow>> {
+        let sql = if self.is_direct {
+            format!("begin; {first}")
+        } else {
+            format!("{with_settings}; select {BACKEND_COLUMNS}; {first}")
+        };
+        let mut rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(&mut self.connection).await?;
+        if !self.is_direct && !rows.is_empty() {
+            self.backend = Some(Backend::read(&rows.remove(0))?);
+        }
+        Ok(rows)
     }
 }
 
@@ -138,32 +174,47 @@ impl DatabaseConnection for Session {
 
     async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()> {
         if self.is_direct && !settings.is_empty() {
-            self.connection.set_up(settings).await
-        } else {
-            Ok(())
+            sqlx::raw_sql(AssertSqlSafe(settings)).execute(&mut self.connection).await?;
         }
+        Ok(())
+    }
+
+    fn end_session_sql(&self) -> Option<String> {
+        let Backend { pid, seen_us } = self.backend?;
+        let microseconds = |column| format!("(extract(epoch from {column}) * 1000000)::bigint");
+        // A pooler may have lent the backend to the application since, so there it must still be in
+        // our transaction.
+        let is_ours = if self.is_direct {
+            let started_us = microseconds("backend_start");
+            format!(
+                "{started_us} <= {seen_us} and application_name = current_setting('application_name')"
+            )
+        } else {
+            format!("{} = {seen_us}", microseconds("xact_start"))
+        };
+        Some(format!(
+            "select pg_terminate_backend(pid) from pg_stat_activity where pid = {pid} and {is_ours}"
+        ))
+    }
+
+    async fn end_other_session(&mut self, sql: String) -> sqlx::Result<()> {
+        sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut self.connection).await.map(drop)
     }
 
     fn close_without_waiting(self) {
-        self.connection.close_without_waiting();
+        close_at_once(self.connection);
     }
 }
 
-/// Opens connections, and applies `settings` to the direct ones.
+/// Opens connections that the server lists as `name`.
 pub(super) fn opener(
     connector: PgConnector,
     pooler: Pooler,
     name: &'static str,
-    settings: Arc<str>,
 ) -> Opener<Session> {
     Box::new(move || {
         let connector = connector.clone();
-        let settings = settings.clone();
-        Box::pin(async move {
-            let mut session = Session::open(&connector, pooler, name).await?;
-            session.set_up(settings).await?;
-            Ok(session)
-        })
+        Box::pin(async move { Session::open(&connector, pooler, name).await })
     })
 }
 

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::StoreOptions;
 use crate::connections::SETTLE_LOCK_TIMEOUT;
+use crate::servers::admission::Class;
 use crate::servers::poll::POLL_LOCK_TIMEOUT;
+use crate::{Pooler, StoreOptions};
 
 /// The purpose of a group of connections.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,6 +34,17 @@ impl Purpose {
         Self::Polls,
         Self::IdleRegistrations,
     ];
+
+    pub(super) fn class(self) -> Class {
+        match self {
+            Purpose::Claims => Class::Claim,
+            Purpose::Settles => Class::Settle,
+            Purpose::Checkpoints => Class::Checkpoint,
+            Purpose::Admin | Purpose::IdleRegistrations => Class::Admin,
+            Purpose::Polls => Class::Poll,
+            Purpose::Vacuum => Class::Slow,
+        }
+    }
 
     /// The most connections that one outbox uses for this purpose. Settles get one more, so that
     /// settles and renewals continue while others wait for a lock.
@@ -67,6 +79,10 @@ pub(super) fn begin_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
 /// purposes' settings by name, because `reset all` would also undo what a pooler has set for the
 /// client, such as its encoding.
 pub(super) fn switch_sql(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
+    // Behind a pooler, each transaction has the settings instead of the session.
+    if options.pooler == Pooler::Transaction {
+        return "".into();
+    }
     let own = settings(options, purpose);
     let all_names =
         Purpose::ALL.into_iter().flat_map(|other| settings(options, other)).map(|(name, _)| name);

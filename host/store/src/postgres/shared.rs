@@ -2,7 +2,7 @@
 //! and the *batched poll*, which checks many outboxes for due work in one statement.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use sqlx::postgres::PgConnection;
@@ -10,16 +10,14 @@ use sqlx::{AssertSqlSafe, Connection, Row};
 use tracing::{Instrument as _, Span};
 
 use super::connect::Parts;
-use super::driver::{PgConnector, application_name, connector, listen_connector};
-use super::group::Group;
+use super::driver::{application_name, listen_connector};
+use super::group::{Group, Pool, pool};
 use super::migrate::{are_routines_outdated, inspect_schema};
 use super::session::{Session, opener};
-use super::settings::{Purpose, switch_sql};
+use super::settings::Purpose;
 use super::shared_listener::SharedListener;
 use super::vacuum::Vacuum;
 use super::{Postgres, Statements, startup_checks};
-use crate::connection_health::ConnectionHealth;
-use crate::connections::Connections;
 use crate::error::READ_ONLY;
 use crate::migrate::require_version_min;
 use crate::row::milliseconds;
@@ -27,15 +25,13 @@ use crate::servers::SharedDatabase;
 use crate::servers::admission::Class;
 use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, Poller, Probe};
-use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
+use crate::servers::pool::{Connections, DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
 use crate::{Migrated, Pooler, Prepare, Store, StoreError, StoreOptions};
 
 /// The delay between two new connections for polls, when the server has more databases than the
 /// relay may have connections. Each new connection starts a server process.
 const RECONNECT_DELAY: Duration = Duration::from_millis(40);
-
-type Pool = Arc<DatabasePool<Session>>;
 
 pub(crate) struct Shared {
     pool: Pool,
@@ -55,16 +51,12 @@ impl Shared {
         listen_server: Arc<ServerPool<Session>>,
         poll_interval: Duration,
     ) -> Result<Self, StoreError> {
-        let new_pool = |server: Arc<ServerPool<Session>>, connector: PgConnector, pooler| {
-            // A connection gets its settings when it is borrowed for a purpose.
-            let no_settings = "".into();
-            let open = opener(connector, pooler, application_name(), no_settings);
-            let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
-            DatabasePool::new(server, open, health, options.client_timeout())
-        };
-        let pool = new_pool(server, connector(options)?, options.pooler);
+        let pool = pool(server, options)?;
         let listen_pool = match options.listen_url {
-            Some(_) => new_pool(listen_server, listen_connector(options)?, Pooler::None),
+            Some(_) => {
+                let open = opener(listen_connector(options)?, Pooler::None, application_name());
+                DatabasePool::new(listen_server, open, options)
+            }
             None => pool.clone(),
         };
         let direct = match options.pooler {
@@ -80,7 +72,7 @@ impl Shared {
             None => (pool.clone(), Pooler::Transaction),
         };
         let polls = BatchedPoll {
-            group: group(
+            group: Group::new(
                 &poll_pool,
                 &StoreOptions { pooler, ..options.clone() },
                 new_id(),
@@ -90,7 +82,7 @@ impl Shared {
         };
         let listener = if options.listens() {
             // Producers notify only while a relay is registered as idle in their outbox.
-            let registrations = group(&pool, options, new_id(), Purpose::IdleRegistrations);
+            let registrations = Group::new(&pool, options, new_id(), Purpose::IdleRegistrations);
             Some(SharedListener::new(options, listen_pool, registrations)?)
         } else {
             None
@@ -101,46 +93,8 @@ impl Shared {
     /// Returns connections for the checks that run when an outbox is opened. They begin their own
     /// transactions.
     fn startup_connections(&self, options: &StoreOptions) -> Connections<Session> {
-        borrow(&self.pool, options, new_id(), Purpose::Admin)
+        Group::new(&self.pool, options, new_id(), Purpose::Admin).connections
     }
-}
-
-/// Like [`borrow`], but returns a [`Group`]. Behind a pooler, that applies the settings in each
-/// transaction.
-fn group(pool: &Pool, options: &StoreOptions, outbox_id: u64, purpose: Purpose) -> Group {
-    Group::with_connections(borrow(pool, options, outbox_id, purpose), options, purpose)
-}
-
-/// Returns connections that an outbox borrows from the shared pool, with the session settings
-/// (such as timeouts) for `purpose`.
-///
-/// The pool limits the connections of each outbox ID, and of each [`Class`] of statements, so that
-/// none can take them all. Work that belongs to no outbox uses a new ID.
-fn borrow(
-    pool: &Pool,
-    options: &StoreOptions,
-    outbox_id: u64,
-    purpose: Purpose,
-) -> Connections<Session> {
-    let class = match purpose {
-        Purpose::Claims => Class::Claim,
-        Purpose::Settles => Class::Settle,
-        Purpose::Checkpoints => Class::Checkpoint,
-        Purpose::Admin | Purpose::IdleRegistrations => Class::Admin,
-        Purpose::Polls => Class::Poll,
-        Purpose::Vacuum => Class::Slow,
-    };
-    // Behind a pooler, each transaction has the settings instead of the session.
-    let settings =
-        if options.pooler == Pooler::None { switch_sql(options, purpose) } else { "".into() };
-    Connections::Shared(Borrower::new(
-        pool,
-        outbox_id,
-        class,
-        settings,
-        purpose.connections_max(options),
-        options.client_timeout(),
-    ))
 }
 
 #[async_trait]
@@ -153,8 +107,10 @@ impl SharedDatabase for Shared {
         self.poller.add(&member, sql.batched_poll.clone());
         // A vacuum can't run in a transaction, so it needs a direct connection.
         let unpooled = StoreOptions { pooler: Pooler::None, ..options.clone() };
-        let vacuum_group =
-            self.direct.as_ref().map(|pool| group(pool, &unpooled, outbox_id, Purpose::Vacuum));
+        let vacuum_group = self
+            .direct
+            .as_ref()
+            .map(|pool| Group::new(pool, &unpooled, outbox_id, Purpose::Vacuum));
         let parts = Parts {
             listener: self
                 .listener
@@ -166,7 +122,7 @@ impl SharedDatabase for Shared {
             sql,
         };
         let store = Postgres::assemble(options, parts, |options, purpose| {
-            group(&self.pool, options, outbox_id, purpose)
+            Group::new(&self.pool, options, outbox_id, purpose)
         });
         Ok(Store::from_backend(Arc::new(store)))
     }

@@ -27,7 +27,7 @@ use super::Statements;
 use super::driver::{PgConnector, listen_connector};
 use super::group::Group;
 use super::listener::{
-    BACKOFF_MAX, BACKOFF_MIN, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT, Listener,
+    BACKOFF_MAX, BACKOFF_MIN, CONNECTION_NEEDED, HEARTBEAT_INTERVAL, HEARTBEAT_TIMEOUT, Listener,
     RECHECKS_AFTER_NOTIFICATION_MS, RECHECKS_AFTER_REGISTERING_MS,
 };
 use super::session::Session;
@@ -128,9 +128,17 @@ impl SharedState {
             let listener_permit = pool.budget().listeners.acquire().await;
             let connection_slot = pool.reserve_slot(Class::Listen).await;
             // A connection that reaches its maximum age is replaced at once.
-            let error = loop {
-                if let Err(error) = self.listen_until_max_age(&pool.budget().spare).await {
-                    break error;
+            let (error, delay_min) = loop {
+                tokio::select! {
+                    // Listening writes nothing, so it is safe to cancel.
+                    listened = self.listen_until_max_age(&pool.budget().spare) => {
+                        if let Err(error) = listened {
+                            break (error, BACKOFF_MIN);
+                        }
+                    }
+                    () = pool.shortage.notified() => {
+                        break (StoreError::Unavailable(CONNECTION_NEEDED.into()), BACKOFF_MAX);
+                    }
                 }
             };
             drop(listener_permit);
@@ -140,7 +148,7 @@ impl SharedState {
                 warn!("not listening to {}: {error}; falling back to polling", self.description);
                 backoff = BACKOFF_MIN;
             }
-            sleep(backoff).await;
+            sleep(backoff.max(delay_min)).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
     }

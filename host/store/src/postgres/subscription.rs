@@ -42,6 +42,7 @@ impl Subscription {
     ) -> Result<Self, StoreError> {
         let (mut session, options) = Session::probe(connector, application_name()).await?;
         let checked = check_can_listen(&mut session, &options, spare_lock).await;
+        let is_direct = session.is_direct;
         session.close_without_waiting();
         checked?;
         let options = options.application_name(name);
@@ -49,6 +50,10 @@ impl Subscription {
         let pool = ClosedOnDrop(pool.connect_lazy_with(options));
         let mut listener = PgListener::connect_with(&pool.0).await?;
         listener.eager_reconnect(false);
+        if is_direct {
+            // Otherwise each write that times out behind a lock would leave a session waiting.
+            sqlx::raw_sql("set lock_timeout = '2s'").execute(&mut listener).await?;
+        }
         Ok(Subscription { listener, pool })
     }
 

@@ -13,10 +13,11 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::Statements;
-use super::driver::direct_connector;
+use super::driver::{PgConnector, direct_connector};
 use super::group::Group;
+use super::session::{Session, opener};
 use super::settings::Purpose;
-use crate::connection_health::ConnectionHealth;
+use crate::servers::pool::{DatabasePool, ServerPool, new_id};
 use crate::{Pooler, StoreError, StoreOptions};
 
 /// The fewest dead rows that are worth a vacuum. Delivering 5,000 messages leaves that many, which
@@ -46,6 +47,17 @@ fn dead_rows_for_vacuum(pages: u64) -> u64 {
     DEAD_MIN.max(pages.saturating_mul(DEAD_PER_PAGE))
 }
 
+/// Returns the connection for an outbox's vacuums. `direct` must bypass any pooler.
+pub(super) fn own_group(
+    server: Arc<ServerPool<Session>>,
+    direct: PgConnector,
+    options: &StoreOptions,
+) -> Group {
+    let options = StoreOptions { pooler: Pooler::None, connections_max: 1, ..options.clone() };
+    let pool = DatabasePool::new(server, opener(direct, Pooler::None, "outboxd vacuum"), &options);
+    Group::new(&pool, &options, new_id(), Purpose::Vacuum)
+}
+
 /// Runs one vacuum at a time, on its own connection.
 ///
 /// A vacuum waits for no lock, moves no row and blocks no message. But a migration that alters the
@@ -71,14 +83,12 @@ impl Vacuum {
     /// in a transaction, so it would occupy one of the pooler's server connections without a
     /// timeout.
     pub(super) fn new(
+        server: Arc<ServerPool<Session>>,
         options: &StoreOptions,
         sql: &Statements,
     ) -> Result<Option<Arc<Self>>, StoreError> {
         let Some(connector) = direct_connector(options)? else { return Ok(None) };
-        let options = StoreOptions { pooler: Pooler::None, connections_max: 1, ..options.clone() };
-        let health =
-            ConnectionHealth::for_server(options.connection_age_max, std::time::Instant::now());
-        Ok(Some(Self::with_group(Group::new(&options, connector, &health, Purpose::Vacuum), sql)))
+        Ok(Some(Self::with_group(own_group(server, connector, options), sql)))
     }
 
     pub(super) fn with_group(group: Group, sql: &Statements) -> Arc<Self> {

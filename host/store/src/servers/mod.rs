@@ -84,7 +84,7 @@ pub struct Servers(Arc<Registry>);
 struct Registry {
     options: ServerOptions,
     postgres: WeakCache<ServerPool<crate::postgres::Session>>,
-    mysql: WeakCache<ServerPool<MySqlConnection>>,
+    mysql: WeakCache<ServerPool<mysql::NamedConnection>>,
     sqlite: WeakCache<sqlite::Files>,
     /// The databases, by their URL and settings. The three caches above have their servers.
     databases: WeakCache<DatabaseEntry>,

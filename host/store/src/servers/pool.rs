@@ -1,41 +1,42 @@
 //! The connections to a server, which its databases and their outboxes share.
 //!
 //! A [`ServerPool`] owns all idle connections. A [`DatabasePool`] opens the connections to one
-//! database, and a [`Borrower`] runs one outbox's statements on them.
+//! database, and [`Connections`] runs one outbox's statements on them.
 //!
 //! A statement first gets a *slot*, the right to use one connection, from the server's budget. It
 //! then takes an idle connection to its database, or opens a new one. Before a new connection is
-//! opened, idle ones are closed until it fits into the budget.
+//! opened, idle ones are closed until it fits into the budget. If the server refuses it, the
+//! statement shares the ones that are open (`acquire.rs`).
 //!
-//! An outbox has a borrower for each *purpose*, such as claims or settles, with its own session
+//! An outbox borrows them for each *purpose*, such as claims or settles, with its own session
 //! settings. The budget prioritizes statements by their [`Class`], so that settles go first. A
 //! *poll* looks for due messages, and all outboxes of a database share it.
 
+mod acquire;
 mod check;
+mod connections;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use self::acquire::ConnectFailure;
 use self::check::{Checks, Responses};
+pub(crate) use self::connections::Connections;
 use super::admission::{Class, Request};
 use super::budget::{Budget, Slot};
-use crate::StoreError;
 use crate::connection_health::{ConnectionHealth, ConnectionTimes};
-use crate::connections::{DatabaseConnection, Opener, close_after_error, rotate};
-use crate::job::{Job, Output};
+use crate::connections::{DatabaseConnection, Opener, rotate};
+use crate::{StoreError, StoreOptions};
 
-/// After a statement that took this long, the next one of its outbox and purpose is in
-/// [`Class::Slow`].
-const SLOW: Duration = Duration::from_millis(500);
-
-/// How long the error of a failed connection attempt is cached. Otherwise every outbox of a
-/// database that is down would make its own attempt.
-const FAILURE_CACHED_FOR: Duration = Duration::from_millis(250);
+/// A budget that a single outbox never reaches, since each of its purposes has a limit.
+const UNLIMITED: usize = 1 << 16;
 
 /// Returns a new identifier for a database or an outbox.
 pub(crate) fn new_id() -> u64 {
@@ -52,8 +53,10 @@ pub(crate) struct ServerPool<C: DatabaseConnection> {
     /// own.
     reconnects: tokio::sync::Mutex<()>,
     database_count: AtomicUsize,
-    /// The state of the health checks. It is `None` for SQLite files, which are not checked.
+    /// The state of the health checks. It is `None` for SQLite files and for a single outbox.
     checks: Option<Mutex<Checks>>,
+    /// Whether it may have several outboxes.
+    is_shared: bool,
 }
 
 struct Pooled<C> {
@@ -64,6 +67,8 @@ struct Pooled<C> {
     /// Whether its last statement was a poll.
     last_ran_poll: bool,
     times: ConnectionTimes,
+    /// Counts it in [`DatabasePool::open_connections`].
+    _open: TaskTrackerToken,
 }
 
 impl<C: DatabaseConnection> ServerPool<C> {
@@ -74,12 +79,18 @@ impl<C: DatabaseConnection> ServerPool<C> {
             reconnects: tokio::sync::Mutex::default(),
             database_count: AtomicUsize::new(0),
             checks: Some(Mutex::default()),
+            is_shared: true,
         }
     }
 
     /// Creates the pool of all SQLite files.
     pub(crate) fn for_files(connections_max: usize) -> Self {
         ServerPool { checks: None, ..ServerPool::new(connections_max) }
+    }
+
+    /// Creates the pool of an outbox that shares no connections with others.
+    pub(crate) fn for_one_outbox() -> Arc<Self> {
+        Arc::new(ServerPool { checks: None, is_shared: false, ..ServerPool::new(UNLIMITED) })
     }
 
     /// Closes idle connections until every slot in use can have a new one.
@@ -103,8 +114,18 @@ pub(crate) struct DatabasePool<C: DatabaseConnection> {
     /// Decides which idle connections are still usable, and when to replace old ones.
     health: ConnectionHealth,
     client_timeout: Duration,
-    /// The last failed connection attempt.
-    connect_failure: Mutex<Option<(Instant, StoreError)>>,
+    /// Set if the last connection attempt has failed.
+    connect_failure: Mutex<Option<ConnectFailure>>,
+    /// Counts the connections, whether they are idle or in use.
+    open_connections: TaskTracker,
+    /// Counts the settles that wait for a connection that is in use.
+    waiting_settles: TaskTracker,
+    /// Notified when a connection becomes idle.
+    returned: Notify,
+    /// Notified if the pool has no connection, and can't open one. A listener then closes its own.
+    pub(crate) shortage: Arc<Notify>,
+    /// The SQL that ends each session whose statement has timed out.
+    abandoned: Mutex<Vec<String>>,
     /// Whether the database has responded lately, which decides if it needs a health check.
     responses: Mutex<Responses>,
     /// Locked while a new or unresponsive database is checked. It contains the check's error, for
@@ -114,6 +135,23 @@ pub(crate) struct DatabasePool<C: DatabaseConnection> {
 
 impl<C: DatabaseConnection> DatabasePool<C> {
     pub(crate) fn new(
+        server: Arc<ServerPool<C>>,
+        open: Opener<C>,
+        options: &StoreOptions,
+    ) -> Arc<Self> {
+        let health = ConnectionHealth::for_server(options.connection_age_max, Instant::now());
+        Self::with_health(server, open, health, options.client_timeout())
+    }
+
+    pub(crate) fn for_file(
+        server: Arc<ServerPool<C>>,
+        open: Opener<C>,
+        options: &StoreOptions,
+    ) -> Arc<Self> {
+        Self::with_health(server, open, ConnectionHealth::for_file(), options.client_timeout())
+    }
+
+    fn with_health(
         server: Arc<ServerPool<C>>,
         open: Opener<C>,
         health: ConnectionHealth,
@@ -127,6 +165,11 @@ impl<C: DatabaseConnection> DatabasePool<C> {
             health,
             client_timeout,
             connect_failure: Mutex::default(),
+            open_connections: TaskTracker::new(),
+            waiting_settles: TaskTracker::new(),
+            returned: Notify::new(),
+            shortage: Arc::default(),
+            abandoned: Mutex::default(),
             responses: Mutex::default(),
             checking: tokio::sync::Mutex::default(),
         })
@@ -173,66 +216,23 @@ impl<C: DatabaseConnection> DatabasePool<C> {
             .for_each(|pooled| pooled.connection.close_without_waiting());
     }
 
-    /// Returns an idle connection, preferably one that already has these settings. It first closes
-    /// the idle connections that are no longer usable.
-    fn take_idle(&self, settings: &str, now: Instant) -> Option<Pooled<C>> {
-        let mut idle = self.server.idle.lock();
-        let is_ours = |pooled: &Pooled<C>| pooled.database == self.id;
-        idle.extract_if(.., |pooled| is_ours(pooled) && !self.health.is_usable(pooled.times, now))
-            .for_each(|pooled| pooled.connection.close_without_waiting());
-        // A connection that switches to another purpose's settings needs new query plans for that
-        // purpose's statements, so opening a new one is better until half of the budget is open. A
-        // poll's connection has a query plan for every outbox, so it is switched only if the budget
-        // has no room for a new one.
-        let open_count = idle.len() + self.server.budget.in_use();
-        let slots = self.server.budget.slots;
-        let may_switch = |pooled: &Pooled<C>| {
-            let threshold = if pooled.last_ran_poll { slots } else { slots / 2 };
-            open_count > threshold
-        };
-        let same_settings =
-            idle.iter().rposition(|pooled| is_ours(pooled) && *pooled.settings == *settings);
-        let without_settings =
-            || idle.iter().rposition(|pooled| is_ours(pooled) && pooled.settings.is_empty());
-        let switchable = || idle.iter().rposition(|pooled| is_ours(pooled) && may_switch(pooled));
-        let index = same_settings.or_else(without_settings).or_else(switchable)?;
-        Some(idle.remove(index))
-    }
-
-    /// Opens a connection. The caller holds a slot.
-    async fn connect(&self, deadline: Instant) -> Result<Pooled<C>, StoreError> {
-        let connect_failure = self.connect_failure.lock().clone();
-        if let Some((_, error)) =
-            connect_failure.filter(|(at, _)| at.elapsed() < FAILURE_CACHED_FOR)
-        {
-            return Err(error);
-        }
-        self.server.make_room();
-        let opened_at = Instant::now();
-        let opened = timeout_at(deadline.into(), (self.open)()).await;
-        match opened.unwrap_or_else(|_| Err(StoreError::timed_out(self.client_timeout))) {
-            Ok(connection) => {
-                if let Some(checks) = &self.server.checks {
-                    checks.lock().last_connect_time = opened_at.elapsed();
-                }
-                Ok(self.new_pooled(connection, opened_at))
-            }
-            Err(error) => {
-                *self.connect_failure.lock() = Some((Instant::now(), error.clone()));
-                Err(error)
-            }
-        }
-    }
-
     fn new_pooled(&self, connection: C, opened_at: Instant) -> Pooled<C> {
         let times = ConnectionTimes { opened_at, responded_at: opened_at };
-        Pooled { connection, database: self.id, settings: "".into(), last_ran_poll: false, times }
+        Pooled {
+            connection,
+            database: self.id,
+            settings: "".into(),
+            last_ran_poll: false,
+            times,
+            _open: self.open_connections.token(),
+        }
     }
 
     fn put_back(&self, mut pooled: Pooled<C>) {
         pooled.times.responded_at = Instant::now();
         self.responses.lock().record_response(pooled.times.responded_at);
         self.server.idle.lock().push(pooled);
+        self.returned.notify_waiters();
     }
 
     /// Opens a new connection. If that succeeds, the old ones expire.
@@ -248,152 +248,5 @@ impl<C: DatabaseConnection> Drop for DatabasePool<C> {
     fn drop(&mut self) {
         self.server.database_count.fetch_sub(1, Relaxed);
         self.close();
-    }
-}
-
-/// One outbox's use of a database's connections, for one purpose.
-pub(crate) struct Borrower<C: DatabaseConnection> {
-    pub(crate) pool: Arc<DatabasePool<C>>,
-    /// What each statement asks the budget for, unless the previous one was slow.
-    usual_request: Request,
-    /// The `set` statements for this purpose. They override those of any other purpose. Empty if
-    /// there are none.
-    settings: Arc<str>,
-    /// Limits how many of this borrower's statements run at once.
-    permits: Arc<Semaphore>,
-    /// The timeout of one statement.
-    client_timeout: Duration,
-    was_slow: AtomicBool,
-}
-
-impl<C: DatabaseConnection> Borrower<C> {
-    pub(crate) fn new(
-        pool: &Arc<DatabasePool<C>>,
-        outbox: u64,
-        class: Class,
-        settings: Arc<str>,
-        connections_max: usize,
-        client_timeout: Duration,
-    ) -> Arc<Self> {
-        Arc::new(Borrower {
-            pool: pool.clone(),
-            usual_request: Request { class, database: pool.id, outbox },
-            settings,
-            permits: Arc::new(Semaphore::new(connections_max.max(1))),
-            client_timeout,
-            was_slow: AtomicBool::new(false),
-        })
-    }
-
-    /// Runs `work` in a task that owns its connection.
-    pub(crate) async fn run(self: &Arc<Self>, work: Job<C>) -> Result<Output, StoreError> {
-        let pool = &self.pool;
-        let class = self.usual_request.class;
-        // Get a slot. If the database might hang and so block the server's other databases, first
-        // run a trivial query as a health check. Start over if the database stops responding during
-        // the wait, or if a slow check gives up its slot to another database and returns `None`.
-        let (reservation, checked) = loop {
-            pool.wait_until_ready(class).await?;
-            let reservation = self.wait_for_slot().await?;
-            if !pool.is_ready(class) {
-                continue;
-            }
-            if !pool.needs_check(class) {
-                break (reservation, None);
-            }
-            let (slot, _permit) = &reservation;
-            let idle = pool.take_idle(&self.settings, Instant::now());
-            if let Some(connection) = pool.check(slot, idle).await? {
-                break (reservation, Some(connection));
-            }
-        };
-        let this = self.clone();
-        let task = tokio::spawn(async move {
-            let started = Instant::now();
-            let result = this.run_in_slot(work, checked, started).await;
-            this.was_slow.store(started.elapsed() >= SLOW, Relaxed);
-            drop(reservation);
-            result
-        });
-        task.await.map_err(StoreError::aborted)?
-    }
-
-    /// Waits for one of this borrower's permits, and then for a slot. This has a time limit of its
-    /// own, so that a long queue is not mistaken for a frozen server.
-    async fn wait_for_slot(&self) -> Result<(Slot, Option<OwnedSemaphorePermit>), StoreError> {
-        let limit = self.pool.client_timeout;
-        let queued = async {
-            let permit = self.permits.clone().acquire_owned().await.ok();
-            (self.pool.server.budget.acquire(self.next_request()).await, permit)
-        };
-        timeout(limit, queued).await.map_err(|_| {
-            // The outbox may have recovered. If it stayed in the slow class, it might never get a
-            // slot in which to show that.
-            self.was_slow.store(false, Relaxed);
-            StoreError::Unavailable(format!(
-                "no connection became free within {:.1} s; the server is slow, or relay.connections_per_server is too low",
-                limit.as_secs_f64()
-            ))
-        })
-    }
-
-    /// Returns the request for the next slot. After a slow statement, it is in [`Class::Slow`],
-    /// where the statements of slow outboxes only wait for each other.
-    fn next_request(&self) -> Request {
-        match self.usual_request.class {
-            Class::Claim | Class::Checkpoint | Class::Admin if self.was_slow.load(Relaxed) => {
-                Request { class: Class::Slow, ..self.usual_request }
-            }
-            _ => self.usual_request,
-        }
-    }
-
-    /// Runs `work` while the caller holds a slot. `checked` is the connection that has just passed
-    /// a health check, if one was needed.
-    async fn run_in_slot(
-        &self,
-        work: Job<C>,
-        checked: Option<Pooled<C>>,
-        now: Instant,
-    ) -> Result<Output, StoreError> {
-        let pool = &self.pool;
-        let mut pooled = match checked.or_else(|| pool.take_idle(&self.settings, now)) {
-            Some(idle) => {
-                // If the connections have reached their maximum age, replace them in the
-                // background.
-                if pool.health.starts_rotation(now) {
-                    tokio::spawn(pool.clone().rotate());
-                }
-                idle
-            }
-            None => pool.connect(now + pool.client_timeout).await?,
-        };
-        let new_settings = (pooled.settings != self.settings).then(|| self.settings.clone());
-        let connection = &mut pooled.connection;
-        let statement = async move {
-            if let Some(settings) = new_settings {
-                connection.set_up(settings).await?;
-            }
-            work(connection).await
-        };
-        let result = timeout_at((now + self.client_timeout).into(), statement).await;
-        match result {
-            Ok(Ok(output)) => {
-                pooled.settings = self.settings.clone();
-                pooled.last_ran_poll = self.usual_request.class == Class::Poll;
-                pool.put_back(pooled);
-                Ok(output)
-            }
-            Ok(Err(error)) => {
-                close_after_error(&pool.health, pooled.connection, &error);
-                Err(error.into())
-            }
-            Err(_timeout) => {
-                // The database may hang. Counting that makes later statements wait for a health
-                // check.
-                pool.record_miss(now);
-                Err(StoreError::timed_out(self.client_timeout))
-            }
-        }
     }
 }

@@ -15,13 +15,13 @@ use super::wake::WalWatch;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
 use crate::claiming::ClaimState;
-use crate::connection_health::ConnectionHealth;
-use crate::connections::{Connections, Opener};
+use crate::connections::Opener;
 use crate::effects::BinaryGate;
 use crate::job::Work;
 use crate::refusals::RefusalLog;
 use crate::servers::admission::Class;
 use crate::servers::poll::Member;
+use crate::servers::pool::{Connections, DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
 use crate::wake::Signal;
 use crate::{Notify, OnDelivered, SqliteSynchronous, StoreError, StoreOptions};
@@ -76,10 +76,14 @@ impl Sqlite {
         // The connections don't share their health, since an error on one connection to a file says
         // little about the others.
         let connections_max = 1;
-        let connections_for = |_: Class| {
+        let connections_for = |class| {
+            let pool =
+                DatabasePool::for_file(ServerPool::for_one_outbox(), opener(&connect), options);
             Connections::new(
-                opener(&connect),
-                ConnectionHealth::for_file(),
+                &pool,
+                new_id(),
+                class,
+                "".into(),
                 connections_max,
                 options.client_timeout(),
             )

@@ -19,13 +19,11 @@ use tokio::task::spawn_blocking;
 use super::Sqlite;
 use super::connect::{connect_options, opener};
 use super::file::{resolve_links, wal_path};
-use crate::connection_health::ConnectionHealth;
-use crate::connections::Connections;
 use crate::servers::SharedDatabase;
 use crate::servers::admission::Class;
 use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, Poller, Probe};
-use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
+use crate::servers::pool::{Connections, DatabasePool, ServerPool, new_id};
 use crate::{Store, StoreError, StoreOptions};
 
 /// The most connections to all files together. Each takes a thread and three file descriptors.
@@ -70,12 +68,7 @@ impl Shared {
     /// Creates the shared resources without opening the file.
     pub(crate) fn new(options: &StoreOptions, files: Arc<Files>) -> Result<Self, StoreError> {
         let connect = connect_options(options)?;
-        let pool = DatabasePool::new(
-            files.pool.clone(),
-            opener(&connect),
-            ConnectionHealth::for_file(),
-            options.client_timeout(),
-        );
+        let pool = DatabasePool::for_file(files.pool.clone(), opener(&connect), options);
         Ok(Shared { files, path: connect.get_filename().to_owned(), pool })
     }
 }
@@ -89,14 +82,7 @@ impl SharedDatabase for Shared {
         // Each class of statement, such as claims or settles, borrows at most one connection from
         // the file's pool. The empty string means that it needs no session settings.
         let connections_for = |class| {
-            Connections::Shared(Borrower::new(
-                &self.pool,
-                outbox_id,
-                class,
-                "".into(),
-                1,
-                options.client_timeout(),
-            ))
+            Connections::new(&self.pool, outbox_id, class, "".into(), 1, options.client_timeout())
         };
         Ok(Store::from_backend(Arc::new(Sqlite::assemble(
             options,

@@ -7,7 +7,7 @@ use rdkafka::config::RDKafkaLogLevel;
 use secrecy::ExposeSecret as _;
 
 use super::tokens::Tokens;
-use crate::message::SendError;
+use crate::error::BrokerError;
 use crate::route::Route;
 
 /// Room for key, headers and framing beside the largest body. Bytes.
@@ -22,7 +22,7 @@ pub(super) struct Config {
 }
 
 impl Config {
-    pub(super) async fn of(route: &Route) -> Result<Config, SendError> {
+    pub(super) async fn of(route: &Route) -> Result<Config, BrokerError> {
         let tokens = Tokens::start(route).await?;
         Ok(Config { properties: properties(route)?, tokens })
     }
@@ -34,7 +34,7 @@ impl Config {
     }
 }
 
-fn properties(route: &Route) -> Result<ClientConfig, SendError> {
+fn properties(route: &Route) -> Result<ClientConfig, BrokerError> {
     let options = &route.options;
     let tls = route.tls()?;
     let login = route.options.current_login();

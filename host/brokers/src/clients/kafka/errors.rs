@@ -3,8 +3,7 @@
 
 use rdkafka::error::RDKafkaErrorCode as Code;
 
-use crate::message::SendError;
-use crate::rejections::LOGIN_REFUSED;
+use crate::error::BrokerError;
 
 pub(super) const NO_RESPONSE: &str = "the server does not respond";
 
@@ -23,7 +22,7 @@ pub(super) fn describe_code(code: Code) -> String {
 
 /// Parses a connection error such as `ssl://a:9092/1: REASON (after 3ms in state CONNECT)`.
 /// `is_authentication_error` says that librdkafka reported it as an authentication error.
-pub(super) fn connection_error(line: &str, is_authentication_error: bool) -> SendError {
+pub(super) fn connection_error(line: &str, is_authentication_error: bool) -> BrokerError {
     let may_require_login = is_closed_immediately(line);
     let (line, state) = line.rsplit_once(" (after ").unwrap_or((line, ""));
     let server_and_reason = line.split_once(": ").and_then(|(broker, reason)| {
@@ -37,11 +36,11 @@ pub(super) fn connection_error(line: &str, is_authentication_error: bool) -> Sen
         .iter()
         .any(|words| reason.contains(words));
     let error = if is_authentication_error && !is_transport_failure {
-        SendError::Denied(format!("{LOGIN_REFUSED}: {reason}"))
+        BrokerError::login_refused(reason)
     } else if may_require_login {
-        SendError::Unavailable(MAY_REQUIRE_LOGIN.into())
+        BrokerError::Unavailable(MAY_REQUIRE_LOGIN.into())
     } else {
-        SendError::Unavailable(reword(reason, state))
+        BrokerError::Unavailable(reword(reason, state))
     };
     match server_and_reason {
         Some((server, _)) => error.at(server.rsplit("://").next().unwrap_or(server)),
@@ -51,7 +50,7 @@ pub(super) fn connection_error(line: &str, is_authentication_error: bool) -> Sen
 
 /// Returns the connection error in one of librdkafka's log lines, if it has one. An unresponsive or
 /// closed connection is reported only in the log. `facility` is the line's category.
-pub(super) fn logged_error(facility: &str, line: &str) -> Option<SendError> {
+pub(super) fn logged_error(facility: &str, line: &str) -> Option<BrokerError> {
     let line = line.split_once("]: ").map_or(line, |(_thread, line)| line);
     let failed_at_start = facility == "FAIL"
         && (line.contains("state APIVERSION_QUERY")

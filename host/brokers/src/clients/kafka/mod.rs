@@ -37,8 +37,9 @@ use self::producer::{Failure, Producer};
 use self::topics::TopicRequests;
 use self::window::{Throttle, Window};
 use crate::connection::{Connection, LATE_WRITE_MAX};
+use crate::error::BrokerError;
 use crate::kafka_record::Record;
-use crate::message::{Outgoing, SendError};
+use crate::message::Outgoing;
 use crate::options::Server;
 use crate::route::Route;
 
@@ -66,7 +67,7 @@ pub(super) struct Kafka {
     window: Window,
 }
 
-pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
+pub(super) async fn connect(route: &Route) -> Result<Kafka, BrokerError> {
     let address_count_max = check_addresses(route, &route.options.servers).await?;
     let config = Config::of(route).await?;
     let kafka = Kafka {
@@ -88,15 +89,15 @@ pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
 /// Resolves the servers and checks their addresses against SSRF protection. Returns the largest
 /// number of addresses that one server has. A name that can't be resolved is no error as long as
 /// another can, because a cluster works while one of its machines is gone.
-async fn check_addresses(route: &Route, servers: &[Server]) -> Result<usize, SendError> {
+async fn check_addresses(route: &Route, servers: &[Server]) -> Result<usize, BrokerError> {
     // `limited` adds a timeout, and `addresses` fails with `Denied` if SSRF protection refuses one.
     let lookups =
-        join_all(servers.iter().map(|server| route.limited(route.addresses(server)))).await;
+        join_all(servers.iter().map(|server| route.within_limit(route.resolve(server)))).await;
     let address_count_max = lookups.iter().flatten().map(Vec::len).max().unwrap_or(0);
     let is_none_resolved = address_count_max == 0;
     for (lookup, server) in lookups.into_iter().zip(servers) {
         let Err(error) = lookup else { continue };
-        if is_none_resolved || matches!(error, SendError::Denied(_)) {
+        if is_none_resolved || error.is_denied() {
             return Err(error.at(server));
         }
     }
@@ -106,7 +107,7 @@ async fn check_addresses(route: &Route, servers: &[Server]) -> Result<usize, Sen
 impl Kafka {
     /// Waits for the cluster's first response. `address_count_max` is the largest number of
     /// addresses that a server has.
-    async fn wait_until_reachable(&self, address_count_max: usize) -> Result<(), SendError> {
+    async fn wait_until_reachable(&self, address_count_max: usize) -> Result<(), BrokerError> {
         let limit = self.route.response_limit() * address_count_max.clamp(1, ADDRESSES_MAX) as u32;
         let token = self.config.tokens.as_ref().map(|tokens| tokens.value());
         // librdkafka reports a server as down once one of its addresses has failed. If it has
@@ -124,7 +125,7 @@ impl Kafka {
 
     /// Fetches the cluster's metadata, updates the circuit breakers with it, and checks the
     /// addresses of the brokers that it lists.
-    async fn check_servers(&self, limit: Duration) -> Result<(), SendError> {
+    async fn check_servers(&self, limit: Duration) -> Result<(), BrokerError> {
         // Each check asks about one topic. Those with failing partitions take turns, so that each
         // circuit breaker learns when its partition has a new leader.
         let topic =
@@ -162,7 +163,7 @@ impl Kafka {
 
     /// Fails if the OAuth token has expired. In that case, librdkafka reports only that its
     /// requests time out.
-    fn check_token(&self) -> Result<(), SendError> {
+    fn check_token(&self) -> Result<(), BrokerError> {
         self.config.tokens.as_ref().map_or(Ok(()), |tokens| tokens.current().map(drop))
     }
 
@@ -176,11 +177,11 @@ impl Kafka {
 
     /// Sends a record through its partition's circuit breaker, and creates its topic if that is
     /// missing.
-    async fn send_with(&self, producer: &Producer, record: &Record<'_>) -> Result<(), SendError> {
+    async fn send_with(&self, producer: &Producer, record: &Record<'_>) -> Result<(), BrokerError> {
         let topic = &record.message.destination;
         let creation_limit = self.route.options.timeout / 4;
         let started = Instant::now();
-        let at_topic = |error: SendError| error.at(format_args!("topic {topic:?}"));
+        let at_topic = |error: BrokerError| error.at(format_args!("topic {topic:?}"));
         let plan = self.partitions.lock().plan(
             topic,
             record.partition,
@@ -193,7 +194,7 @@ impl Kafka {
             // The partition is failing, so this send fails at once unless it can be the only probe.
             Plan::Probe(why) => match self.probe.try_acquire() {
                 Ok(permit) => (record.partition, Some(permit)),
-                Err(_) => return Err(at_topic(SendError::Unavailable(why))),
+                Err(_) => return Err(at_topic(BrokerError::Unavailable(why))),
             },
         };
         let mut sent = producer.send(record, partition).await;
@@ -211,7 +212,7 @@ impl Kafka {
                 self.partitions.lock().record_timeout(topic, partition, started, Instant::now());
                 Err(at_topic(error))
             }
-            Err(Failure::MissingTopic) => Err(SendError::Denied(match record.partition {
+            Err(Failure::MissingTopic) => Err(BrokerError::Denied(match record.partition {
                 Some(number) => {
                     format!(
                         "topic {topic:?} has no partition {number}; create the topic, or add partitions"
@@ -237,7 +238,7 @@ fn replicas(topic: &MetadataTopic) -> Vec<Replicas> {
 
 #[async_trait]
 impl Connection for Kafka {
-    async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+    async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let record = Record::of(message)?;
         let bytes = message.body().len();
         // Wait for room for at most half of the timeout, which leaves the rest for the send.
@@ -249,18 +250,18 @@ impl Connection for Kafka {
                 why += "; check this client's quota";
             }
             // Mark the error as throttling, so that the relay slows down.
-            return Err(SendError::Unavailable(why).throttled_if(true));
+            return Err(BrokerError::Throttled(why));
         };
         let sent_at = Instant::now();
         let mut sent = self.send_with(&self.batching, &record).await;
         // Kafka refuses a whole batch because of one record, or because of its total size. So a
         // refusal is final only if the record was sent alone.
-        if matches!(sent, Err(SendError::Refused(_))) {
+        if matches!(sent, Err(BrokerError::Refused(_))) {
             let unbatched =
                 || async { Producer::new(&self.config.with("batch.num.messages", "1")) };
             sent = self.send_with(self.unbatched.get_or_try_init(unbatched).await?, &record).await;
         }
-        if matches!(sent, Err(SendError::Unknown(_))) {
+        if sent.as_ref().is_err_and(BrokerError::is_unconfirmed) {
             self.record_failure();
         }
         sent?;
@@ -274,7 +275,7 @@ impl Connection for Kafka {
         Ok(())
     }
 
-    async fn check(&self) -> Result<(), SendError> {
+    async fn check(&self) -> Result<(), BrokerError> {
         // A check would wait behind the throttled requests, which already show that Kafka responds.
         if self.is_throttled() {
             return Ok(());
@@ -314,7 +315,7 @@ impl Connection for Kafka {
         !(self.is_lost() || self.needs_renewal())
     }
 
-    async fn resume(&self) -> Result<(), SendError> {
+    async fn resume(&self) -> Result<(), BrokerError> {
         self.check_token()?;
         let address_count_max = check_addresses(&self.route, &self.route.options.servers).await?;
         self.wait_until_reachable(address_count_max).await?;

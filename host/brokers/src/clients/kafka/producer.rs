@@ -23,8 +23,8 @@ use super::errors::{NO_RESPONSE, connection_error, describe_code, is_no_response
 use super::statistics::{leaders, throttle_time};
 use super::tokens::Tokens;
 use super::window::Throttle;
+use crate::error::BrokerError;
 use crate::kafka_record::Record;
-use crate::message::SendError;
 use crate::options::Protocol;
 
 /// A connection error counts as current for this long. librdkafka repeats an error every 30 s while
@@ -52,14 +52,14 @@ pub(super) struct Producer {
 pub(super) enum Failure {
     MissingTopic,
     /// This partition did not acknowledge it in time.
-    TimedOut(i32, SendError),
-    Other(SendError),
+    TimedOut(i32, BrokerError),
+    Other(BrokerError),
 }
 
 /// What librdkafka has reported through its callbacks.
 #[derive(Default)]
 struct ClientStatus {
-    last_error: Option<(Instant, SendError)>,
+    last_error: Option<(Instant, BrokerError)>,
     /// Whether librdkafka has reported that all brokers are down.
     all_down: bool,
     /// The last time that a request or a handshake got no response.
@@ -71,7 +71,7 @@ struct ClientStatus {
 }
 
 impl ClientStatus {
-    fn recent_error(&self) -> Option<SendError> {
+    fn recent_error(&self) -> Option<BrokerError> {
         self.last_error
             .as_ref()
             .filter(|(at, _)| at.elapsed() < ERROR_LIFETIME)
@@ -80,16 +80,16 @@ impl ClientStatus {
 }
 
 impl Producer {
-    pub(super) fn new(config: &Config) -> Result<Producer, SendError> {
+    pub(super) fn new(config: &Config) -> Result<Producer, BrokerError> {
         let status = watch::Sender::default();
         let callbacks = Callbacks { status: status.clone(), tokens: config.tokens.clone() };
         let client =
             config.properties.create_with_context(callbacks).map_err(|error| match error {
                 // The whole error would quote the value, which may be a password.
                 KafkaError::ClientConfig(_, _, key, _) => {
-                    SendError::Denied(format!("the client refuses its setting {key}"))
+                    BrokerError::Denied(format!("the client refuses its setting {key}"))
                 }
-                error => SendError::Unavailable(error.to_string()),
+                error => BrokerError::Unavailable(error.to_string()),
             })?;
         let awaits_login = AtomicBool::new(config.properties.get("sasl.mechanism").is_some());
         Ok(Producer {
@@ -134,7 +134,7 @@ impl Producer {
             // librdkafka reports both as stored, since Kafka normally accepts no gap in their
             // sequence numbers. But a partition that does not know the producer yet accepts one.
             Ok(delivery) if Offset::from_raw(delivery.offset) == Offset::Invalid => {
-                Err(Failure::Other(SendError::Unknown(
+                Err(Failure::Other(BrokerError::Unknown(
                     "Kafka acknowledged a later record, but not this one".into(),
                 )))
             }
@@ -142,7 +142,7 @@ impl Producer {
             Err((KafkaError::MessageProduction(Code::InvalidTimestamp), _))
                 if may_have_bad_timestamp =>
             {
-                Err(Failure::Other(SendError::Refused(
+                Err(Failure::Other(BrokerError::Refused(
                     "the timestamp is outside the range that the topic allows".into(),
                 )))
             }
@@ -172,7 +172,7 @@ impl Producer {
 
     fn classify_error(&self, error: &KafkaError, partition: i32) -> Failure {
         let Some(code) = error.rdkafka_error_code() else {
-            return Failure::Other(SendError::Unknown(error.to_string()));
+            return Failure::Other(BrokerError::Unknown(error.to_string()));
         };
         if matches!(
             code,
@@ -186,17 +186,17 @@ impl Producer {
                 return Failure::MissingTopic;
             }
             Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed => {
-                SendError::Denied(format!("{why}; allow the relay's user to write"))
+                BrokerError::Denied(format!("{why}; allow the relay's user to write"))
             }
             Code::MessageSizeTooLarge
             | Code::MessageBatchTooLarge
             | Code::InvalidRecord
-            | Code::InvalidDifferentRecord => SendError::Refused(why),
+            | Code::InvalidDifferentRecord => BrokerError::Refused(why),
             // The name has passed our own check, so the topic is internal or collides with another.
-            Code::InvalidTopic => SendError::Denied(format!("{why}; choose another topic")),
+            Code::InvalidTopic => BrokerError::Denied(format!("{why}; choose another topic")),
             // Azure Event Hubs throttles with a policy violation.
             Code::QueueFull | Code::ThrottlingQuotaExceeded | Code::PolicyViolation => {
-                SendError::Unavailable(why).throttled_if(true)
+                BrokerError::Throttled(why)
             }
             Code::MessageTimedOut | Code::OperationTimedOut | Code::TimedOutQueue => {
                 // librdkafka retries after the responses that would name these causes, and reports
@@ -207,10 +207,10 @@ impl Producer {
                     .map_or_else(|| advice.into(), |last| format!("last connection error: {last}"));
                 return Failure::TimedOut(
                     partition,
-                    SendError::Unknown(format!("the acknowledgement timed out; {cause}")),
+                    BrokerError::Unknown(format!("the acknowledgement timed out; {cause}")),
                 );
             }
-            _ => SendError::Unknown(why),
+            _ => BrokerError::Unknown(why),
         })
     }
 
@@ -220,7 +220,7 @@ impl Producer {
         &self,
         topic: Option<String>,
         time_limit: Duration,
-    ) -> Result<Metadata, SendError> {
+    ) -> Result<Metadata, BrokerError> {
         let producer = self.client().clone();
         let (sender, response) = oneshot::channel();
         let awaits_login = self.awaits_login.swap(false, Ordering::Relaxed);
@@ -240,7 +240,7 @@ impl Producer {
         };
         std::thread::Builder::new()
             .spawn(fetch)
-            .map_err(|error| SendError::Unavailable(error.to_string()))?;
+            .map_err(|error| BrokerError::Unavailable(error.to_string()))?;
         let deadline = Instant::now() + time_limit;
         if let Ok(Ok(metadata)) = response.await {
             return Ok(metadata);
@@ -254,22 +254,22 @@ impl Producer {
 
     /// Waits until the credentials are rejected, and returns the error. With `or_all_down`, it also
     /// returns once each server has failed. librdkafka itself would keep trying in both cases.
-    pub(super) async fn wait_for_rejection(&self, or_all_down: bool) -> SendError {
+    pub(super) async fn wait_for_rejection(&self, or_all_down: bool) -> BrokerError {
         self.status.send_modify(|status| status.all_down = false);
         let is_final = |status: &ClientStatus| {
             (or_all_down && status.all_down)
-                || matches!(status.recent_error(), Some(SendError::Denied(_)))
+                || status.recent_error().is_some_and(|error| error.is_denied())
         };
         self.status.subscribe().wait_for(is_final).await.ok();
         self.last_cause()
     }
 
     /// The last error of a connection, which says more than the timeout that follows it.
-    fn last_cause(&self) -> SendError {
+    fn last_cause(&self) -> BrokerError {
         self.status
             .borrow()
             .recent_error()
-            .unwrap_or_else(|| SendError::Unavailable(NO_RESPONSE.into()))
+            .unwrap_or_else(|| BrokerError::Unavailable(NO_RESPONSE.into()))
     }
 }
 
@@ -342,7 +342,7 @@ impl ClientContext for Callbacks {
             Some(Code::Authentication)
                 if reason.contains("Failed to acquire SASL OAUTHBEARER token") =>
             {
-                SendError::Unavailable(
+                BrokerError::Unavailable(
                     reason.split_once("token: ").map_or(reason, |(_, why)| why).into(),
                 )
             }

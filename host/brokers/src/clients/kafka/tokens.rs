@@ -10,7 +10,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::message::SendError;
+use crate::error::BrokerError;
 use crate::route::Route;
 use crate::token::Token;
 
@@ -26,12 +26,12 @@ struct Current {
     value: SecretString,
     expires: SystemTime,
     /// The error of the last refresh.
-    error: Option<SendError>,
+    error: Option<BrokerError>,
 }
 
 impl Tokens {
     /// Gets the first token. None if the broker has no credential.
-    pub(super) async fn start(route: &Route) -> Result<Option<Arc<Tokens>>, SendError> {
+    pub(super) async fn start(route: &Route) -> Result<Option<Arc<Tokens>>, BrokerError> {
         let Some(first) = route.token().await? else { return Ok(None) };
         let current = Arc::new(Mutex::new(Current::new(first)));
         let refresher = tokio::spawn(refresh(route.clone(), current.clone()));
@@ -43,13 +43,13 @@ impl Tokens {
     }
 
     /// Returns the token for librdkafka. Fails if it has expired and could not be refreshed.
-    pub(super) fn current(&self) -> Result<OAuthToken, SendError> {
+    pub(super) fn current(&self) -> Result<OAuthToken, BrokerError> {
         let current = self.current.lock();
         if current.time_left().is_zero() {
             return Err(current
                 .error
                 .clone()
-                .unwrap_or_else(|| SendError::Unavailable("the token has expired".into())));
+                .unwrap_or_else(|| BrokerError::Unavailable("the token has expired".into())));
         }
         Ok(OAuthToken {
             token: current.value.expose_secret().into(),

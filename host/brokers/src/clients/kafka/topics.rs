@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use super::config::Config;
 use super::producer::Producer;
-use crate::message::SendError;
+use crate::error::BrokerError;
 
 /// Messages for one topic share a request and its result for this long.
 const SHARED_FOR: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ async fn create_and_wait(
     producer: &Producer,
     config: &Config,
     limit: Duration,
-) -> Result<(), SendError> {
+) -> Result<(), BrokerError> {
     let config =
         config.with("allow.auto.create.topics", "true").with("enable.idempotence", "false");
     Producer::new(&config)?.metadata(Some(topic.into()), limit).await?;

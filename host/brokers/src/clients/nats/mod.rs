@@ -21,9 +21,9 @@ use tokio::sync::Mutex;
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::connection::Connection;
-use crate::message::{NATS_ID, Outgoing, SendError};
+use crate::error::BrokerError;
+use crate::message::{NATS_ID, Outgoing};
 use crate::options::{Login, Protocol, Server};
-use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
 /// The capacity of the channel that passes the connection's events to the sends. A send that falls
@@ -43,7 +43,7 @@ pub(super) struct Nats {
     events: broadcast::Sender<Event>,
     /// Set if the server has denied the subscription for replies. The server says so only once, but
     /// no later send gets a reply either.
-    inbox_denial: Arc<OnceLock<SendError>>,
+    inbox_denial: Arc<OnceLock<BrokerError>>,
     /// False once the server has denied a request to [`STREAM_NAMES`].
     may_list_streams: AtomicBool,
     /// Whether the server now accepts larger messages than it announced to this connection.
@@ -54,13 +54,13 @@ pub(super) struct Nats {
 }
 
 /// Connects to the first server that responds.
-pub(super) async fn connect(route: &Route) -> Result<Nats, SendError> {
-    route.first(|server, address| open(route, server, address)).await
+pub(super) async fn connect(route: &Route) -> Result<Nats, BrokerError> {
+    route.connect_first(|server, address| open(route, server, address)).await
 }
 
 /// Connects to one address, which SSRF protection has checked. The client ignores other addresses
 /// that the server announces.
-async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats, SendError> {
+async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats, BrokerError> {
     let events = broadcast::Sender::new(EVENTS_MAX);
     let inbox_denial = Arc::new(OnceLock::new());
     let callback_events = events.clone();
@@ -94,13 +94,13 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
     let client =
         options.connect(format!("nats://{address}")).await.map_err(|error| match error.kind() {
             ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => {
-                SendError::Denied(format!("{LOGIN_REFUSED}: {}", error.kind()))
+                BrokerError::login_refused(error.kind())
             }
             // Replace the client's message, which names its own functions.
             ConnectErrorKind::Tls if error.to_string().contains("does not offer") => {
-                SendError::Unavailable("the server does not offer TLS".into())
+                BrokerError::Unavailable("the server does not offer TLS".into())
             }
-            _ => SendError::Unavailable(error.to_string()),
+            _ => BrokerError::Unavailable(error.to_string()),
         })?;
     Ok(Nats {
         client,
@@ -113,14 +113,14 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
     })
 }
 
-fn options_with_login(login: &Login) -> Result<ConnectOptions, SendError> {
+fn options_with_login(login: &Login) -> Result<ConnectOptions, BrokerError> {
     Ok(match login {
         Login { credentials: Some(text), .. } => ConnectOptions::with_credentials(&format!(
             "{}\n",
             text.expose_secret()
         ))
         .map_err(|_| {
-            SendError::Denied("credentials must be a .creds file, with a JWT and a seed".into())
+            BrokerError::Denied("credentials must be a .creds file, with a JWT and a seed".into())
         })?,
         Login { nkey: Some(seed), .. } => ConnectOptions::with_nkey(seed.expose_secret().into()),
         Login { token: Some(token), .. } => {
@@ -135,7 +135,7 @@ fn options_with_login(login: &Login) -> Result<ConnectOptions, SendError> {
 
 impl Nats {
     /// Returns the reply, or None if nobody listens to the subject.
-    async fn request(&self, subject: &str, request: Request) -> Result<Option<Bytes>, SendError> {
+    async fn request(&self, subject: &str, request: Request) -> Result<Option<Bytes>, BrokerError> {
         let events = self.events.subscribe();
         if let Some(denial) = self.inbox_denial.get() {
             return Err(denial.clone());
@@ -152,14 +152,14 @@ impl Nats {
         match error.kind() {
             RequestErrorKind::NoResponders => Ok(None),
             RequestErrorKind::MaxPayloadExceeded if self.has_higher_limit().await => {
-                Err(SendError::Unavailable(
+                Err(BrokerError::Unavailable(
                     "the server has raised max_payload, which needs a new connection".into(),
                 ))
             }
             RequestErrorKind::InvalidSubject | RequestErrorKind::MaxPayloadExceeded => {
-                Err(SendError::Refused(error.to_string()))
+                Err(BrokerError::Refused(error.to_string()))
             }
-            _ => Err(SendError::Unknown(error.to_string())),
+            _ => Err(BrokerError::Unknown(error.to_string())),
         }
     }
 
@@ -184,7 +184,7 @@ impl Nats {
 
     /// Finds out why nobody listens to a subject: no stream has it, or its stream is electing a
     /// leader.
-    async fn explain_no_responders(&self, subject: &str) -> SendError {
+    async fn explain_no_responders(&self, subject: &str) -> BrokerError {
         if self.may_list_streams.load(Ordering::Relaxed) {
             let request = Request::new().payload(json!({ "subject": subject }).to_string().into());
             match tokio::time::timeout(
@@ -196,7 +196,7 @@ impl Nats {
                 Ok(Ok(Some(names))) => return replies::explain_no_responders(subject, &names),
                 // Nobody serves JetStream's API either.
                 Ok(Ok(None)) => return replies::no_stream(subject),
-                Ok(Err(SendError::Denied(_))) => {
+                Ok(Err(BrokerError::Denied(_))) => {
                     self.may_list_streams.store(false, Ordering::Relaxed)
                 }
                 // The request failed or timed out, so there is no list of streams.
@@ -204,7 +204,7 @@ impl Nats {
             }
         }
         // This user may not list streams, so name both causes.
-        SendError::Denied(format!(
+        BrokerError::Denied(format!(
             "{}, or wait if its stream is electing a leader",
             replies::no_stream(subject)
         ))
@@ -213,7 +213,7 @@ impl Nats {
 
 #[async_trait]
 impl Connection for Nats {
-    async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+    async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let subject = &message.destination;
         let request = Request::new()
             .headers(headers(message)?)
@@ -224,8 +224,8 @@ impl Connection for Nats {
         }
     }
 
-    async fn check(&self) -> Result<(), SendError> {
-        self.client.flush().await.map_err(|error| SendError::Unavailable(error.to_string()))
+    async fn check(&self) -> Result<(), BrokerError> {
+        self.client.flush().await.map_err(|error| BrokerError::Unavailable(error.to_string()))
     }
 
     fn is_lost(&self) -> bool {
@@ -243,7 +243,7 @@ impl Connection for Nats {
 /// NATS 2.9 and 2.10 look only at the first mention, even inside another header's name or value,
 /// and otherwise store duplicates. The client writes headers in the order of a hash map, which is
 /// random for each new map. So this builds new maps until one has the right order.
-fn headers(message: &Outgoing) -> Result<HeaderMap, SendError> {
+fn headers(message: &Outgoing) -> Result<HeaderMap, BrokerError> {
     for _ in 0..SHUFFLES_MAX {
         let headers = header_map(message)?;
         let first_mention = headers
@@ -257,17 +257,17 @@ fn headers(message: &Outgoing) -> Result<HeaderMap, SendError> {
             return Ok(headers);
         }
     }
-    Err(SendError::Refused(format!(
+    Err(BrokerError::Refused(format!(
         "a header that contains {NATS_ID:?} would turn off deduplication; remove it"
     )))
 }
 
-fn header_map(message: &Outgoing) -> Result<HeaderMap, SendError> {
+fn header_map(message: &Outgoing) -> Result<HeaderMap, BrokerError> {
     let mut headers = HeaderMap::new();
     for (name, value) in message.wire_headers(Protocol::Nats) {
         let parsed = name.parse::<HeaderName>().ok().zip(value.parse::<HeaderValue>().ok());
         let (name, value) = parsed
-            .ok_or_else(|| SendError::Refused(format!("NATS cannot carry header {name:?}")))?;
+            .ok_or_else(|| BrokerError::Refused(format!("NATS cannot carry header {name:?}")))?;
         headers.append(name, value);
     }
     Ok(headers)
@@ -279,11 +279,11 @@ async fn wait_for_failure(
     mut events: broadcast::Receiver<Event>,
     subject: &str,
     inbox: &str,
-) -> SendError {
+) -> BrokerError {
     loop {
         match events.recv().await {
             Ok(Event::Disconnected | Event::Closed) | Err(RecvError::Closed) => {
-                return SendError::Unknown(
+                return BrokerError::Unknown(
                     "the connection ended before the acknowledgement".into(),
                 );
             }
@@ -301,12 +301,12 @@ async fn wait_for_failure(
 }
 
 /// Returns an error if the event denies `action`, such as `subscription to`.
-fn permission_denial(event: &Event, action: &str, inbox: &str) -> Option<SendError> {
+fn permission_denial(event: &Event, action: &str, inbox: &str) -> Option<BrokerError> {
     let Event::ServerError(error) = event else { return None };
     let text = error.to_string().to_lowercase();
     let advice = format!(
         "allow the relay's user to publish there, and to subscribe to {inbox}.> (see inbox_prefix)"
     );
     (text.contains("permissions violation") && text.contains(&action.to_lowercase()))
-        .then(|| SendError::Denied(format!("{error}; {advice}")))
+        .then(|| BrokerError::Denied(format!("{error}; {advice}")))
 }

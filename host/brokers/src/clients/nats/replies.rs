@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::message::SendError;
+use crate::error::BrokerError;
 
 /// JetStream's error codes for a message that exceeds the stream's limit, and for headers that do.
 const TOO_LARGE: [u32; 2] = [10054, 10097];
@@ -32,25 +32,26 @@ struct Rejection {
 }
 
 /// Succeeds only if the reply names a stream and the message's sequence number in it.
-pub(super) fn classify_ack(subject: &str, reply: &[u8]) -> Result<(), SendError> {
+pub(super) fn classify_ack(subject: &str, reply: &[u8]) -> Result<(), BrokerError> {
     match serde_json::from_slice(reply) {
         Ok(Ack { error: Some(Rejection { code: status, err_code, description }), .. }) => {
             Err(match err_code {
-                code if TOO_LARGE.contains(&code) => SendError::Refused(description),
-                IN_PROCESS => SendError::Unknown(description),
-                _ => SendError::Unavailable(description).throttled_if(status == 429),
+                code if TOO_LARGE.contains(&code) => BrokerError::Refused(description),
+                IN_PROCESS => BrokerError::Unknown(description),
+                _ if status == 429 => BrokerError::Throttled(description),
+                _ => BrokerError::Unavailable(description),
             })
         }
         Ok(Ack { stream, seq: Some(1..), .. }) if !stream.is_empty() => Ok(()),
         // Clusters of NATS 2.10.14 to 2.10.29 remember an ID before they store its message, and
         // also if they reject it.
         Ok(Ack { stream, seq: Some(0), .. }) if !stream.is_empty() => {
-            Err(SendError::Unknown(format!(
+            Err(BrokerError::Unknown(format!(
                 "stream {stream:?} knows the ID but has not stored the message; if it rejected an earlier attempt, it accepts \
              the message again after its duplicate_window"
             )))
         }
-        _ => Err(SendError::Unknown(format!(
+        _ => Err(BrokerError::Unknown(format!(
             "a subscriber of {subject:?} responded instead of a stream"
         ))),
     }
@@ -58,22 +59,22 @@ pub(super) fn classify_ack(subject: &str, reply: &[u8]) -> Result<(), SendError>
 
 /// Returns the error for a subject that nobody listens to. `names` is the server's JSON list of the
 /// subject's streams, and is empty if the server didn't send one.
-pub(super) fn explain_no_responders(subject: &str, names: &[u8]) -> SendError {
+pub(super) fn explain_no_responders(subject: &str, names: &[u8]) -> BrokerError {
     let names: Value = serde_json::from_slice(names).unwrap_or_default();
     let is_disabled =
         names["error"]["err_code"].as_u64().is_some_and(|code| NOT_ENABLED.contains(&code));
     let lists_no_stream = names["error"].is_null() && names["total"] == 0;
     match names["streams"][0].as_str() {
-        Some(stream) => SendError::Unavailable(format!("stream {stream:?} has no leader")),
+        Some(stream) => BrokerError::Unavailable(format!("stream {stream:?} has no leader")),
         None if is_disabled || lists_no_stream => no_stream(subject),
-        None => SendError::Unavailable(format!(
+        None => BrokerError::Unavailable(format!(
             "JetStream has no leader, and no stream responds to {subject:?}"
         )),
     }
 }
 
-pub(super) fn no_stream(subject: &str) -> SendError {
-    SendError::Denied(format!(
+pub(super) fn no_stream(subject: &str) -> BrokerError {
+    BrokerError::Denied(format!(
         "no stream accepts subject {subject:?}; add it to a stream of JetStream"
     ))
 }

@@ -12,6 +12,6 @@ pub async fn smtp_reply(mut bytes: &[u8]) -> Option<(u16, [SendError; 3])> {
     Some((
         reply.code,
         [Step::Session, Step::Recipient, Step::Content]
-            .map(|step| reply.error(step, "the command")),
+            .map(|step| reply.error(step, "the command").into()),
     ))
 }

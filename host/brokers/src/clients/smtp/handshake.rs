@@ -15,9 +15,8 @@ use tokio_rustls::TlsConnector;
 
 use super::reply::{Reply, Step};
 use super::wire::{Wire, describe_io_error};
-use crate::message::SendError;
+use crate::error::BrokerError;
 use crate::options::Server;
-use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
 /// After a successful login, other connections may log in concurrently for this long.
@@ -29,14 +28,14 @@ const AUTH_CHALLENGE: u16 = 334;
 /// each of them would try a password that has been revoked. It holds the time of the last
 /// successful login, or the rejection.
 #[derive(Default)]
-pub(super) struct LoginGate(Mutex<Option<Result<Instant, SendError>>>);
+pub(super) struct LoginGate(Mutex<Option<Result<Instant, BrokerError>>>);
 
 impl LoginGate {
     /// Runs `login`, or fails immediately if an earlier login was rejected.
     async fn run(
         &self,
-        login: impl Future<Output = Result<(), SendError>>,
-    ) -> Result<(), SendError> {
+        login: impl Future<Output = Result<(), BrokerError>>,
+    ) -> Result<(), BrokerError> {
         let mut last_login = self.0.lock().await;
         let has_just_succeeded = match &*last_login {
             Some(Err(rejection)) => return Err(rejection.clone()),
@@ -72,13 +71,13 @@ pub(super) struct SmtpConnection {
 pub(super) async fn open(
     route: &Route,
     login_gate: &LoginGate,
-) -> Result<SmtpConnection, SendError> {
+) -> Result<SmtpConnection, BrokerError> {
     let token = route.token().await?.map(|token| token.value);
     let (mut wire, extensions) =
-        route.first(|server, address| greet(route, server, address)).await?;
+        route.connect_first(|server, address| greet(route, server, address)).await?;
     // Only one server gets the credentials, so a wrong password counts once toward a lockout.
     let login = login_gate.run(log_in(route, &mut wire, &extensions, token.as_ref()));
-    let logged_in = route.limited(login).await;
+    let logged_in = route.within_limit(login).await;
     logged_in.inspect_err(|error| route.report_rejected_token(error, token.as_ref()))?;
     let supports = |keyword| extensions.extension(keyword).is_some();
     Ok(SmtpConnection {
@@ -95,7 +94,7 @@ async fn greet(
     route: &Route,
     server: Server,
     address: SocketAddr,
-) -> Result<(Wire, Reply), SendError> {
+) -> Result<(Wire, Reply), BrokerError> {
     let options = &route.options.smtp;
     let tls = route.tls()?.map(|tls| TlsConnector::from(Arc::new(tls.config)));
     let tcp = TcpStream::connect(address).await.map_err(connection_error)?;
@@ -116,7 +115,7 @@ async fn greet(
         if !options.tls_first {
             why += "; if this port expects TLS at once, as 465 does, use smtps://";
         }
-        SendError::Unavailable(why)
+        BrokerError::Unavailable(why)
     };
     require_success(greeting.map_err(no_greeting)?, "the connection")?;
     let extensions = require_success(wire.command(&ehlo).await, "EHLO")?;
@@ -127,7 +126,7 @@ async fn greet(
     };
     if extensions.extension("STARTTLS").is_none() {
         let why = "the server does not offer STARTTLS; enable it there, or set tls = false to send unencrypted";
-        return Err(SendError::Denied(why.into()));
+        return Err(BrokerError::Denied(why.into()));
     }
     require_success(wire.command("STARTTLS").await, "STARTTLS")?;
     let mut wire = wire.encrypted(&tls, &server.host).await.map_err(connection_error)?;
@@ -140,7 +139,7 @@ async fn log_in(
     wire: &mut Wire,
     extensions: &Reply,
     token: Option<&SecretString>,
-) -> Result<(), SendError> {
+) -> Result<(), BrokerError> {
     let login = route.options.current_login();
     let Some(user) = login.user.as_deref() else { return Ok(()) };
     let secret = token.or(login.password.as_ref());
@@ -159,7 +158,7 @@ async fn log_in(
         Some(_) => vec!["AUTH LOGIN".into(), STANDARD.encode(user), STANDARD.encode(secret)],
         None => {
             let advice = "enable it there, check that TLS is on, or remove user";
-            return Err(SendError::Denied(format!(
+            return Err(BrokerError::Denied(format!(
                 "the server does not offer AUTH {}; {advice}",
                 wanted.join(" or ")
             )));
@@ -171,12 +170,14 @@ async fn log_in(
             if quotes_credentials(&reply, &lines, secret) {
                 reply.lines = vec!["(the reply quotes the credentials)".into()];
             }
-            return require_success(Ok(reply), "the login").map(drop);
+            return match require_success(Ok(reply), "the login") {
+                Ok(_) => Ok(()),
+                Err(BrokerError::Denied(why)) => Err(BrokerError::LoginRejected(why)),
+                Err(error) => Err(BrokerError::LoginDeferred(error.to_string())),
+            };
         }
     }
-    Err(SendError::Denied(format!(
-        "{LOGIN_REFUSED}: the server did not finish it; check the server's log"
-    )))
+    Err(BrokerError::login_refused("the server did not finish it; check the server's log"))
 }
 
 /// Whether a reply repeats the secret, as it is or as it was sent. Some servers quote a command
@@ -210,14 +211,14 @@ fn address_literal(ip: IpAddr) -> String {
     }
 }
 
-fn require_success(reply: io::Result<Reply>, what: &str) -> Result<Reply, SendError> {
+fn require_success(reply: io::Result<Reply>, what: &str) -> Result<Reply, BrokerError> {
     let reply = reply.map_err(connection_error)?;
     if reply.is_success() { Ok(reply) } else { Err(reply.error(Step::Session, what)) }
 }
 
 /// Converts an I/O error from before any content was sent, which is safe to retry.
-pub(super) fn connection_error(error: io::Error) -> SendError {
-    SendError::Unavailable(describe_io_error(&error))
+pub(super) fn connection_error(error: io::Error) -> BrokerError {
+    BrokerError::Unavailable(describe_io_error(&error))
 }
 
 #[cfg(test)]

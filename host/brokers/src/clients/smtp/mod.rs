@@ -35,8 +35,9 @@ use self::recipients::Recipients;
 use self::reply::{CLOSING, Step};
 use self::wire::describe_io_error;
 use crate::connection::Connection;
+use crate::error::BrokerError;
 use crate::mail::Mail;
-use crate::message::{Outgoing, SendError};
+use crate::message::Outgoing;
 use crate::route::Route;
 
 /// Exim accepts further emails on a connection, but by default holds them until its next queue run.
@@ -57,7 +58,7 @@ pub(super) struct Smtp {
     throttled_at: Mutex<Option<Instant>>,
 }
 
-pub(super) async fn connect(route: &Route) -> Result<Smtp, SendError> {
+pub(super) async fn connect(route: &Route) -> Result<Smtp, BrokerError> {
     let started = Instant::now();
     let first = open(route, &LoginGate::default()).await?;
     Ok(Smtp {
@@ -75,7 +76,7 @@ impl Smtp {
         &'a self,
         mail: &Mail,
         mut slot: SemaphorePermit<'a>,
-    ) -> Result<Option<PooledConnection<'a>>, SendError> {
+    ) -> Result<Option<PooledConnection<'a>>, BrokerError> {
         let command = format!(
             "MAIL FROM:<{}>{}",
             mail.sender,
@@ -91,9 +92,9 @@ impl Smtp {
                 // `Denied` means that an operator can fix it, here by changing the sender. Other
                 // addresses are part of the message, and `Refused` means that a retry can't help.
                 if !mail.sender.user().is_ascii() {
-                    return Err(SendError::Denied(why.into()));
+                    return Err(BrokerError::Denied(why.into()));
                 }
-                return Err(SendError::Refused(why.into()));
+                return Err(BrokerError::Refused(why.into()));
             }
             // A firewall may have dropped an idle connection without a reset. So give up on a
             // reused one early, while there is time left to open another.
@@ -104,7 +105,7 @@ impl Smtp {
                     reply.error(Step::Session, format_args!("the sender {}", mail.sender))
                 }
                 Ok(Err(error)) => connection_error(error),
-                Err(_) => SendError::Unavailable("the server does not respond".into()),
+                Err(_) => BrokerError::Unavailable("the server does not respond".into()),
             };
             // `is_refusal` means "slow down", which is how every 4xx for the sender is classified.
             let is_deferred = error.reply().is_refusal();
@@ -133,7 +134,7 @@ impl Smtp {
         &'a self,
         mail: &Mail,
         slot: SemaphorePermit<'a>,
-    ) -> Result<Option<(PooledConnection<'a>, Option<String>)>, SendError> {
+    ) -> Result<Option<(PooledConnection<'a>, Option<String>)>, BrokerError> {
         let Some(mut pooled) = self.start_email(mail, slot).await? else { return Ok(None) };
         match send_recipients(
             &mut pooled.connection,
@@ -153,15 +154,15 @@ impl Smtp {
     async fn release_after_error(
         &self,
         mut pooled: PooledConnection<'_>,
-        error: SendError,
-    ) -> SendError {
+        error: BrokerError,
+    ) -> BrokerError {
         let SmtpConnection { wire, emails_sent, was_deferred, .. } = &mut pooled.connection;
         // Some servers defer every email once a session has sent a certain number. So close a
         // session that has sent emails and is deferred twice in a row.
         let may_be_used_up = *was_deferred && *emails_sent > 0;
         *was_deferred = true;
         let is_still_open = wire.last_code.is_some_and(|code| code != CLOSING);
-        let is_deferred = matches!(error, SendError::Unavailable(_)) && is_still_open;
+        let is_deferred = error.is_unavailable() && is_still_open;
         let mut is_reusable = false;
         if is_deferred && !may_be_used_up {
             // RSET abandons the unfinished email, so that the connection can start another.
@@ -184,7 +185,7 @@ async fn send_recipients(
     connection: &mut SmtpConnection,
     recipients: &[Address],
     may_skip: bool,
-) -> Result<Option<String>, SendError> {
+) -> Result<Option<String>, BrokerError> {
     let wire = &mut connection.wire;
     let mut replies = Recipients::new(may_skip);
     // A round trip for each of many recipients would use up the time limit.
@@ -194,7 +195,7 @@ async fn send_recipients(
             batch.iter().map(|recipient| format!("RCPT TO:<{recipient}>\r\n")).collect();
         wire.write(commands.concat().as_bytes()).await.map_err(connection_error)?;
         // All replies are read even after an error, or the connection could not be used again.
-        let mut first_error: Option<SendError> = None;
+        let mut first_error: Option<BrokerError> = None;
         for recipient in batch {
             let reply = match wire.reply().await {
                 Ok(reply) => reply,
@@ -217,13 +218,13 @@ async fn send_recipients(
 
 #[async_trait]
 impl Connection for Smtp {
-    async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+    async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
         // The first phase gets half of the timeout, and the time to open a connection.
         let mail = Mail::of(message)?;
         let limit = self.route.options.timeout / 2;
         let not_ready = |_| {
             let limit = humantime::format_duration(limit);
-            SendError::Unavailable(format!(
+            BrokerError::Unavailable(format!(
                 "the server was not ready in {limit}; if it is slow, raise timeout"
             ))
         };
@@ -237,7 +238,7 @@ impl Connection for Smtp {
         // The second phase. From here on, a broken connection leaves the result unknown.
         let reply = pooled.connection.wire.content(&mail.formatted()).await;
         let reply = reply.map_err(|error| {
-            SendError::Unknown(format!(
+            BrokerError::Unknown(format!(
                 "{} before it confirmed the email",
                 describe_io_error(&error)
             ))
@@ -261,14 +262,14 @@ impl Connection for Smtp {
     }
 
     /// Sends nothing: servers penalize clients that hold connections open with NOOP.
-    async fn check(&self) -> Result<(), SendError> {
+    async fn check(&self) -> Result<(), BrokerError> {
         self.pool.maintain();
         Ok(())
     }
 
     /// A server reveals that it requires a login only once an email starts. So without credentials,
     /// this starts one and abandons it. Any other rejection may be about the empty sender.
-    async fn probe(&self) -> Result<(), SendError> {
+    async fn probe(&self) -> Result<(), BrokerError> {
         if self.route.options.current_login().user.is_some() {
             return Ok(());
         }
@@ -277,7 +278,7 @@ impl Connection for Smtp {
         let reply = pooled.connection.wire.command("MAIL FROM:<>").await;
         close(pooled.connection);
         match reply {
-            Ok(reply) if reply.code == LOGIN_REQUIRED => Err(SendError::Denied(format!(
+            Ok(reply) if reply.code == LOGIN_REQUIRED => Err(BrokerError::Denied(format!(
                 "the server requires a login or TLS ({reply}); check user, password and tls"
             ))),
             _ => Ok(()),

@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
 use super::handshake::{LoginGate, SmtpConnection, open};
-use crate::message::SendError;
+use crate::error::BrokerError;
 use crate::route::Route;
 
 /// An unused connection is closed after this long. Servers close it themselves after anything from
@@ -68,17 +68,17 @@ impl Pool {
         &'a self,
         route: &Route,
         slot: SemaphorePermit<'a>,
-    ) -> Result<Option<PooledConnection<'a>>, SendError> {
+    ) -> Result<Option<PooledConnection<'a>>, BrokerError> {
         let idle = self.idle.lock().pop();
         if let Some((_, connection)) = idle {
             return Ok(Some(PooledConnection { connection, is_reused: true, slot }));
         }
         if self.is_lost() {
-            return Err(SendError::Unavailable("the connection was lost".into()));
+            return Err(BrokerError::Unavailable("the connection was lost".into()));
         }
         // Time out before the send does, so that an unresponsive server is noticed. The supervisor
         // then allows it more time to connect.
-        let no_response = |_| SendError::Unavailable("the server does not respond".into());
+        let no_response = |_| BrokerError::Unavailable("the server does not respond".into());
         let limit = self.open_time + route.options.timeout / 3;
         let opened = queue_time::count(timeout(limit, open(route, &self.login_gate))).await;
         let error = match opened.map_err(no_response).flatten() {

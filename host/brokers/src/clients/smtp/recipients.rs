@@ -8,7 +8,7 @@
 use lettre::Address;
 
 use super::reply::{Reply, Step};
-use crate::message::SendError;
+use crate::error::BrokerError;
 
 /// Words which suggest that a rejection is about our account. That can happen even if another
 /// recipient was accepted, because of a limit or a rule for remote recipients.
@@ -38,7 +38,7 @@ pub(super) struct Recipients<'a> {
 struct Unclear<'a> {
     recipient: &'a Address,
     blames_the_address: bool,
-    error: SendError,
+    error: BrokerError,
 }
 
 impl<'a> Recipients<'a> {
@@ -48,7 +48,7 @@ impl<'a> Recipients<'a> {
 
     /// Records the reply for one recipient. Fails if the email must be retried, whatever the other
     /// replies are.
-    pub(super) fn add(&mut self, recipient: &'a Address, reply: &Reply) -> Result<(), SendError> {
+    pub(super) fn add(&mut self, recipient: &'a Address, reply: &Reply) -> Result<(), BrokerError> {
         if reply.is_success() {
             self.accepted.push(recipient);
             return Ok(());
@@ -62,7 +62,7 @@ impl<'a> Recipients<'a> {
         let is_unclear = matches!(reply.code, 550 | 553) && !has_enhanced_code;
         match reply.error(Step::Recipient, format_args!("the recipient {recipient}")) {
             // The reply clearly blames this recipient, so a retry would fail too.
-            SendError::Refused(why) => self.rejected.push(why),
+            BrokerError::Refused(why) => self.rejected.push(why),
             error if self.may_skip && is_unclear && !mentions(&ABOUT_THE_ACCOUNT) => {
                 self.unclear.push(Unclear {
                     recipient,
@@ -76,7 +76,7 @@ impl<'a> Recipients<'a> {
     }
 
     /// Returns the errors of the recipients that are skipped, or fails if nobody gets the email.
-    pub(super) fn conclude(mut self) -> Result<Option<String>, SendError> {
+    pub(super) fn conclude(mut self) -> Result<Option<String>, BrokerError> {
         for Unclear { recipient, blames_the_address, error } in self.unclear {
             // Unless the reply blames the address, the server may just be refusing to relay to
             // that domain. Only an accepted recipient in the same domain rules that out.
@@ -90,11 +90,11 @@ impl<'a> Recipients<'a> {
         }
         let reasons = self.rejected.join("; ");
         if self.accepted.is_empty() {
-            return Err(SendError::Refused(reasons));
+            return Err(BrokerError::Refused(reasons));
         }
         if !self.rejected.is_empty() && !self.may_skip {
             let advice = "set partial_delivery = true to send to the other recipients";
-            return Err(SendError::Refused(format!(
+            return Err(BrokerError::Refused(format!(
                 "no recipient got the email ({advice}): {reasons}"
             )));
         }
@@ -111,7 +111,7 @@ mod tests {
         text: &str,
         other: Option<&str>,
         may_skip: bool,
-    ) -> Result<Option<String>, SendError> {
+    ) -> Result<Option<String>, BrokerError> {
         let rejected = "author@a.test".parse().unwrap();
         let other: Option<Address> = other.map(|address| address.parse().unwrap());
         let mut recipients = Recipients::new(may_skip);

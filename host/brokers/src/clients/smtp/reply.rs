@@ -7,7 +7,7 @@ use std::fmt;
 
 use outboxd_core::safe_text;
 
-use crate::message::SendError;
+use crate::error::BrokerError;
 
 /// The server closes the connection after this reply.
 pub(super) const CLOSING: u16 = 421;
@@ -48,14 +48,16 @@ impl Reply {
     }
 
     /// Returns the error for an unexpected reply to `what`. Only `Refused` is final for the email.
-    pub(super) fn error(&self, step: Step, what: impl fmt::Display) -> SendError {
+    pub(super) fn error(&self, step: Step, what: impl fmt::Display) -> BrokerError {
         match self.code {
             500.. if self.blames_the_email(step) => {
-                SendError::Refused(format!("the server rejected {what}: {self}"))
+                BrokerError::Refused(format!("the server rejected {what}: {self}"))
             }
-            500.. => SendError::Denied(format!("the server rejected {what}: {self}")),
-            _ => SendError::Unavailable(format!("the server deferred {what}: {self}"))
-                .throttled_if(self.is_throttling(step)),
+            500.. => BrokerError::Denied(format!("the server rejected {what}: {self}")),
+            _ if self.is_throttling(step) => {
+                BrokerError::Throttled(format!("the server deferred {what}: {self}"))
+            }
+            _ => BrokerError::Unavailable(format!("the server deferred {what}: {self}")),
         }
     }
 

@@ -18,6 +18,8 @@ fn idle(now: Instant) -> RelayState {
         has_batch_plugin: false,
         buffer_free: 100,
         all_is_written: true,
+        is_stalled: false,
+        has_locked_results: false,
         lease_expiries_max: 2,
         jitter: Jitter::new(0.5),
     }

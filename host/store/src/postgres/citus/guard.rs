@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use sqlx::Row as _;
 use sqlx::postgres::PgConnection;
-use sqlx::{AssertSqlSafe, Row as _};
 
 use super::statements::names;
 use super::{Node, Shard};
-use crate::connections::Connections;
 use crate::job::{Job, Output};
 use crate::postgres::Session;
+use crate::servers::pool::Connections;
 use crate::{Pooler, StoreError, StoreOptions, UrlReader};
 
 /// Creates the connections to a node, without opening one yet.
@@ -119,13 +119,9 @@ impl Guard {
         let lock = self.lock.clone();
         connections
             .run(move |session| {
-                let begin = format!("{}; {lock}", session.begin(&begin));
-                let connection = &mut session.connection;
                 Box::pin(async move {
-                    let elsewhere = sqlx::raw_sql(AssertSqlSafe(begin))
-                        .fetch_all(&mut *connection)
-                        .await?
-                        .pop();
+                    let elsewhere = session.begin(&begin, &lock).await?.pop();
+                    let connection = &mut session.connection;
                     let result = match elsewhere {
                         Some(row) => NodeResult::Moved(
                             Node { host: row.try_get(0)?, port: row.try_get(1)? },

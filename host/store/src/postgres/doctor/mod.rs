@@ -16,17 +16,16 @@ use tokio::time::timeout;
 
 use super::Statements;
 use super::driver::{PgConnector, application_name, connector, direct_connector};
-use super::group::Group;
 use super::migrate::inspect_schema;
 use super::objects::OBJECTS;
 use super::session::Session;
 use super::settings::{self, Purpose};
-use super::{citus, sequence, session, startup_checks};
-use crate::connection_health::ConnectionHealth;
+use super::{citus, sequence, session, startup_checks, vacuum};
 use crate::connections::DatabaseConnection as _;
 use crate::doctor::{Finding, clock, comparison_findings, shard_indexes};
 use crate::from_row::from_row;
 use crate::objects::Kind;
+use crate::servers::pool::ServerPool;
 use crate::statement::Names;
 use crate::{Pooler, SnapshotHolder, StoreError, StoreOptions};
 
@@ -125,16 +124,7 @@ async fn may_vacuum(
     options: &StoreOptions,
     vacuum_sql: Arc<str>,
 ) -> Result<RelayVacuum, StoreError> {
-    // Connect as a relay does for a vacuum: through a `Group`, which is a set of connections with
-    // the same settings. This one runs a single query, so its connection never needs to be
-    // replaced.
-    let connection_age_max = Duration::MAX;
-    let group = Group::new(
-        options,
-        direct,
-        &ConnectionHealth::for_server(connection_age_max, Instant::now()),
-        Purpose::Vacuum,
-    );
+    let group = vacuum::own_group(ServerPool::for_one_outbox(), direct, options);
     let query = sqlx::query_as(AssertSqlSafe(vacuum_sql));
     let (_pages, allowed): (i64, bool) =
         group.run(|connection| Box::pin(query.fetch_one(connection))).await?;

@@ -86,7 +86,6 @@ pub(super) struct Checks {
 }
 
 impl<C: DatabaseConnection> ServerPool<C> {
-    /// SQLite files are not checked.
     fn uses_checks(&self) -> bool {
         self.checks.is_some()
     }
@@ -179,20 +178,17 @@ impl<C: DatabaseConnection> DatabasePool<C> {
         could_block_others && (class == Class::Poll || !has_just_responded)
     }
 
-    /// Runs a trivial query, on the `idle` connection or else a new one, and returns that
+    /// Runs a trivial query, preferably on a connection with these settings, and returns that
     /// connection. Returns `None` if the caller has to give up its slot.
     pub(super) async fn check(
         &self,
         slot: &Slot,
-        idle: Option<Pooled<C>>,
+        settings: &str,
     ) -> Result<Option<Pooled<C>>, StoreError> {
         let started = Instant::now();
         let deadline = started + self.client_timeout;
         let query = async {
-            let mut pooled = match idle {
-                Some(idle) => idle,
-                None => self.connect(deadline).await?,
-            };
+            let mut pooled = self.acquire(settings, slot.class(), deadline).await?;
             // A real query is needed. A pooler accepts a connection without asking the database,
             // and some also respond to a ping themselves.
             let response = timeout_at(deadline.into(), pooled.connection.is_writable()).await;
@@ -245,8 +241,7 @@ impl<C: DatabaseConnection> DatabasePool<C> {
                     None => self.reserve_slot(class).await,
                 };
                 let no_session_settings = "";
-                let idle = self.take_idle(no_session_settings, Instant::now());
-                if let Some(pooled) = self.check(&slot, idle).await? {
+                if let Some(pooled) = self.check(&slot, no_session_settings).await? {
                     self.put_back(pooled);
                     if let Some(checks) = &self.server.checks {
                         checks.lock().passed_at = Some(Instant::now());

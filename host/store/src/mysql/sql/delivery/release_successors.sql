@@ -2,7 +2,7 @@
 -- cancellation.
 --   ?1 topics
 --   ?2 the lease ID
---   ?3 the lease in milliseconds
+--   ?3 how far the lease's end may be from now, in milliseconds
 -- The derived table finds them without locking the other messages that it reads. Its limit keeps it
 -- from being merged.
 update (
@@ -10,7 +10,7 @@ update (
     from {table} as o force index (due)
     where o.topic in (?1)
         and o.phase = _binary 'live'
-        and o.available_at > utc_timestamp(6)
+        and o.available_at > utc_timestamp(6) - interval ?3 * 1000 microsecond
         and o.available_at <= utc_timestamp(6) + interval ?3 * 1000 microsecond
         and o.lease_id = ?2
     limit 1000000

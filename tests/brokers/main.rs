@@ -3,6 +3,7 @@
 //! The others need no server.
 
 mod broker_stage;
+mod capture;
 mod messages;
 mod ordinary;
 mod real;

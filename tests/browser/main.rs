@@ -1,5 +1,6 @@
 //! The admin UI in a real browser: every action, hostile text, and cross-site requests.
 
+mod captured_email;
 mod events;
 mod log_and_overview;
 mod message_details;

@@ -4,6 +4,7 @@
 mod endpoints_tutorial;
 mod frameworks;
 mod go;
+mod grelmicro;
 mod idempotency_page;
 mod production_tutorial;
 mod publish_page;

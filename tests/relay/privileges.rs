@@ -133,7 +133,12 @@ fn every_feature_works_on_postgres() {
         select outbox_replace('vendor', 'r', '1'), outbox_publish_binary('binary', 'x', 'text/plain');
         commit";
     let add_endpoint = "select id from outbox_endpoint_add('acme', 'URL')";
-    every_feature_works_with_exactly_the_printed_grants(Stage::postgres(), calls, add_endpoint);
+    let stage = Stage::postgres();
+    execute(
+        &stage.database,
+        "revoke all on all functions in schema public from public; revoke all on schema public from public",
+    );
+    every_feature_works_with_exactly_the_printed_grants(stage, calls, add_endpoint);
 }
 
 #[test]

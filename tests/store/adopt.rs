@@ -10,6 +10,7 @@ use outboxd_core::{LeaseStatus, Payload, Transition};
 use outboxd_store::{
     Migrated, Notify, Selection, Store, StoreError, StoreOptions, TableName, migrate,
 };
+use outboxd_test_support::docs::block;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::tools::tool;
 use sqlx::{AssertSqlSafe, Connection};
@@ -299,10 +300,10 @@ async fn sqlite_rows_with_unusual_value_types_are_delivered_along_with_the_other
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_table_with_old_rows_is_adopted_only_once_they_are_marked_delivered() {
+async fn a_table_with_old_rows_is_adopted_only_once_they_have_a_state() {
     let store = TestStore::postgres().await;
     let long_ago =
-        "create table by_hand (id uuid primary key, topic text not null, payload json, processed_at timestamptz);
+        "create table by_hand (id uuid primary key, topic text not null, payload json, sent_at timestamptz);
         insert into by_hand values (gen_random_uuid(), 't', '{}', now() - interval '1 year')";
     store.execute(long_ago).await.unwrap();
     let options =
@@ -313,15 +314,15 @@ async fn a_table_with_old_rows_is_adopted_only_once_they_are_marked_delivered() 
     };
     assert!(text.contains("no column \"state\""), "{text}");
 
-    // docs/guides/migrations.md gives this statement.
-    let state = "alter table by_hand add column state text not null default 'delivered';
-        alter table by_hand alter column state set default 'pending'";
-    store.execute(state).await.unwrap();
+    store
+        .execute("insert into by_hand values (gen_random_uuid(), 'unsent', '{}', null)")
+        .await
+        .unwrap();
+    let recipe = block(include_str!("../../docs/guides/migrations.md"), "Adopt an existing table");
+    store.execute(&recipe.replace("outbox", "by_hand")).await.unwrap();
     migrate(&options).await.unwrap();
-    assert_eq!(
-        Store::connect(&options).await.unwrap().outbox.due_topics().await.unwrap().topics.len(),
-        0
-    );
+    let due = Store::connect(&options).await.unwrap().outbox.due_topics().await.unwrap();
+    assert_eq!(Vec::from_iter(due.topics.iter().map(|due| &*due.topic)), ["unsent"]);
 }
 
 #[tokio::test]
@@ -518,23 +519,16 @@ async fn a_row_without_an_id_does_not_hide_the_messages_after_it() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn invalid_rows_from_before_the_adoption_do_not_block_other_messages() {
-    let store = TestStore::postgres().await;
-    let columns =
-        "state text not null default 'pending', attempts int not null default 0, headers jsonb";
-    let sql = format!(
-        "create table by_hand (id uuid primary key default gen_random_uuid(), topic text not null, payload json, {columns})"
-    );
-    store.execute(&sql).await.unwrap();
-    store
-        .execute(
-            "insert into by_hand (topic, attempts, headers) values ('t', -1, '[]'), ('t', 0, '{}')",
-        )
-        .await
-        .unwrap();
-    let table = TableName::parse("shop.by_hand").unwrap();
-    let options = StoreOptions { table, notify: Notify::PollOnly, ..store.options.clone() };
-    migrate(&options).await.unwrap();
-    let adopted = Store::connect(&options).await.unwrap();
+    // Such a table is refused now, but earlier versions adopted it.
+    let (store, _, adopted) = adopted("json").await;
+    let add_invalid_row = "do $$ declare
+            rule text := (select pg_get_expr(conbin, conrelid) from pg_constraint where conrelid = 'by_hand'::regclass and conname = 'outboxd_row');
+        begin
+            alter table by_hand drop constraint outboxd_row, disable trigger user;
+            insert into by_hand (topic, attempts, headers) values ('t', -1, '[]'), ('t', 0, '{}');
+            execute format('alter table by_hand add constraint outboxd_row check (%s) not valid', rule);
+        end $$";
+    store.execute(add_invalid_row).await.unwrap();
 
     let claims = adopted.outbox.claim(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
 

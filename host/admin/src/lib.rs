@@ -64,6 +64,11 @@ pub struct RelayInfo {
     pub environment: Option<String>,
 }
 
+/// An extension of each request to a relay that runs with `--capture`.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Capturing;
+
 /// The state that the request handlers of one outbox share.
 #[derive(Clone)]
 pub struct Admin {

@@ -37,6 +37,11 @@ pub enum BrokerError {
 }
 
 impl BrokerError {
+    #[cfg(test)]
+    pub(crate) fn kind(&self) -> &'static str {
+        SendError::from(self.clone()).kind()
+    }
+
     pub(crate) fn login_refused(why: impl Display) -> BrokerError {
         BrokerError::LoginRejected(format!("the login is refused: {why}"))
     }

@@ -16,6 +16,9 @@ pub(super) struct Defaults {
     pub(super) are_current: bool,
     pub(super) concurrency: usize,
     pub(super) round_interval: Duration,
+    /// Whether `DATABASE_URL` replaces another database that the file names.
+    pub(super) database_url_wins: bool,
+    pub(super) adopts: bool,
 }
 
 pub(super) fn read(reader: &Reader) -> Defaults {
@@ -24,11 +27,15 @@ pub(super) fn read(reader: &Reader) -> Defaults {
             are_current: true,
             concurrency: RelayOptions::AUTOMATIC,
             round_interval: Duration::from_millis(50),
+            database_url_wins: false,
+            adopts: false,
         },
         None => Defaults {
             are_current: false,
             concurrency: RelayOptions::default().concurrency,
             round_interval: Settings::ROUND_INTERVAL_DEFAULT,
+            database_url_wins: true,
+            adopts: true,
         },
     }
 }

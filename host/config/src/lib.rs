@@ -8,6 +8,7 @@ mod admin;
 mod brokers;
 mod compat;
 mod credentials;
+mod database_choice;
 pub mod database_name;
 mod defaults;
 mod environment;
@@ -78,6 +79,10 @@ pub struct Settings {
     /// Whether the file has the current value of `defaults`. It is only shown, since the other
     /// settings already follow it.
     pub has_current_defaults: bool,
+    /// Whether a migration takes over the application's table without `migrate --adopt`.
+    pub adopts: bool,
+    /// Set if `DATABASE_URL` replaces another database that the file names.
+    pub database_warning: Option<String>,
 }
 
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.

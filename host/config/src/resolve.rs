@@ -16,6 +16,7 @@ use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::maintenance::purge::Retention;
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
+use super::database_choice::{self, ChosenDatabase};
 use super::defaults::{self, Defaults};
 use super::environment::Environment;
 use super::positive::{positive_duration, positive_size};
@@ -25,8 +26,8 @@ use super::secret::{
 };
 use super::server_credentials::DefinedCredentials;
 use super::{
-    Config, DATABASE_DEFAULT, MigrateMode, Settings, Source, admin, brokers, credentials, limits,
-    outboxes, plugin_overrides, proxy, sandbox, topic_retention, trust,
+    Config, MigrateMode, Settings, Source, admin, brokers, credentials, limits, outboxes,
+    plugin_overrides, proxy, sandbox, topic_retention, trust,
 };
 
 /// Settings from flags and `OUTBOXD_*` variables, which win over the file.
@@ -80,8 +81,12 @@ pub fn resolve_settings(
     let has_database_override = overrides.database.is_some();
     // If `--database` overrides the file's URL, that URL's variable or file may be missing.
     let read_url: ReadSecret = if has_database_override { secret_if_available } else { secret };
-    let (database, database_from, database_file) =
-        resolve_database(&reader, overrides.database, environment, read_url);
+    let ChosenDatabase {
+        url: database,
+        source: database_from,
+        file: database_file,
+        warning: database_warning,
+    } = database_choice::choose(&reader, overrides.database, environment, read_url, &defaults);
     let admin_text = overrides.admin.or(file_admin);
     let admin =
         admin_address(&reader, &admin_from, admin_text.as_deref().unwrap_or("127.0.0.1:8787"));
@@ -220,29 +225,15 @@ pub fn resolve_settings(
     // This fails with all errors so far, and with every key that nothing has read.
     reader.finish()?;
     let has_current_defaults = defaults.are_current;
-    Ok(Settings { config, limits, topic_retention, round_interval, has_current_defaults })
-}
-
-/// Returns the database URL, where it was set, and the file that it was read from, if any. `given`
-/// is the value of `--database` or `OUTBOXD_DATABASE`. It takes precedence over `DATABASE_URL`, and
-/// that over the configuration file.
-fn resolve_database(
-    reader: &Reader,
-    given: Option<String>,
-    environment: &Environment,
-    read: ReadSecret,
-) -> (String, Source, Option<PathBuf>) {
-    let configured_url = read_url_with(read, reader, "database", environment);
-    let variable_url = environment.get("DATABASE_URL").filter(|url| !url.is_empty());
-    if let (None, Some(url)) = (&given, variable_url) {
-        return (url, Source::variable("DATABASE_URL"), None);
-    }
-    let source = Source::of("database", given.as_deref(), reader, environment);
-    let url_file = rereadable_file_path(reader, "database");
-    match given {
-        Some(url) => (url, source, None),
-        None => (configured_url.unwrap_or_else(|| DATABASE_DEFAULT.into()), source, url_file),
-    }
+    Ok(Settings {
+        config,
+        limits,
+        topic_retention,
+        round_interval,
+        has_current_defaults,
+        adopts: defaults.adopts,
+        database_warning,
+    })
 }
 
 fn admin_address(reader: &Reader, from: &Source, text: &str) -> Option<SocketAddr> {

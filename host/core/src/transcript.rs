@@ -87,6 +87,9 @@ pub struct Exchange {
     /// Whether `content` was dropped to save space.
     #[serde(skip_serializing_if = "is_default")]
     pub content_cut: bool,
+    /// Whether `run --capture` responded in place of the target.
+    #[serde(skip_serializing_if = "is_default")]
+    pub captured: bool,
 }
 
 /// Why there was no response or confirmation.

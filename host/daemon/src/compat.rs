@@ -71,5 +71,7 @@ fn with_default_settings(config: Config) -> Settings {
         limits: Default::default(),
         round_interval: outboxd_relay::delivery::Settings::ROUND_INTERVAL_DEFAULT,
         has_current_defaults: false,
+        adopts: true,
+        database_warning: None,
     }
 }

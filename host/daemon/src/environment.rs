@@ -85,19 +85,27 @@ impl SiblingStamps {
 pub struct EnvironmentGuard {
     store: Arc<dyn OutboxAdmin>,
     environment: Option<String>,
+    /// Set for `run --capture`, which never inherits a stamp either.
+    needs_stamp: bool,
     /// The outbox's name and the shared stamps, if it can inherit a stamp from its siblings.
     siblings: Option<(String, SiblingStamps)>,
 }
 
 impl EnvironmentGuard {
     pub fn new(store: Arc<dyn OutboxAdmin>, config: &Config) -> EnvironmentGuard {
-        EnvironmentGuard { store, environment: config.environment.clone(), siblings: None }
+        EnvironmentGuard {
+            store,
+            environment: config.environment.clone(),
+            needs_stamp: config.secrets.capture().is_some(),
+            siblings: None,
+        }
     }
 
     /// Makes a discovered outbox without a stamp inherit that of its siblings, if the relay has an
     /// environment.
     pub fn with_siblings(self, stamps: &SiblingStamps, outbox: &OutboxConfig) -> EnvironmentGuard {
-        let has_siblings = outbox.discovered_as.is_some() && self.environment.is_some();
+        let has_siblings =
+            outbox.discovered_as.is_some() && self.environment.is_some() && !self.needs_stamp;
         EnvironmentGuard {
             siblings: has_siblings.then(|| (outbox.name.clone(), stamps.clone())),
             ..self
@@ -107,6 +115,9 @@ impl EnvironmentGuard {
     /// Fails if the relay has an environment and the outbox is stamped with another. Errors of the
     /// query are ignored, because the outbox may not exist yet. The migration reports them.
     pub async fn check_before_migrating(&self) -> Result<(), StoreError> {
+        if self.needs_stamp {
+            return self.check_at_start().await;
+        }
         if self.environment.is_some()
             && let Ok(Owner::Other(stamp)) = self.read_owner().await
         {
@@ -130,6 +141,10 @@ impl EnvironmentGuard {
     /// relay's environment from its siblings, it is stamped.
     pub async fn environment_error(&self) -> Result<Option<StoreError>, StoreError> {
         let mut owner = self.read_owner().await?;
+        if owner == Owner::Nobody && self.needs_stamp {
+            let error = "--capture marks messages as delivered, and this outbox has no stamp; if nobody needs its messages, run \"outboxd environment stamp\"";
+            return Ok(Some(StoreError::Broken(error.into())));
+        }
         if let (Owner::Nobody, Some((_, stamps))) = (&owner, &self.siblings) {
             owner = Owner::inherited(stamps.owners().iter().flatten());
             // If stamping fails, the siblings' stamps still protect the outbox.

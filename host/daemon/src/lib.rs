@@ -84,7 +84,7 @@ impl Daemon {
     /// configuration again. `required` says which plugins must be live for `/readyz` to succeed.
     #[doc(hidden)]
     pub async fn open(
-        Settings { config, limits, topic_retention, round_interval, .. }: Settings,
+        Settings { config, limits, topic_retention, round_interval, adopts, .. }: Settings,
         options: &StoreOptions,
         required: RequiredPlugins,
         load: LoadSettings,
@@ -157,6 +157,7 @@ impl Daemon {
             None => {
                 let fleet = Supervisor::new(
                     &config,
+                    adopts,
                     &delivery,
                     admin,
                     retention.clone(),

@@ -33,10 +33,14 @@ impl CallEgress {
     /// are Kafka by default.
     pub fn protocol_of(&self, name: &str) -> Option<Protocol> {
         self.granted_destinations(name).ok()?;
-        match &self.gateway.transport {
-            Transport::Mock(_) => self.mocked_protocol(name).or(Some(Protocol::Kafka)),
-            Transport::Network(_) => Some(self.broker(name).ok()?.options().protocol),
+        if self.is_mocked_broker(name) {
+            return self.known_protocol(name).or(Some(Protocol::Kafka));
         }
+        Some(self.broker(name).ok()?.options().protocol)
+    }
+
+    fn is_mocked_broker(&self, name: &str) -> bool {
+        matches!(self.gateway.transport, Transport::Mock(_)) || self.captures_broker(name)
     }
 
     /// Checks a message against the grant, and charges it to the call's budgets.
@@ -82,14 +86,17 @@ impl CallEgress {
     /// Sends an admitted message, and returns when the broker has confirmed it.
     pub async fn send_to_broker(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         let record = self.record_send(name, message);
-        let sent = self.send_one(name, message).await;
+        let sent = match record.is_captured {
+            true => self.capture_send(name, &record.to, message),
+            false => self.send_one(name, message).await,
+        };
         record.end(&sent);
         sent
     }
 
     async fn send_one(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         if let Transport::Mock(script) = &self.gateway.transport {
-            if let Some(protocol) = self.mocked_protocol(name) {
+            if let Some(protocol) = self.known_protocol(name) {
                 message.check(protocol)?;
             }
             let send =
@@ -160,7 +167,7 @@ impl CallEgress {
         name: &str,
         messages: &[&Outgoing],
     ) -> Vec<Result<(), SendError>> {
-        if matches!(self.gateway.transport, Transport::Mock(_)) {
+        if self.is_mocked_broker(name) {
             let mut sent = vec![];
             for message in messages {
                 sent.push(self.send_to_broker(name, message).await);
@@ -277,11 +284,17 @@ impl CallEgress {
         })
     }
 
-    /// In a test case, returns the protocol that the test case or outboxd.toml gives for a broker.
-    fn mocked_protocol(&self, name: &str) -> Option<Protocol> {
-        let Transport::Mock(script) = &self.gateway.transport else { return None };
-        let configured = || Some(self.gateway.brokers.get(name)?.options().protocol);
-        script.brokers.protocols.get(name).copied().or_else(configured)
+    /// Returns the protocol that a test case or outboxd.toml gives for a mocked broker.
+    pub(crate) fn known_protocol(&self, name: &str) -> Option<Protocol> {
+        let gateway = &self.gateway;
+        let scripted = match &gateway.transport {
+            Transport::Mock(script) => script.brokers.protocols.get(name).copied(),
+            Transport::Network(_) => None,
+        };
+        scripted
+            .or_else(|| Some(gateway.brokers.get(name)?.options().protocol))
+            .or_else(|| gateway.secrets.capture()?.protocols.get(name).copied())
+            .or_else(|| gateway.capture_mocks.get()?.protocols.get(name).copied())
     }
 
     /// Records and returns the error for a destination that isn't granted.

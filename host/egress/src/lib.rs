@@ -12,7 +12,7 @@
 //! tcp.rs            raw TCP, for manifests that grant it
 //! secrets.rs        the operator's secrets, and signatures made with them
 //! secret_value.rs   a secret that is read again from its file
-//! mock/             mock responses, for test cases and dry runs
+//! mock/             mock responses, for test cases, dry runs and `run --capture`
 //! ```
 //!
 //! Start with [`CallEgress`], which represents the outgoing traffic of one call. In this crate, the
@@ -79,6 +79,8 @@ pub use self::mock::brokers::{BrokerScript, ScriptedConfirm};
 #[doc(hidden)]
 pub use self::mock::http::{Received, Replay};
 pub use self::mock::http::{Script, ScriptedReply, SentRequest};
+#[doc(hidden)]
+pub use self::mock::{capture::Capture, capture_mocks::CaptureMocks};
 pub use self::secret_value::SecretValue;
 pub use self::server_tokens::BrokerCredential;
 pub use self::tcp::Lookup;

@@ -20,6 +20,7 @@ use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 
 use crate::credentials::jwt;
+use crate::mock::capture::Capture;
 
 /// Decodes base64 with or without padding, because services issue keys in both forms.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -50,13 +51,43 @@ struct PluginSettings {
     overrides: BTreeMap<String, String>,
     /// The plugins with an override that has no value on this machine.
     incomplete: Vec<String>,
-    /// Set for a command that only checks plugins.
+    /// Set for a command that only checks plugins, and with `capture`.
     sends_nothing: bool,
+    capture: Option<Capture>,
 }
 
 impl Secrets {
     pub fn get(&self, name: &str) -> Option<SecretString> {
-        self.values.load().get(name).cloned()
+        self.values.load().get(name).cloned().or_else(|| self.capture().map(|_| DUMMY_KEY.into()))
+    }
+
+    /// Makes every plugin capture what it sends. A secret without a value gets a dummy key.
+    #[doc(hidden)]
+    pub fn with_capture(mut self, capture: Capture) -> Secrets {
+        let settings = Arc::make_mut(&mut self.settings);
+        settings.capture = Some(capture);
+        settings.sends_nothing = true;
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn capture(&self) -> Option<&Capture> {
+        self.settings.capture.as_ref()
+    }
+
+    pub(crate) fn has_value(&self, name: &str) -> bool {
+        self.values.load().contains_key(name)
+    }
+
+    /// Returns the names in `[secrets]` that have no value on this machine.
+    #[doc(hidden)]
+    pub fn missing_names(&self) -> Vec<&str> {
+        self.settings
+            .declared_names
+            .iter()
+            .map(String::as_str)
+            .filter(|name| !self.has_value(name))
+            .collect()
     }
 
     pub fn values(&self) -> Vec<SecretString> {

@@ -53,6 +53,8 @@ impl CallEgress {
             if !self.gateway.policy.tcp.iter().any(|peer| peer.is_named(name)) {
                 return Err(self.noted(not_granted(name)));
             }
+            self.check_tcp_is_passed(|peer| peer.is_named(name))
+                .map_err(|error| self.noted(error))?;
             self.charge_request().map_err(|error| self.noted(error))?;
         }
         // Until `pending` ends, the target counts as failed, because the call may time out first.
@@ -124,6 +126,7 @@ impl CallEgress {
             };
             let peer =
                 peers.find(|peer| matches_address(peer)).ok_or_else(|| not_granted(address))?;
+            self.check_tcp_is_passed(|passed| passed == peer)?;
             // An address that is granted literally doesn't have to be in a granted network too. It
             // only must not be the relay's own listener or its database.
             match peer.host() {

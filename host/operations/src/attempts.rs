@@ -101,6 +101,9 @@ pub struct RecordedExchange {
     pub content: Option<RecordedContent>,
     /// The content was dropped, because the record was too large.
     pub content_cut: bool,
+    /// Present if a relay with `--capture` recorded it instead of sending it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub captured: bool,
 }
 
 /// Headers and the body, before the host added secrets, credentials, and an endpoint's headers and
@@ -250,6 +253,7 @@ impl RecordedExchange {
             response_cut: exchange.cut,
             content,
             content_cut: exchange.content_cut,
+            captured: exchange.captured,
         }
     }
 
@@ -268,10 +272,12 @@ impl RecordedExchange {
     /// and `allowed` for a TCP connection.
     pub fn result(&self) -> String {
         let without_status = if self.broker.is_some() { "confirmed" } else { "allowed" };
-        self.error
+        let result = self
+            .error
             .clone()
             .or(self.http_status.map(|status| status.to_string()))
-            .unwrap_or(without_status.into())
+            .unwrap_or(without_status.into());
+        if self.captured { format!("{result} (captured)") } else { result }
     }
 
     pub fn has_failed(&self) -> bool {

@@ -169,6 +169,14 @@ pub struct RunArgs {
     /// Make /readyz and --once fail while a plugin in the directory has no live version
     #[arg(long)]
     pub require_plugins: bool,
+    /// Record requests, emails and broker messages instead of sending them. The outbox must be
+    /// stamped "development" or "test"
+    #[arg(long)]
+    pub capture: bool,
+    /// With --capture, really call this target: an origin such as http://localhost:3000, a broker's
+    /// name, or HOST:PORT for TCP. Can be repeated
+    #[arg(long, value_name = "TARGET", requires = "capture")]
+    pub pass: Vec<String>,
     /// Validate the configuration and print the effective settings, then exit
     #[arg(long)]
     pub check: bool,

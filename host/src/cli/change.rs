@@ -54,11 +54,11 @@ pub struct ChangeGuard<'a> {
 
 impl ChangeGuard<'_> {
     pub fn new(global: &Global) -> anyhow::Result<ChangeGuard<'_>> {
-        Ok(ChangeGuard {
-            global,
-            config: load_for_command(global)?,
-            inherited_owners: Mutex::default(),
-        })
+        Ok(ChangeGuard::with_config(global, load_for_command(global)?))
+    }
+
+    pub fn with_config(global: &Global, config: Config) -> ChangeGuard<'_> {
+        ChangeGuard { global, config, inherited_owners: Mutex::default() }
     }
 
     /// Like [`Self::open_selected`], but refuses to open several outboxes unless `--outbox` asks

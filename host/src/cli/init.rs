@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
+use outboxd_store::StoreError;
 
 use super::migrate::MigrateArgs;
 use super::options::Global;
@@ -72,7 +73,7 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
         && let Some(written_url) = &global.database
         && env_url != written_url
     {
-        output::line("  unset DATABASE_URL        # it would override outboxd.toml");
+        output::line("  unset DATABASE_URL        # it names another database");
     }
     output::line(
         r#"  outboxd publish greet --payload '{"name": "world"}'    # for the handler in plugins/greet.ts"#,
@@ -114,6 +115,9 @@ async fn create_project(
     std::env::set_current_dir(here).context("cannot return to the current folder")?;
     // If the database is at fault, and not the settings, the error names it.
     match (migrated, database_description) {
+        (Err(error), Ok(database)) if matches!(error.downcast_ref(), Some(StoreError::Broken(_))) => {
+            Err(error.context(format!("nothing was written, since no outbox can be created in {database}")))
+        }
         (Err(error), Ok(database)) if !error.is::<WrongSettings>() => Err(error.context(format!(
             "nothing was written, since no outbox can be created in {database}; check the address, or name another with --database, for example sqlite:outbox.db"
         ))),

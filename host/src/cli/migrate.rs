@@ -8,13 +8,15 @@ use anyhow::Context as _;
 use clap::Args;
 use outboxd_admin::operations::across::Unavailable;
 use outboxd_admin::operations::environment::Owner;
-use outboxd_store::{Printed, Store, StoreError, citus};
+use outboxd_store::{MessagesTable, Printed, Store, StoreError, StoreOptions, citus};
 
 use super::change::ChangeGuard;
 use super::options::Global;
 use super::{outbox, output, settings};
 use crate::config::database_name::without_password;
-use crate::config::{Cluster, Config, MigrateMode, OutboxConfig, OutboxSource};
+use crate::config::{
+    Cluster, Config, MigrateMode, OutboxConfig, OutboxSource, Overrides, Purpose, WrongSettings,
+};
 use crate::daemon::outbox_options;
 
 const STABLE_IDS_ENABLED: &str =
@@ -28,6 +30,15 @@ pub struct MigrateArgs {
     /// Leave out begin and commit, for a migration tool that adds its own
     #[arg(long, requires = "print")]
     pub no_transaction: bool,
+    /// Print the SQL that removes outboxd's objects instead. The table of messages stays
+    #[arg(long, requires = "print")]
+    pub down: bool,
+    /// With --down, also drop the table of messages
+    #[arg(long, requires = "down")]
+    pub drop_table: bool,
+    /// Take over an existing table that outboxd didn't create
+    #[arg(long, conflicts_with = "down")]
+    pub adopt: bool,
     /// Enable cancel, replace, binary payloads, endpoints and stable IDs on an upgraded outbox;
     /// stop all older relays first
     #[arg(long, conflicts_with = "print")]
@@ -37,15 +48,13 @@ pub struct MigrateArgs {
     pub index_keys: bool,
 }
 
-pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
+pub async fn migrate(global: &Global, mut args: MigrateArgs) -> anyhow::Result<()> {
+    let settings = settings::load_all(global, Overrides::default(), Purpose::Outbox)?;
+    args.adopt |= settings.adopts;
     if args.print {
-        return print_sql(
-            global,
-            if args.no_transaction { Printed::Statements } else { Printed::Transaction },
-        )
-        .await;
+        return print_sql(global, &settings.config, &args).await;
     }
-    let guard = &ChangeGuard::new(global)?;
+    let guard = &ChangeGuard::with_config(global, settings.config);
     let mut config = guard.config.clone();
     let args = &args;
     if config.outboxes.is_empty() {
@@ -89,10 +98,15 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     outbox::fail_if_any(&failed)
 }
 
-async fn print_sql(global: &Global, printed: Printed) -> anyhow::Result<()> {
-    let config = settings::load_for_command(global)?;
-    if let Some(cluster) = outbox::citus_cluster(&config) {
-        let table = outbox_options(&config, &cluster.coordinator)?.table;
+async fn print_sql(global: &Global, config: &Config, args: &MigrateArgs) -> anyhow::Result<()> {
+    let printed = if args.no_transaction { Printed::Statements } else { Printed::Transaction };
+    if let Some(cluster) = outbox::citus_cluster(config) {
+        if args.down {
+            return Err(WrongSettings::one(
+                "--down is not supported on Citus; drop the objects that --print lists",
+            ));
+        }
+        let table = outbox_options(config, &cluster.coordinator)?.table;
         output::line(citus::print_migration(&table, &cluster.colocate_with, printed));
         return Ok(());
     }
@@ -102,8 +116,22 @@ async fn print_sql(global: &Global, printed: Printed) -> anyhow::Result<()> {
             "no database is configured, so this SQL is for SQLite; for another, pass --database postgres:// or mysql://",
         );
     }
-    output::line(outboxd_store::print_migrations(&outbox_options(&config, &outbox)?, printed)?);
+    let options = migration_options(&config, &outbox, args)?;
+    let messages = if args.drop_table { MessagesTable::Drop } else { MessagesTable::Keep };
+    output::line(match args.down {
+        true => outboxd_store::print_removal(&options, printed, messages)?,
+        false => outboxd_store::print_migrations(&options, printed)?,
+    });
     Ok(())
+}
+
+fn migration_options(
+    config: &Config,
+    outbox: &OutboxConfig,
+    args: &MigrateArgs,
+) -> anyhow::Result<StoreOptions> {
+    let options = outbox_options(config, outbox)?;
+    Ok(StoreOptions { adopts: options.adopts && args.adopt, ..options })
 }
 
 async fn migrate_cluster(
@@ -139,7 +167,7 @@ async fn migrate_one(
 ) -> anyhow::Result<()> {
     guard.check_owner_if_readable(outbox).await?;
     let config = &guard.config;
-    let options = outbox_options(config, outbox)?;
+    let options = migration_options(config, outbox, args)?;
     let prefix =
         if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
     let report = |text: &str| output::line(format!("{prefix}{text}"));

@@ -8,6 +8,7 @@
 mod actions;
 mod args;
 mod audit_log;
+mod capture;
 mod change;
 mod demo;
 mod doctor;

@@ -14,7 +14,7 @@ pub struct Global {
     #[arg(long, global = true, value_name = "FILE", env = "OUTBOXD_CONFIG", hide_env_values = true, help_heading = HEADING)]
     pub config: Option<PathBuf>,
     /// Database with the outbox table: sqlite:PATH, postgres://USER:PASSWORD@HOST/NAME or mysql://…
-    /// [default: DATABASE_URL, else the configuration file, else sqlite:outbox.db]
+    /// [default: the configuration file or DATABASE_URL, else sqlite:outbox.db]
     #[arg(long, global = true, value_name = "URL", env = "OUTBOXD_DATABASE", hide_env_values = true, help_heading = HEADING)]
     pub database: Option<String>,
     /// Outbox table, optionally with a schema, for example shop.outbox [default: outbox]

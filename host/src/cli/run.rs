@@ -7,12 +7,13 @@ use anyhow::Context as _;
 use outboxd_base::platform;
 use outboxd_relay::delivery::Stopped;
 use outboxd_relay::metrics;
+use outboxd_store::StoreOptions;
 use tracing::warn;
 
 use super::args::RunArgs;
 use super::change::ChangeGuard;
 use super::options::Global;
-use super::{outbox, output, settings};
+use super::{capture, outbox, output, settings};
 use crate::config::print;
 use crate::config::{Overrides, Purpose};
 use crate::daemon::{Daemon, RequiredPlugins, deliver_all_once, deliver_once, store_options};
@@ -22,13 +23,19 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
     let flags = global.clone();
     // The daemon calls this function again on SIGHUP, to reload the configuration.
-    let load = Box::new(move || settings::load_all(&flags, overrides.clone(), Purpose::Plugins));
+    let load = Box::new(move || match args.capture {
+        true => capture::load(&flags, overrides.clone(), &args.pass),
+        false => settings::load_all(&flags, overrides.clone(), Purpose::Plugins),
+    });
     let settings = load()?;
     let config = &settings.config;
-    let options = store_options(config)?;
+    let options = StoreOptions { adopts: settings.adopts, ..store_options(config)? };
     if args.check {
         output::line(print::settings(&settings));
         return Ok(ExitCode::SUCCESS);
+    }
+    if args.capture {
+        capture::announce(config);
     }
     allow_many_files();
     if let Some(environment) = config.environment.as_deref() {

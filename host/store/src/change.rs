@@ -31,6 +31,8 @@ const HISTORY_DIGEST_BYTES_MAX: usize = 100;
 
 /// The size limit of a transcript, which holds the requests and responses of one attempt.
 const TRANSCRIPT_BYTES_MAX: usize = 32 << 10;
+/// With `run --capture`, the transcript is the only copy of what a plugin sent.
+const CAPTURED_TRANSCRIPT_BYTES_MAX: usize = 2 << 20;
 /// The smaller limit for releases, and for retries after the first [`DETAILED_RETRIES`] attempts.
 /// Each attempt rewrites the whole history, so a long series of large entries would be expensive.
 const RETRY_TRANSCRIPT_BYTES_MAX: usize = 6 << 10;
@@ -155,7 +157,7 @@ impl Change {
         let mut transcript = note.map(|note| note.transcript.clone()).unwrap_or_default();
         // Leave out what the entry has in its own fields, and then shrink the rest to the limit.
         transcript.compact(record.http_status, response.as_deref());
-        transcript.fit(transcript_bytes_max(settlement));
+        transcript.fit(transcript_bytes_max(settlement, &transcript));
         Change {
             id: settlement.id,
             lease_id: settlement.lease_id,
@@ -294,8 +296,11 @@ impl Change {
     }
 }
 
-fn transcript_bytes_max(settlement: &Settlement) -> usize {
+fn transcript_bytes_max(settlement: &Settlement, transcript: &Transcript) -> usize {
     match settlement.transition {
+        Transition::Delivered if transcript.exchanges.iter().any(|exchange| exchange.captured) => {
+            CAPTURED_TRANSCRIPT_BYTES_MAX
+        }
         Transition::Released { .. } => RETRY_TRANSCRIPT_BYTES_MAX,
         Transition::Pending { .. } if settlement.record.attempt.0 > DETAILED_RETRIES => {
             RETRY_TRANSCRIPT_BYTES_MAX

@@ -41,6 +41,7 @@ mod polling;
 mod postgres;
 mod privileges;
 mod refusals;
+mod removal;
 mod retries;
 mod row;
 mod schedules;
@@ -99,6 +100,8 @@ pub use outboxd_core::TableName;
 pub use postgres::citus;
 #[doc(hidden)]
 pub use postgres::relays::{foreign_relay, name_connections};
+#[doc(hidden)]
+pub use removal::{MessagesTable, print_removal};
 pub use retries::{ClaimTerms, SleeperPage};
 pub use schedules::{OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
 pub use schema::{Migrated, Schema};

@@ -190,7 +190,9 @@ pub enum Printed {
 /// connection.
 pub fn print_migrations(options: &StoreOptions, printed: Printed) -> Result<String, StoreError> {
     let statements = match connect::kind(&options.url)? {
-        DatabaseKind::Postgres => postgres::with_lock_timeout(&postgres::print(&options.table)),
+        DatabaseKind::Postgres => {
+            postgres::with_lock_timeout(&postgres::print(&options.table, options.adopts))
+        }
         DatabaseKind::MySql => return Ok(mysql::print(&options.table, printed)),
         DatabaseKind::Sqlite => sqlite::print(&options.table)?,
     };

@@ -115,6 +115,7 @@ const NEEDS: &[Need] = &[
     need(Delivery, EVERYWHERE, "select", VERSIONS),
     need(Delivery, &[Postgres], "update", Sequence("asleep")),
     need(Delivery, &[Citus], "execute", Function("lock_shard")),
+    need(Delivery, &[Postgres], "execute", Function("copy_topics")),
     need(Records, &[Postgres, Citus], ALL, AUDIT_LOG),
     need(Records, &[MySql], "select, insert, update", AUDIT_LOG),
     need(Records, EVERYWHERE, ALL, Table { name: "tallies", column: "topic" }),
@@ -122,12 +123,18 @@ const NEEDS: &[Need] = &[
     need(OldTransactions, &[Postgres, Citus], "pg_read_all_stats", Server),
     need(OldTransactions, &[MySql], "process on *.*", Server),
     need(FollowUps, EVERYWHERE, "insert", MESSAGES),
+    need(FollowUps, &[Postgres], "execute", Function("new_id")),
     need(Schedules, &[Postgres, MySql], "select, insert, update", Table { name: "schedules", column: "last_tick_ms" }),
     need(Endpoints, &[Postgres, MySql], ALL, ENDPOINTS),
     need(SharedLimits, EVERYWHERE, "select, insert, update", Table { name: "limits", column: "revision" }),
 
     need(Publishing, &[Postgres, Citus], "usage", Schema),
     need(Publishing, EVERYWHERE, "select, insert", MESSAGES),
+    need(Publishing, &[Postgres], "execute", Function("new_id")),
+    need(Publishing, &[Postgres], "execute", Function("publish")),
+    need(Publishing, &[Postgres], "execute", Function("publish_binary")),
+    need(Publishing, &[Postgres], "execute", Function("require_features")),
+    need(Publishing, &[Postgres], "execute", Function("require_own")),
     need(Publishing, &[MySql], "select", VERSIONS),
     need(Publishing, &[MySql], "execute", Procedure("publish")),
     need(Publishing, &[MySql], "execute", Procedure("publish_with")),
@@ -135,10 +142,29 @@ const NEEDS: &[Need] = &[
     need(Cancelling, &[Postgres, MySql], "update (dedup_key), delete", MESSAGES),
     need(Cancelling, &[Postgres, MySql], "select, insert", CONTROL),
     need(Cancelling, &[Postgres, MySql], "select, insert, update", REPLACEMENTS),
+    need(Cancelling, &[Postgres], "execute", Function("cancel")),
+    need(Cancelling, &[Postgres], "execute", Function("cancel_id")),
+    need(Cancelling, &[Postgres], "execute", Function("replace")),
+    need(Cancelling, &[Postgres], "execute", Function("withdraw")),
+    need(Cancelling, &[Postgres], "execute", Function("copy_topics")),
     need(Cancelling, &[MySql], "execute", Procedure("cancel")),
     need(Cancelling, &[MySql], "execute", Procedure("cancel_id")),
     need(Cancelling, &[MySql], "execute", Procedure("replace")),
     need(ManagingEndpoints, &[Postgres, MySql], ALL, ENDPOINTS),
+    need(ManagingEndpoints, &[Postgres], "select", VERSIONS),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("require_endpoints")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("require_own")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_check")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_new_secret")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_lock")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_add")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_update")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_rotate")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_disable")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_enable")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_delete")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_test")),
+    need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_copies")),
     need(ManagingEndpoints, &[MySql], "select", Table { name: "endpoint_deliveries", column: "" }),
     need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_add")),
     need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_update")),
@@ -199,14 +225,9 @@ impl Privileges {
     }
 
     fn needs(&self, feature: Feature) -> impl Iterator<Item = &'static Need> {
-        // The default schema needs no grant, since everyone may use it unless that was revoked.
-        let is_on_default_schema =
-            |need: &Need| matches!(need.object, Schema) && self.schema.is_none();
-        NEEDS.iter().filter(move |need| {
-            need.feature == feature
-                && need.dialects.contains(&self.dialect)
-                && !is_on_default_schema(need)
-        })
+        NEEDS
+            .iter()
+            .filter(move |need| need.feature == feature && need.dialects.contains(&self.dialect))
     }
 
     /// Returns an object's name without quotes and without its schema.
@@ -226,7 +247,7 @@ impl Privileges {
             Sequence(suffix) => format!(" on sequence {}", qualified(suffix)),
             Function(suffix) => format!(" on function {}", qualified(suffix)),
             Procedure(suffix) => format!(" on procedure {}", qualified(suffix)),
-            Schema => format!(" on schema {}", schema.as_deref().unwrap_or_default()),
+            Schema => format!(" on schema {}", quote(self.table.schema_or_default())),
             Server => String::new(),
         };
         let role = if self.dialect == MySql {

@@ -89,11 +89,16 @@ pub struct Migrated {
     pub to: i64,
 }
 
+/// What to do about an application's table that is in the way. It is also raised by SQL, where
+/// MySQL allows no comma.
+pub(crate) const OTHER_TABLE_ADVICE: &str =
+    "choose another name with --table or the setting table (docs/guides/own-outbox.md)";
+
 /// The error for a table that has the name of one of outboxd's tables, but lacks one of its
 /// columns.
 pub(crate) fn foreign_table_error(table: &str, missing_column: &str) -> String {
     format!(
-        "table {table} already exists, and outboxd did not create it: it has no column {missing_column:?}; rename it, or choose another name with --table"
+        "table {table} already exists, and outboxd did not create it: it has no column {missing_column:?}; rename it, or {OTHER_TABLE_ADVICE}"
     )
 }
 
@@ -101,8 +106,19 @@ pub(crate) fn foreign_table_error(table: &str, missing_column: &str) -> String {
 /// taking it over as the outbox.
 pub(crate) fn not_adopted(table: &TableName) -> StoreError {
     StoreError::Broken(format!(
-        "table {table} already exists, and a discovered outbox never adopts a table; rename it, or run \"outboxd migrate\" with its --database and --table"
+        "table {table} already exists, and outboxd did not create it; {OTHER_TABLE_ADVICE}, or take it over with \"outboxd migrate --adopt\", for a discovered outbox with its --database and --table"
     ))
+}
+
+/// Fills in a printed check of SQLite or MySQL, which finds the table in the catalog by its name.
+/// The names are in hexadecimal, since the quoting of MySQL's strings depends on the SQL mode.
+pub(crate) fn check_sql(names: &Names, table: &TableName, template: &str) -> Arc<str> {
+    let hex = |name: &str| name.bytes().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let mut names = names.clone();
+    names.set("table_hex", hex(table.table()));
+    names.set("schema_hex", hex(table.schema().unwrap_or_default()));
+    names.set("advice", OTHER_TABLE_ADVICE);
+    names.render(template)
 }
 
 /// Compares the schema's version with this binary's, and fails if the binary is too old.

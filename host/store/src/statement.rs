@@ -17,6 +17,8 @@ use crate::table::literal;
 #[derive(Clone, Default)]
 pub(crate) struct Names {
     slots: Vec<(&'static str, Slot)>,
+    /// Whether each [`Statement`] is passed through [`on_primary`].
+    pub(crate) reads_on_primary: bool,
 }
 
 #[derive(Clone)]
@@ -25,6 +27,20 @@ enum Slot {
     Text(String),
     /// SQL whose own slots are expanded too.
     Fragment(&'static str),
+}
+
+/// Keeps Pgpool-II from sending a read to a standby, which may lack an endpoint, a checkpoint or a
+/// cancellation. It never does that if the query names a system catalog, whereas a comment works
+/// only with some of its settings. PostgreSQL discards the unused subquery.
+fn on_primary(sql: &str) -> String {
+    const UNUSED: &str = "on_primary as (select from pg_catalog.pg_am)";
+    let comments = sql.split_inclusive('\n').take_while(|line| line.starts_with("--"));
+    let (comments, code) = sql.split_at(comments.map(str::len).sum());
+    match ["with recursive", "with"].into_iter().find(|start| code.starts_with(start)) {
+        Some(start) => format!("{comments}{start} {UNUSED},{}", &code[start.len()..]),
+        None if code.starts_with("select") => format!("{comments}with {UNUSED} {code}"),
+        None => sql.into(),
+    }
 }
 
 impl Names {
@@ -43,6 +59,14 @@ impl Names {
         let mut rendered = String::with_capacity(template.len() + 256);
         self.render_to(template, &mut rendered);
         rendered.into()
+    }
+
+    fn render_statement(&self, template: &str) -> Arc<str> {
+        if self.reads_on_primary {
+            self.render(&on_primary(template))
+        } else {
+            self.render(template)
+        }
     }
 
     fn render_to(&self, mut template: &str, rendered: &mut String) {
@@ -100,7 +124,7 @@ impl Statement {
     pub(crate) fn with(&self, slots: impl IntoIterator<Item = (&'static str, String)>) -> Arc<str> {
         let mut names = Names::clone(&self.names);
         slots.into_iter().for_each(|(name, value)| names.set(name, value));
-        names.render(self.template)
+        names.render_statement(self.template)
     }
 
     /// Returns the SQL. This is an inherent method so that it also works on a `&Statement`, where
@@ -115,7 +139,7 @@ impl Deref for Statement {
     type Target = Arc<str>;
 
     fn deref(&self) -> &Arc<str> {
-        self.rendered.get_or_init(|| self.names.render(self.template))
+        self.rendered.get_or_init(|| self.names.render_statement(self.template))
     }
 }
 

@@ -89,7 +89,9 @@ macro_rules! fragments {
 impl Names {
     /// Names for PostgreSQL, all qualified by the schema.
     pub(crate) fn postgres(table: &TableName) -> Self {
-        Names::postgres_in(table, quoted(table.schema_or_default()))
+        let mut names = Names::postgres_in(table, quoted(table.schema_or_default()));
+        names.reads_on_primary = true;
+        names
     }
 
     /// Names for creating objects on PostgreSQL. They quote the schema only if `pg_dump` would.

@@ -17,7 +17,7 @@ async def main(socket, database, what):
         return
     # The backend is not opened, since its publish uses the caller's connection alone.
     provider = PostgresProvider("postgresql://unused@localhost/unused", env_load=False)
-    outbox = Outbox(PostgresOutboxAdapter(provider=provider, auto_migrate=False))
+    outbox = Outbox(PostgresOutboxAdapter(provider=provider, auto_migrate=False), relay=False)
     staged = []
     async with connection.transaction():
         for message in json.loads(what):

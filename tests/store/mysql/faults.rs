@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd_core::{LeaseStatus, Reason, State, Transition};
+use outboxd_core::{LeaseStatus, Reason, Transition};
 use outboxd_store::{Selection, Store, StoreError, StoreOptions};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::proxy::{Behavior, Proxy};

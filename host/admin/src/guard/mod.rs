@@ -33,13 +33,13 @@ const BODY_BYTES_MAX: usize = 256 << 10;
 /// Longest time in which a request body must arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Headers that allow only the UI's own files, no inline script or style, and no frames. The
+/// Headers that allow only the UI's own files, no inline script or style, and no framing. The
 /// referrer policy `same-origin` lets browsers send Origin with forms.
 const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; \
-         base-uri 'none'; frame-ancestors 'none'",
+         frame-src 'self'; base-uri 'none'; frame-ancestors 'none'",
     ),
     ("x-content-type-options", "nosniff"),
     ("x-frame-options", "DENY"),
@@ -71,10 +71,12 @@ pub async fn check_request(State(guard): State<Guard>, request: Request, next: N
         Ok(request) => next.run(request).await,
         Err(refusal) => refusal.response(via),
     };
+    // The preview of an email brings a policy of its own.
     for (name, value) in SECURITY_HEADERS {
         response
             .headers_mut()
-            .insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+            .entry(HeaderName::from_static(name))
+            .or_insert(HeaderValue::from_static(value));
     }
     response
 }

@@ -10,6 +10,7 @@ use outboxd_base::times::span;
 use outboxd_core::HISTORY_ENTRIES_MAX;
 use outboxd_store::MessageDetail;
 
+use super::email::Email;
 use super::layout::{optional_fact, state_tag, text, timestamp};
 use crate::operations::attempts::{AttemptRecord, RecordedExchange};
 use crate::operations::format::{
@@ -83,12 +84,17 @@ pub fn attempt(
             div {
                 // An attempt is "routed" if it only made copies for subscribers or endpoints.
                 b { "Attempt " (entry.attempt) } " " (state_tag(if record.was_routed { "routed" } else { &entry.result })) " "
+                @if record.exchanges.iter().any(|exchange| exchange.captured) { span.tag { "captured" } " " }
                 span.hint {
                     @if let Some(reason) = reason { (text(reason, 100)) " · " }
                     "took " (span(entry.took_ms))
                 }
                 dl.facts {
-                    @for recorded in &record.exchanges { (exchange(recorded, is_latest, shown)) }
+                    @for (position, recorded) in record.exchanges.iter().enumerate() {
+                        @let email = Email::of(recorded);
+                        (exchange(recorded, is_latest && email.is_none(), shown))
+                        @if let Some(email) = email { (email.facts(&format!("/messages/{}/emails/{index}/{position}", message.summary.id))) }
+                    }
                     // Says how many exchanges were left out of the record.
                     (optional_fact("not kept", record.describe_omitted().as_deref()))
                     // Fall back to the entry. A record can have the request and still lack its

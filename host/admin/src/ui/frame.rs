@@ -14,10 +14,10 @@ use maud::{DOCTYPE, Markup, html};
 use super::context::{Context, outbox_field, relative, url};
 use super::layout::text;
 use super::notice::Notice;
-use crate::RelayInfo;
 use crate::error::RequestError;
 use crate::fleet::OutboxScope;
 use crate::guard::{Access, Session};
+use crate::{Capturing, RelayInfo};
 
 const NAVIGATION: [(&str, &str); 7] = [
     ("Overview", "/"),
@@ -87,6 +87,7 @@ pub async fn render_in_frame(
     let outbox_scope = request.extensions().get::<OutboxScope>().cloned();
     let outbox_name = outbox_scope.as_ref().and_then(|scope| scope.name.as_deref());
     let context = Context::new(request.uri().path(), outbox_name, csrf_token);
+    let is_capturing = request.extensions().get::<Capturing>().is_some();
     let respond = async {
         let (notice, mut response) = match Query::<Notice>::try_from_uri(request.uri()) {
             Ok(Query(notice)) => (notice.render(), next.run(request).await),
@@ -99,6 +100,12 @@ pub async fn render_in_frame(
             *location = relative_location;
         }
         let Some(page) = response.extensions_mut().remove::<Page>() else { return response };
+        let notice = html! {
+            @if is_capturing {
+                p.caveat { b { "Capturing. " } "This relay records what plugins send, and calls only the targets of " code { "--pass" } ". Other relays on this outbox still send." }
+            }
+            (notice)
+        };
         (
             response.status(),
             Html(document(&relay, outbox_scope.as_ref(), access, notice, page).into_string()),

@@ -12,6 +12,7 @@ mod confirm;
 mod context;
 mod deliveries;
 mod dry_run;
+mod email;
 mod endpoint;
 mod endpoint_forms;
 mod endpoints;
@@ -52,6 +53,7 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
         .route("/failures", get(failures::show))
         .route("/messages", get(messages::show))
         .route("/messages/{id}", get(message::show))
+        .route("/messages/{id}/emails/{attempt}/{exchange}", get(email::html_body))
         .route("/plugins/{name}", get(plugin::show))
         .route("/keys", get(keys::show))
         .route("/changes", get(audit_log::show))

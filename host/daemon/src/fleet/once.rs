@@ -23,7 +23,7 @@ use outboxd_config::{OutboxConfig, OutboxSource, Settings};
 
 /// Delivers what is due in every outbox, and prints a summary on stderr.
 pub async fn deliver_all_once(
-    Settings { config, limits, round_interval, .. }: &Settings,
+    Settings { config, limits, round_interval, adopts, .. }: &Settings,
     required: RequiredPlugins,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
@@ -33,7 +33,7 @@ pub async fn deliver_all_once(
         Delivery::prepare(config, *round_interval, single_store, admin_address, required)?;
     let tasks = Tasks::default();
     delivery.shared_limits(single_store, &tasks).apply(config, limits);
-    let shared = Shared::new(config, &delivery);
+    let shared = Shared::new(config, *adopts, &delivery);
     // Keep plugins from connecting to the database servers.
     shared.protect_all_servers().await;
     let entries =

@@ -35,11 +35,22 @@ const HARMLESS_HEADERS: [&str; 9] = [
     "webhook-timestamp",
 ];
 
+/// How many bytes of a body are kept.
+#[derive(Clone, Copy, Default)]
+#[repr(usize)]
+pub(super) enum BodyLimit {
+    #[default]
+    Usual = BODY_BYTES_MAX,
+    /// With `run --capture`, the record is the only copy.
+    Captured = 1 << 20,
+}
+
 /// The start of a body that arrives in chunks.
 #[derive(Clone, Default)]
-pub(super) struct CapturedBody {
-    /// The first bytes of the body, up to [`BODY_BYTES_MAX`].
+pub(super) struct BodyPrefix {
+    /// The first bytes of the body, up to `limit`.
     pub prefix: Vec<u8>,
+    pub limit: BodyLimit,
     /// The number of bytes so far, including those that weren't captured.
     pub total_bytes: usize,
     pub has_ended: bool,
@@ -60,9 +71,9 @@ pub(super) struct RedactedBody {
     pub is_truncated: bool,
 }
 
-impl CapturedBody {
+impl BodyPrefix {
     pub fn push(&mut self, data: &[u8]) {
-        let room = BODY_BYTES_MAX - self.prefix.len();
+        let room = self.limit as usize - self.prefix.len();
         self.prefix.extend_from_slice(&data[..data.len().min(room)]);
         self.total_bytes += data.len();
     }
@@ -91,16 +102,17 @@ impl CapturedBody {
     }
 
     /// Returns the body decompressed, and truncated to `bytes_max`.
-    pub fn decompressed(&self, bytes_max: usize) -> Cow<'_, CapturedBody> {
+    pub fn decompressed(&self, bytes_max: usize) -> Cow<'_, BodyPrefix> {
         // Decode one byte too many, so that a body that is too long shows as incomplete.
         let decoded =
             self.compression.map(|compression| compression.decode(&self.prefix, bytes_max + 1));
         let mut content = match decoded {
-            Some((prefix, is_valid)) if is_valid || !prefix.is_empty() => CapturedBody {
+            Some((prefix, is_valid)) if is_valid || !prefix.is_empty() => BodyPrefix {
                 total_bytes: prefix.len(),
                 prefix,
+                limit: self.limit,
                 has_ended: is_valid && self.is_complete(),
-                ..CapturedBody::default()
+                ..BodyPrefix::default()
             },
             // The body is not compressed, or a server has declared a compression that it hasn't
             // applied. Use the bytes as they are.
@@ -162,7 +174,7 @@ impl CapturedBody {
         if !self.is_complete() {
             text.push('…');
         }
-        let is_truncated = truncate(&mut text, BODY_BYTES_MAX) || !self.is_lossless();
+        let is_truncated = truncate(&mut text, self.limit as usize) || !self.is_lossless();
         RedactedBody { text: Some(text), masks, is_truncated }
     }
 
@@ -173,7 +185,7 @@ impl CapturedBody {
             return Content { payload: Some(checksum(payload)), body_bytes, ..Content::default() };
         }
         let RedactedBody { text, is_truncated, .. } =
-            self.decompressed(BODY_BYTES_MAX).redacted(redactor);
+            self.decompressed(self.limit as usize).redacted(redactor);
         Content { body: text, body_cut: is_truncated, body_bytes, ..Content::default() }
     }
 }

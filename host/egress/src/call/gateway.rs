@@ -2,7 +2,7 @@
 //! and brokers.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use outboxd_base::redact::{Values, settings_credentials};
 use outboxd_brokers::Brokers;
@@ -15,6 +15,7 @@ use crate::http::certificate_pools::CertificatePools;
 use crate::http::connector::Connector;
 use crate::http::pool::{Pool, Pools};
 use crate::http::signature::SignatureFormat;
+use crate::mock::capture_mocks::CaptureMocks;
 use crate::mock::http::Script;
 use crate::secrets::Secrets;
 
@@ -32,6 +33,7 @@ pub struct Gateway {
     /// The credentials that are written into those settings, which must be redacted.
     pub(crate) credentials_in_settings: Arc<Values>,
     pub(crate) transport: Transport,
+    pub(crate) capture_mocks: Arc<OnceLock<CaptureMocks>>,
     /// Opens HTTP connections. Its address checks also apply to raw TCP.
     pub(crate) connector: Connector,
     /// Set if customer endpoints have grants of their own.
@@ -85,6 +87,7 @@ impl Gateway {
             settings: settings.values().cloned().collect(),
             credentials_in_settings: Arc::new(settings_credentials(settings)),
             transport: Transport::Network(Pool::new(pools)),
+            capture_mocks: Arc::default(),
             connector,
             endpoint_route: None,
             endpoint_signature: None,
@@ -106,6 +109,12 @@ impl Gateway {
     /// `exchanges`.
     pub fn watched(&self, exchanges: Arc<Exchanges>) -> Arc<Self> {
         Arc::new(Gateway { exchanges: Some(exchanges), records_in_full: true, ..self.clone() })
+    }
+
+    /// Sets the responses for `run --capture`, once the version has passed its test cases.
+    #[doc(hidden)]
+    pub fn set_capture_mocks(&self, mocks: CaptureMocks) {
+        self.capture_mocks.get_or_init(|| mocks);
     }
 
     /// Returns a gateway whose records have headers and bodies.

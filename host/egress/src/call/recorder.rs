@@ -98,10 +98,10 @@ impl Transcripts {
 
 impl CallEgress {
     /// Returns whether the record has headers, bodies and log lines. A stored batch has none,
-    /// because they may be about any of its messages.
+    /// because they may be about any of its messages, unless the relay is capturing.
     #[doc(hidden)]
     pub fn records_in_full(&self) -> bool {
-        self.gateway.records_in_full && !self.is_stored_batch()
+        self.capture().is_some() || (self.gateway.records_in_full && !self.is_stored_batch())
     }
 
     /// Sets the number of the latest checkpoint, which is recorded with each later exchange.
@@ -161,8 +161,10 @@ impl CallEgress {
             }
         }
         let payload = self.payload_in_batch(message).unwrap_or_else(|| self.payload());
-        let record =
-            Arc::new(SendRecord::new(broker, message, payload, is_email, self.records_in_full()));
+        let mut record =
+            SendRecord::new(broker, message, payload, is_email, self.records_in_full());
+        record.is_captured = self.captures_broker(broker);
+        let record = Arc::new(record);
         self.add_entry(Entry::Send(record.clone()));
         record
     }
@@ -229,7 +231,7 @@ impl CallEgress {
             let is_prelude = prelude_len.is_some_and(|len| index < len);
             exchanges.push(Exchange { step, prelude: is_prelude, ..exchange });
         }
-        if self.is_stored_batch() {
+        if self.is_stored_batch() && self.capture().is_none() {
             transcripts.strip_shared_exchanges();
         }
         transcripts

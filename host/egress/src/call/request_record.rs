@@ -14,6 +14,7 @@
 //! occurs in the message.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -24,7 +25,7 @@ use outboxd_core::transcript::{Content, Exchange, Failure, Headers, RESPONSE_BYT
 use outboxd_core::{Claim, request_line, safe_text};
 use parking_lot::Mutex;
 
-use super::content::{self, BODY_BYTES_MAX, CapturedBody, RedactedBody};
+use super::content::{self, BODY_BYTES_MAX, BodyLimit, BodyPrefix, RedactedBody};
 use super::error::EgressError;
 use super::idempotency::KeyHash;
 use crate::http::compression::Compression;
@@ -50,10 +51,11 @@ pub(crate) struct RequestRecord {
     /// The call's message. `None` if it has several.
     claim: Option<Arc<Claim>>,
     started: Instant,
+    is_captured: AtomicBool,
     /// The status or the error, and how long it took to arrive. A TCP connection has no status.
     completion: OnceLock<(Result<Option<StatusCode>, EgressError>, Duration)>,
-    request_body: Mutex<CapturedBody>,
-    response_body: Mutex<CapturedBody>,
+    request_body: Mutex<BodyPrefix>,
+    response_body: Mutex<BodyPrefix>,
     /// The redacted start of the response. It is computed only once, so don't read it before the
     /// call has ended.
     excerpt: OnceLock<String>,
@@ -84,6 +86,7 @@ impl RequestRecord {
             redactor: redactor.clone(),
             claim,
             started: Instant::now(),
+            is_captured: AtomicBool::new(false),
             completion: OnceLock::new(),
             request_body: Mutex::default(),
             response_body: Mutex::default(),
@@ -104,6 +107,15 @@ impl RequestRecord {
         self.request_headers = recorded_headers;
     }
 
+    /// Notes that `run --capture` responds to this request.
+    pub(crate) fn mark_as_captured(&self) {
+        self.is_captured.store(true, Ordering::Relaxed);
+        // A batch's request is stored with each of its messages, so it keeps the usual limit.
+        if self.claim.is_some() {
+            self.request_body.lock().limit = BodyLimit::Captured;
+        }
+    }
+
     pub(crate) fn is_request_body_pending(&self) -> bool {
         !self.request_body.lock().has_ended
     }
@@ -114,7 +126,7 @@ impl RequestRecord {
         let mut body = self.request_body.lock();
         // The captured prefix is searched once, as soon as it can't grow any more.
         let is_prefix_final =
-            |body: &CapturedBody| body.has_ended || body.prefix.len() == BODY_BYTES_MAX;
+            |body: &BodyPrefix| body.has_ended || body.prefix.len() >= BODY_BYTES_MAX;
         let was_searched = is_prefix_final(&body);
         body.push_sent(data, self.payload());
         body.has_ended |= is_last;
@@ -225,7 +237,7 @@ impl RequestRecord {
         (self.status(), has_body.then(|| safe_text(self.excerpt(&response), EXCERPT_BYTES_MAX)))
     }
 
-    fn excerpt(&self, response: &CapturedBody) -> &str {
+    fn excerpt(&self, response: &BodyPrefix) -> &str {
         self.excerpt.get_or_init(|| {
             self.redactor
                 .redact(&String::from_utf8_lossy(&response.decompressed(EXCERPT_BYTES_MAX).prefix))
@@ -292,6 +304,7 @@ impl RequestRecord {
                 .request_headers
                 .as_ref()
                 .map(|headers| Box::new(self.full_content(headers, redactor))),
+            captured: self.is_captured.load(Ordering::Relaxed),
             ..Exchange::default()
         };
         if is_brief {

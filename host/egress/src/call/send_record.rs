@@ -14,12 +14,13 @@ use outboxd_core::transcript::{Content, Exchange, Failure};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::content::{self, CapturedBody};
+use super::content::{self, BodyLimit, BodyPrefix};
 
 pub(crate) struct SendRecord {
     broker: String,
     /// The destination at the broker, or an email's recipients and sender.
-    to: String,
+    pub(crate) to: String,
+    pub(crate) is_captured: bool,
     /// The outbox message that this one was sent for, if its ID names one.
     pub(super) message_id: Option<MessageId>,
     /// The checksum of the body, unless the body is the payload or may contain a secret.
@@ -48,11 +49,12 @@ impl SendRecord {
             None
         } else {
             let has_no_secret = |text: &str| outboxd_base::redact::text(text) == text;
-            capture_body(message, payload).public_checksum(payload, has_no_secret)
+            record_body(message, payload, BodyLimit::Usual).public_checksum(payload, has_no_secret)
         };
         SendRecord {
             broker: broker.into(),
             to,
+            is_captured: false,
             message_id: outbox_message_id(message),
             checksum,
             message: is_full.then(|| Box::new(message.clone())),
@@ -75,11 +77,12 @@ impl SendRecord {
             .as_ref()
             .err()
             .map(|error| Failure { kind: error.kind().into(), error: redact(&error.to_string()) });
+        let limit = if self.is_captured { BodyLimit::Captured } else { BodyLimit::Usual };
         let content = self.message.as_ref().map(|message| Content {
             key: message.key.as_deref().map(redact),
             id: Some(redact(&message.id)),
             headers: Vec::from_iter(content::redact_headers(&message.headers, redactor)),
-            ..capture_body(message, payload).to_sent_content(payload, redactor)
+            ..record_body(message, payload, limit).to_sent_content(payload, redactor)
         });
         Exchange {
             to: redact(&self.to),
@@ -88,6 +91,7 @@ impl SendRecord {
             ms: took.as_millis() as u64,
             failure: failure.map(Box::new),
             content: content.map(Box::new),
+            captured: self.is_captured,
             ..Exchange::default()
         }
     }
@@ -100,8 +104,8 @@ pub(super) fn outbox_message_id(message: &Outgoing) -> Option<MessageId> {
     message.id.get(..UUID_BYTES)?.parse().ok().map(MessageId)
 }
 
-fn capture_body(message: &Outgoing, payload: &[u8]) -> CapturedBody {
-    let mut body = CapturedBody { has_ended: true, ..CapturedBody::default() };
+fn record_body(message: &Outgoing, payload: &[u8], limit: BodyLimit) -> BodyPrefix {
+    let mut body = BodyPrefix { has_ended: true, limit, ..BodyPrefix::default() };
     body.push_sent(message.body(), payload);
     body
 }

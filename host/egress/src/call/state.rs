@@ -8,7 +8,7 @@ use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -65,6 +65,8 @@ pub struct SharedState {
     pub(crate) requests_left: AtomicU32,
     /// The request budget at the start of the call.
     pub(crate) requests_max: u32,
+    /// How many requests `run --capture` has responded to.
+    pub(crate) captured_requests: AtomicUsize,
     /// The upload budget at the start of the call. Bytes.
     pub(crate) upload_max: u64,
     /// Has one permit for each HTTP request that may be in flight at the same time.
@@ -140,6 +142,7 @@ impl CallEgress {
             deadline: limits.deadline,
             requests_left: AtomicU32::new(limits.requests),
             requests_max: limits.requests,
+            captured_requests: AtomicUsize::new(0),
             upload_max: limits.upload,
             in_flight: Arc::new(Semaphore::new(limits.requests_at_once as usize)),
             upload_left: Arc::new(AtomicU64::new(limits.upload)),

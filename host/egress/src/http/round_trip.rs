@@ -41,7 +41,6 @@ use crate::call::gateway::Transport;
 use crate::call::state::CallEgress;
 use crate::call::target_health::is_target_failure;
 use crate::guard::destination::Destination;
-use crate::mock::http::Script;
 
 /// The result of sending a request on one connection.
 enum SendResult {
@@ -71,7 +70,7 @@ impl SendResult {
 }
 
 impl CallEgress {
-    /// Completes an admitted request, and sends it to the network or to a test case's mock target.
+    /// Completes an admitted request, and sends it to the network or to a mock target.
     pub(crate) async fn round_trip(
         &self,
         destination: &Destination,
@@ -91,10 +90,8 @@ impl CallEgress {
             request = Box::pin(Self::with_content_hash(request)).await?;
         }
         let pool = match &self.gateway.transport {
-            Transport::Network(pool) => pool,
-            Transport::Mock(script) => {
-                return Box::pin(self.send_to_mock(script, destination, request)).await;
-            }
+            Transport::Network(pool) if !self.captures_host(destination) => pool,
+            _ => return Box::pin(self.send_to_mock(destination, request)).await,
         };
         if let Some(ToEndpoint(endpoint)) = request.extensions_mut().remove::<ToEndpoint>() {
             request = Box::pin(self.sign_for_endpoint(&endpoint, request)).await?;
@@ -124,15 +121,18 @@ impl CallEgress {
 
     async fn send_to_mock(
         &self,
-        script: &Script,
         destination: &Destination,
         request: Request<RequestBody>,
     ) -> Result<Response<IncomingBody>, EgressError> {
         let credential =
             request.extensions().get::<ChosenCredential>().map(|chosen| chosen.grant.name.clone());
         let tracked_send = self.begin_request(&request, destination)?;
-        let sent =
-            script.respond(request, credential, self.gateway.endpoint_signature.as_ref()).await;
+        let sent = match &self.gateway.transport {
+            Transport::Mock(script) => {
+                script.respond(request, credential, self.gateway.endpoint_signature.as_ref()).await
+            }
+            Transport::Network(_) => self.capture_request(destination, request).await,
+        };
         match &sent {
             Ok(response) => tracked_send.end_with_response(response),
             Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => {

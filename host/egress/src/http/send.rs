@@ -109,7 +109,10 @@ impl CallEgress {
                 let user_agent =
                     HeaderValue::from_static(concat!("outboxd/", env!("CARGO_PKG_VERSION")));
                 request.headers_mut().entry(USER_AGENT).or_insert(user_agent);
-                if let Transport::Mock(_) = self.gateway.transport {
+                if self.captures_host(&destination) {
+                    record.mark_as_captured();
+                }
+                if self.is_mocked(&destination) {
                     request.extensions_mut().insert(RequestLine(record.history_line()));
                 }
                 Ok(AdmittedRequest { destination, request, in_flight, record })
@@ -119,6 +122,10 @@ impl CallEgress {
                 Err(error)
             }
         }
+    }
+
+    fn is_mocked(&self, destination: &Destination) -> bool {
+        matches!(self.gateway.transport, Transport::Mock(_)) || self.captures_host(destination)
     }
 
     /// Tells the redactor about the credentials in a guest's headers. A signature that an AWS SDK
@@ -169,7 +176,7 @@ impl CallEgress {
         *request.method_mut() = method;
         *request.uri_mut() = url.uri;
         *request.headers_mut() = headers;
-        if let Transport::Mock(_) = self.gateway.transport {
+        if self.is_mocked(&destination) {
             request.extensions_mut().insert(WrittenUrl(url.written));
         }
         if let Some(signer) = signer {

@@ -115,7 +115,9 @@ impl CallEgress {
         // means that it is in the URL, and not in a header.
         self.check_placeholder_source(name, None)?;
         let secret = self.secret(name)?;
-        if let Transport::Mock(_) = self.gateway.transport {
+        if matches!(self.gateway.transport, Transport::Mock(_))
+            || !self.gateway.secrets.has_value(name)
+        {
             // A mock target is shown the URL with its placeholders, so any value will do that makes
             // the URL valid and granted.
             let granted_host =

@@ -247,7 +247,16 @@ impl ScriptedReply {
         }
     }
 
-    fn to_response(&self) -> Result<Response<IncomingBody>, EgressError> {
+    pub(super) fn success(content_type: &str, body: String) -> ScriptedReply {
+        let headers = BTreeMap::from([("content-type".into(), content_type.into())]);
+        ScriptedReply { headers, body: Some(ExactJson::String(body)), ..ScriptedReply::default() }
+    }
+
+    pub(super) fn is_success(&self) -> bool {
+        self.error.is_none() && self.status.is_none_or(|status| status < 300)
+    }
+
+    pub(super) fn to_response(&self) -> Result<Response<IncomingBody>, EgressError> {
         match self.error.as_deref() {
             None => {}
             Some("dns") => return Err(EgressError::Dns("mocked by the test case".into())),

@@ -16,6 +16,8 @@ use crate::test_cases::empty_claim;
 /// The settings that name a host.
 const HOST_SETTINGS: [&str; 3] = ["url", "queue_url", "topic_arn"];
 
+const PROTOCOLS: [Protocol; 5] = [Kafka, Amqp, Nats, Redis, Smtp];
+
 /// Returns an error if every message would fail. It is no error if the handler cancels the
 /// empty message, which may simply lack a field that real messages have.
 pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(), String> {
@@ -26,7 +28,8 @@ pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(
     let code = Arc::new(version.code.relink(sandbox, manifest, secrets)?);
     let topic = manifest.default_topic(&version.name);
     let Some(error) =
-        configuration_error(sandbox, &code, manifest, empty_claim(topic, "key")).await?
+        configuration_error(sandbox, &code, manifest, empty_claim(topic, "key"), &PROTOCOLS)
+            .await?
     else {
         return Ok(());
     };
@@ -35,10 +38,25 @@ pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(
     let has_one_topic = manifest.subscriptions.is_empty()
         && matches!(manifest.topics[..], [TopicPattern::Exact(_)]);
     let other = empty_claim(if has_one_topic { topic } else { "another-topic" }, "another-key");
-    match configuration_error(sandbox, &code, manifest, other).await? {
+    match configuration_error(sandbox, &code, manifest, other, &PROTOCOLS).await? {
         Some(again) if again == error => Err(format!("{}.toml: {error}", version.name)),
         _ => Ok(()),
     }
+}
+
+/// Returns a protocol that the plugin's settings suit, for a broker whose URL is unknown.
+pub(super) async fn suitable_protocol(
+    sandbox: &Arc<Sandbox>,
+    version: &Version,
+) -> Option<Protocol> {
+    let Version { name, manifest, code, .. } = version;
+    for protocol in PROTOCOLS {
+        let claim = empty_claim(manifest.default_topic(name), "key");
+        if configuration_error(sandbox, code, manifest, claim, &[protocol]).await == Ok(None) {
+            return Some(protocol);
+        }
+    }
+    None
 }
 
 /// Calls the plugin, and returns its error if no target is the cause of that error.
@@ -47,12 +65,13 @@ async fn configuration_error(
     code: &Arc<GuestCode>,
     manifest: &Manifest,
     claim: Claim,
+    protocols: &[Protocol],
 ) -> Result<Option<String>, String> {
     let claim = Arc::new(claim);
     let mut error = None;
     // A broker whose URL is a secret is not configured in CI, so its protocol is unknown. Try each
     // protocol, and fail only if none works.
-    for assumed in [Kafka, Amqp, Nats, Redis, Smtp] {
+    for &assumed in protocols {
         let protocol = |name: &String| -> (String, Protocol) {
             (name.clone(), sandbox.protocol_of(name).unwrap_or(assumed))
         };

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use outboxd_brokers::Protocol;
+use outboxd_egress::CaptureMocks;
 use outboxd_files::{Trust, builtin};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -25,7 +26,7 @@ use crate::runtime::engine::is_nearly_full;
 use crate::runtime::threads::while_loading;
 use crate::runtime::{GuestCode, Reuse, Sandbox, script};
 use crate::serving::{Proof, Version};
-use crate::test_cases::read_test_cases;
+use crate::test_cases::{TestCase, read_test_cases};
 
 /// Returns the `grant` statement that the relay's role needs to insert messages, or `None` if it
 /// has the privilege.
@@ -119,9 +120,12 @@ impl Validator {
             if origin == VersionOrigin::Folder {
                 smoke_test(&self.sandbox, &version, content).await?;
             }
-            for (file, test_case) in test_cases {
+            for (file, test_case) in &test_cases {
                 let verified = test_case.verify(&self.sandbox, &version).await;
                 verified.map_err(|why| format!("test case {file}: {why}"))?;
+            }
+            if self.sandbox.secrets.capture().is_some() {
+                self.prepare_capture(&version, content, &test_cases).await;
             }
             Ok(version)
         }));
@@ -143,6 +147,26 @@ impl Validator {
         })
     }
 
+    /// Gives `run --capture` the responses for this version.
+    async fn prepare_capture(
+        &self,
+        version: &Version,
+        content: &Content,
+        test_cases: &[(String, TestCase)],
+    ) {
+        let mut mocks = CaptureMocks::default();
+        if content.is_built_in
+            && !version.manifest.grants.brokers.is_empty()
+            && let Some(protocol) = built_in::suitable_protocol(&self.sandbox, version).await
+        {
+            mocks.protocols.extend(
+                version.manifest.grants.brokers.keys().map(|name| (name.clone(), protocol)),
+            );
+        }
+        test_cases.iter().for_each(|(_, test_case)| test_case.add_to(&mut mocks));
+        version.code.setup.gateway.set_capture_mocks(mocks);
+    }
+
     /// Returns warnings about the manifest, and about grants that name a secret or a credential
     /// that the plugin cannot use.
     pub(super) fn warnings(&self, Version { name, manifest, .. }: &Version) -> Vec<String> {
@@ -158,7 +182,9 @@ impl Validator {
             ));
         }
         for grant in &manifest.grants.credentials {
-            if let Err(why) = self.sandbox.credentials.check_grant(grant) {
+            if let Err(why) = self.sandbox.credentials.check_grant(grant)
+                && self.sandbox.secrets.capture().is_none()
+            {
                 warnings.push(format!("has a grant that it cannot use: {why}"));
             }
         }

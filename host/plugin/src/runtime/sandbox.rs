@@ -159,7 +159,8 @@ impl Sandbox {
     }
 
     pub(crate) fn protocol_of(&self, broker: &str) -> Option<Protocol> {
-        Some(self.brokers.get(broker)?.options().protocol)
+        let captured = || self.secrets.capture()?.protocols.get(broker).copied();
+        self.brokers.get(broker).map(|broker| broker.options().protocol).or_else(captured)
     }
 
     /// Returns how many connections a mail server may get, or `None` for any other broker.

@@ -30,7 +30,9 @@ use outboxd_core::binary::{CONTENT_TYPE_HEADER, check_content_type};
 use outboxd_core::{
     Attempt, Claim, LeaseId, Message, MessageId, Order, Payload, one_line, safe_text,
 };
-use outboxd_egress::{BrokerScript, Script, ScriptedConfirm, ScriptedReply, SentKeys, SentRequest};
+use outboxd_egress::{
+    BrokerScript, CaptureMocks, Script, ScriptedConfirm, ScriptedReply, SentKeys, SentRequest,
+};
 use outcomes::ExpectedOutcome;
 use sends::ExpectedSend;
 use serde::Deserialize;
@@ -182,6 +184,21 @@ struct ExpectedRequest {
 }
 
 impl TestCase {
+    /// Offers its responses to `run --capture`, if they lead to a success from the start.
+    pub(crate) fn add_to(&self, mocks: &mut CaptureMocks) {
+        mocks.protocols.extend(self.brokers.clone());
+        let succeeds = self
+            .outcomes()
+            .is_ok_and(|all| all.iter().all(|expected| expected.outcome == "success"));
+        if succeeds && (self.saved.is_none() || self.expect.requests.is_some()) {
+            let requests = self.expect.requests.iter().flatten();
+            mocks.add(
+                requests.map(|request| format!("{} {}", request.method, request.url)),
+                &self.replies,
+            );
+        }
+    }
+
     /// Parses a test case.
     pub fn parse(text: &str) -> Result<TestCase, String> {
         // The parser's error may quote any part of the file.

@@ -369,7 +369,12 @@ pub(crate) fn print(table: &TableName, printed: Printed) -> String {
         sql.create_versions_table.trim_end(),
         procedures::record_revisions(&sql, table)
     );
-    let statements = procedures::with_sql_mode(&sql, table, &statements);
+    let check = crate::schema::check_sql(
+        &names,
+        table,
+        include_str!("sql/schema/check_existing_table.sql"),
+    );
+    let statements = format!("{check}\n{}", procedures::with_sql_mode(&sql, table, &statements));
     match printed {
         Printed::Statements => statements,
         Printed::Transaction => procedures::for_command_line(&statements),

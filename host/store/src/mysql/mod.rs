@@ -41,7 +41,8 @@ pub(crate) use connection::NamedConnection;
 pub(crate) use doctor::examine;
 pub(crate) use driver::connector;
 pub(crate) use migrate::{check_version, enable_features, migrate, migrate_explicitly, print};
-pub(crate) use repair::repair;
+pub(crate) use procedures::names as procedure_names;
+pub(crate) use repair::{OBJECTS, repair};
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {

@@ -17,7 +17,7 @@ use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 /// The tables, indexes and views that an outbox must have, parsed from the migrations.
-static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
+pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = migrations().map(|migration| (migration.version, migration.text));
     // Each file comes with the schema version that added it.
     objects::read(

@@ -4,6 +4,8 @@
 //! differs becomes a [`ColumnProblem`], which includes the statement that fixes it. This module
 //! also rejects an application's table that has the name of one of outboxd's other tables.
 
+use std::sync::Arc;
+
 use outboxd_core::TableName;
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgConnection;
@@ -11,6 +13,7 @@ use sqlx::postgres::PgConnection;
 use super::Statements;
 use crate::StoreError;
 use crate::from_row::from_row;
+use crate::schema::OTHER_TABLE_ADVICE;
 use crate::statement::Names;
 
 from_row! {
@@ -208,15 +211,14 @@ pub(super) async fn reject_unsuitable_table(
     names: &Names,
     table: &TableName,
 ) -> Result<(), StoreError> {
-    const ADVICE: &str =
-        "choose another name with --table, and fill it by a trigger (docs/guides/debezium.md)";
+    let advice = format!("{OTHER_TABLE_ADVICE}, and fill it by a trigger");
     let existing =
         read_columns(connection, names, vec![names.render("{table}").to_string()]).await?;
     let has = |name: &str| existing.iter().any(|column| column.name == name);
     let refuse =
         |why: String| Err(StoreError::Broken(format!("table {table} cannot be adopted: {why}")));
     if let Some(missing) = ["topic", "id", "payload"].into_iter().find(|name| !has(name)) {
-        return refuse(format!("column {missing:?} does not exist; {ADVICE}"));
+        return refuse(format!("column {missing:?} does not exist; {advice}"));
     }
     // With change data capture, producers delete each row right after inserting it. The signs are a
     // table without a state, whose rows were all deleted.
@@ -226,10 +228,22 @@ pub(super) async fn reject_unsuitable_table(
         let fix =
             names.render("alter table {table} add column state text not null default 'pending'");
         return refuse(format!(
-            "all its rows were deleted, and a row that its producer deletes is never delivered; {ADVICE}, or if producers keep their rows, run: {fix}"
+            "all its rows were deleted, and a row that its producer deletes is never delivered; {advice}, or if producers keep their rows, run: {fix}"
         ));
     }
     Ok(())
+}
+
+/// Returns the statement that fails if the first migration would damage an existing table, or if
+/// one exists that `adopts` doesn't allow to take over.
+pub(super) fn check_sql(names: &Names, adopts: bool) -> Arc<str> {
+    let row = |(name, types, _): &(&str, &[&str], _)| format!("('{name}', '{}')", types.join(", "));
+    let types = EXPECTED_COLUMNS.iter().filter(|(_, types, _)| !types.is_empty()).map(row);
+    let mut names = names.clone();
+    names.set("column_types", Vec::from_iter(types).join(",\n                "));
+    names.set("adopts", adopts.to_string());
+    names.set("advice", OTHER_TABLE_ADVICE);
+    names.render(include_str!("sql/schema/check_existing_table.sql"))
 }
 
 /// Reads the columns of the outbox table, and returns their problems.

@@ -22,7 +22,7 @@ use super::repair::{compare, install_routines};
 use super::{Statements, adopt, exposure, startup_checks};
 use crate::objects::Comparison;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, REVISION, version_inserts};
+use crate::schema::{Migrated, OTHER_TABLE_ADVICE, REVISION, version_inserts};
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
@@ -108,6 +108,9 @@ async fn apply(
         Vec::new()
     };
     reject_if_operator_must_fix(&problems, &names, table)?;
+    if is_adopted {
+        execute(&mut transaction, adopt::check_sql(&names, options.adopts)).await?;
+    }
 
     execute(&mut transaction, sql.create_versions_table.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
@@ -203,7 +206,10 @@ fn reject_if_operator_must_fix(
     if reasons.is_empty() {
         return Ok(());
     }
-    Err(StoreError::Broken(format!("table {table} cannot be adopted: {}", reasons.join("; "))))
+    Err(StoreError::Broken(format!(
+        "table {table} cannot be adopted; {OTHER_TABLE_ADVICE}, or fix it: {}",
+        reasons.join("; ")
+    )))
 }
 
 /// The oldest major version of PostgreSQL that the statements work on.
@@ -358,12 +364,13 @@ pub(super) async fn read_schema_version(
 }
 
 /// Returns the SQL of all migrations.
-pub(crate) fn print(table: &TableName) -> String {
+pub(crate) fn print(table: &TableName, adopts: bool) -> String {
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
     let migrations =
         crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
-    exposure::wrap_printed(&format!("{migrations}\n{}", names.render(REPEATABLE)), table)
+    let check = adopt::check_sql(&names, adopts);
+    exposure::wrap_printed(&format!("{check}\n{migrations}\n{}", names.render(REPEATABLE)), table)
 }
 
 /// Makes printed statements use [`LOCK_TIMEOUT`] in a transaction that is not ours.

@@ -41,6 +41,7 @@ pub(crate) use driver::{addresses, connector};
 pub(crate) use migrate::{
     LOCK_TIMEOUT, check_version, enable_features, index_keys, migrate, print, with_lock_timeout,
 };
+pub(crate) use objects::OBJECTS;
 pub(crate) use repair::repair;
 pub(crate) use session::Session;
 pub(crate) use shared::Shared;

@@ -214,7 +214,20 @@ const LATER_TABLES: RequiredColumns =
 /// so an application's table without them is never adopted.
 const OUTBOX_TABLE: RequiredColumns = &[(
     "",
-    &["id", "topic", "payload", "key", "headers", "dedup_key", "state", "attempts", "available_at"],
+    &[
+        "id",
+        "topic",
+        "payload",
+        "key",
+        "headers",
+        "dedup_key",
+        "state",
+        "attempts",
+        "available_at",
+        "lease_id",
+        "lapses",
+        "history",
+    ],
 )];
 
 /// Fails if one of `tables` exists but lacks a required column, and is therefore an application's
@@ -283,8 +296,17 @@ pub(super) async fn read_schema_version(
 pub(crate) fn print(table: &TableName) -> Result<String, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
-    let migrations =
-        crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
+    let check = crate::schema::check_sql(
+        &names,
+        table,
+        include_str!("sql/schema/check_existing_table.sql"),
+    );
+    let start = format!(
+        "{};\n\n{}",
+        sql.create_versions_table.trim_end(),
+        check.trim_end().trim_end_matches(';')
+    );
+    let migrations = crate::schema::print(&names, &start, &sql.record_migration, MIGRATIONS);
     let indexes = [
         include_str!("sql/schema/create_endpoint_index.sql"),
         include_str!("sql/schema/create_key_index.sql"),

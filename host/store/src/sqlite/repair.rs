@@ -17,7 +17,7 @@ use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 /// The tables, indexes and other objects that an outbox must have, parsed from the migrations.
-static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
+pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     // Each SQL file is paired with the schema version from which its objects must exist.
     let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));

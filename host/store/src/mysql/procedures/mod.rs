@@ -61,6 +61,10 @@ impl Status {
     }
 }
 
+pub(crate) fn names(table: &TableName) -> Vec<String> {
+    PROCEDURES.iter().map(|procedure| procedure.name(table)).collect()
+}
+
 /// Checks all procedures, for `doctor` and for a relay's start.
 pub(super) async fn examine(
     session: &mut Session<'_>,

@@ -67,6 +67,8 @@ pub(crate) fn set_plain_slots(names: &mut Names) {
 /// The names of the distributed tables, and of the objects that only Citus has.
 pub(super) fn names(table: &TableName) -> Names {
     let mut names = Names::postgres(table);
+    // Citus plans a query differently if it also names a local table.
+    names.reads_on_primary = false;
     for slot in ["tenant_key", "tenant_in", "insert", "publish_for", "publish_citus", "unsupported"]
     {
         names.set(slot, qualified(table, &table.derived(slot)));

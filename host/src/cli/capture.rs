@@ -1,0 +1,57 @@
+//! The settings of `outboxd run --capture`, which records what plugins send instead of sending it.
+
+use outboxd_egress::{Capture, HostPattern, TcpPeer};
+use tracing::{info, warn};
+
+use super::options::Global;
+use super::settings;
+use crate::config::{Config, Overrides, Purpose, Settings, WrongSettings};
+
+/// Reads the configuration, in which secrets may be unavailable. `passed` has the values of
+/// `--pass`.
+pub fn load(global: &Global, overrides: Overrides, passed: &[String]) -> anyhow::Result<Settings> {
+    let mut settings = settings::load_all(global, overrides, Purpose::Outbox)?;
+    apply(&mut settings.config, passed).map_err(WrongSettings::one)?;
+    Ok(settings)
+}
+
+fn apply(config: &mut Config, passed: &[String]) -> Result<(), String> {
+    // The relay then checks that each outbox has this environment's stamp.
+    if !matches!(config.environment.as_deref(), Some("development" | "test")) {
+        return Err("--capture marks messages as delivered, so it needs an outbox that is stamped \"development\" or \"test\"; for such a database, set OUTBOXD_ENVIRONMENT=development and run \"outboxd environment stamp\"".into());
+    }
+    if config.admin.is_some_and(|address| !address.ip().is_loopback())
+        && config.admin_token.is_none()
+    {
+        return Err("admin_token has no value here; set it, or pass --admin 127.0.0.1:8787".into());
+    }
+    let mut capture = Capture::default();
+    for target in passed {
+        let invalid = |why| format!("--pass: {why}");
+        if target.contains("://") {
+            capture.passed_hosts.push(HostPattern::parse(target).map_err(invalid)?);
+        } else if target.contains(':') {
+            capture.passed_peers.push(TcpPeer::parse(target).map_err(invalid)?);
+        } else if !config.brokers.contains_key(target) {
+            return Err(invalid(format!(
+                "{target:?} is not a broker with a URL in [brokers]; for HTTP, write an origin such as http://localhost:3000"
+            )));
+        }
+    }
+    // Without a client for a broker, nothing can connect to it.
+    let captured = config.brokers.extract_if(.., |name, _| !passed.contains(name));
+    capture.protocols = captured.map(|(name, broker)| (name, broker.protocol)).collect();
+    config.secrets = config.secrets.clone().with_capture(capture);
+    config.traces = None;
+    Ok(())
+}
+
+pub fn announce(config: &Config) {
+    warn!(
+        "capturing: only the targets of --pass are called, and captured messages count as delivered; other relays on this outbox still send"
+    );
+    let missing = config.secrets.missing_names();
+    if !missing.is_empty() {
+        info!("these secrets have no value here, and get a dummy: {}", missing.join(", "));
+    }
+}

@@ -1,0 +1,16 @@
+-- This takes the write lock, and inserts nothing. Outside a trigger, an invalid JSON path is the way
+-- to raise an error. Without the table of versions, this is not an outbox of outboxd.
+insert into {versions} (version, works_with)
+select 0, 0
+where json_extract('{}', case
+    when exists (select 1 from {table} where state <> 'delivered') then '{undelivered_error}'
+    -- Dropping a table deletes its rows, which would cascade.
+    when exists (
+        select 1
+        from sqlite_master as other, pragma_foreign_key_list(other.name) as reference
+        where reference."table" collate nocase = cast(x'{table_hex}' as text) || '_endpoints'
+            or ({drops_table} and reference."table" collate nocase = cast(x'{table_hex}' as text))
+    ) then 'a foreign key refers to a table of the outbox. Remove it first'
+    else '$'
+end) is null;
+

@@ -147,7 +147,7 @@ declare module 'outboxd' {
   export function post(url: string | URL, value: unknown, headers?: Headers): HttpResponse;
   /**
    * Sends a request and returns the response, whatever its status. Retries the message if there is no response. Unless you set
-   * `idempotency-key`, a message's first request carries its ID, and the next ones ID-2 and ID-3.
+   * `idempotency-key`, it gets a default key. For a message's first request, that is the message's ID.
    */
   export function request(method: string, url: string | URL, headers?: Headers, body?: string | Uint8Array): HttpResponse;
 

@@ -61,6 +61,8 @@ class Case:
     warns: str = ""
     logs: str = ""
     sends: Any = None
+    # A part of a warning that the fake host lacks.
+    relay_warns: str = ""
     # The delay of the retry, or of the last follow-up.
     delay_ms: int | None = None
     # The last broker message's key and headers.

@@ -125,5 +125,6 @@ def test_the_sandbox_agrees(results: Results, case: Case) -> None:
     log = [line for line in results.sandbox().splitlines() if case.id in line]
     warnings = [line for line in log if " WARN " in line]
     # `plugin test` runs the case twice, and the relay warns once.
-    assert len(warnings) == bool(case.warns) and case.warns in "".join(warnings), warnings
+    expected = case.warns or case.relay_warns
+    assert len(warnings) == bool(expected) and expected in "".join(warnings), warnings
     assert case.logs in "".join(log)

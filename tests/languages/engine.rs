@@ -329,7 +329,7 @@ fn mistakes_and_unsupported_calls_are_faults_that_name_their_line() {
         ("circular-cause", "Error: circular"),
         ("time-zone", "Invalid time zone specified: Asia/Atlantis"),
         ("date-locale", "a date with the locale \"de-DE\" needs a project"),
-        ("locale", "toLocaleString with a locale or options needs Intl"),
+        ("locale", "a number with the locale"),
         ("intl", "Intl is not defined: the engine does not have it"),
         ("latin-1", "TextDecoder supports only UTF-8"),
         ("stream", "streams are unavailable"),

@@ -418,10 +418,9 @@ fn two_requests_of_each_message_arrive_once(stage: &Stage, receiver: &Receiver) 
     let received = receiver.received().into_iter();
     let received: Vec<Received> =
         received.filter(|request| request.json()["random"].is_array()).collect();
-    let mut keys: Vec<&str> =
-        received.iter().filter_map(|request| request.header("idempotency-key")).collect();
-    let mut expected: Vec<String> =
-        ids.iter().flat_map(|id| [id.clone(), format!("{id}-2")]).collect();
+    let mut keys = Vec::from_iter(received.iter().map(steps::key_without_hash));
+    let mut expected =
+        Vec::from_iter(ids.iter().flat_map(|id| [id.clone(), format!("{id}-HASH-1")]));
     keys.sort_unstable();
     expected.sort_unstable();
     assert_eq!(keys, expected);

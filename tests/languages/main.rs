@@ -7,4 +7,5 @@ mod guides;
 mod requests;
 mod sdk_batches;
 mod secrets;
+mod several_requests;
 mod source;

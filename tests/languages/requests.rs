@@ -125,7 +125,10 @@ fn a_redirect_keeps_credentials_only_within_its_origin() {
         (None, None, &b"7"[..])
     );
     assert_eq!((&*seen.method, seen.body.len()), ("GET", 0));
-    assert_eq!(Vec::from_iter(keys(&source, 0).into_values()), ["", "", "-2"]);
+    assert_eq!(
+        Vec::from_iter(keys(&source, 0).values().map(String::is_empty)),
+        [true, true, false]
+    );
 
     source.manifest("read_secrets = ['KEY']");
     source

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use outboxd_base::toml_reader::Reader;
+use outboxd_egress::CallDefaults;
 use outboxd_relay::delivery::{RelayOptions, Settings};
 
 /// The value of `defaults` that `outboxd init` writes.
@@ -19,6 +20,7 @@ pub(super) struct Defaults {
     /// Whether `DATABASE_URL` replaces another database that the file names.
     pub(super) database_url_wins: bool,
     pub(super) adopts: bool,
+    pub(super) calls: CallDefaults,
 }
 
 pub(super) fn read(reader: &Reader) -> Defaults {
@@ -29,6 +31,7 @@ pub(super) fn read(reader: &Reader) -> Defaults {
             round_interval: Duration::from_millis(50),
             database_url_wins: false,
             adopts: false,
+            calls: CallDefaults { requests: 1000, publishes: 1000, assigns_keys: true },
         },
         None => Defaults {
             are_current: false,
@@ -36,6 +39,7 @@ pub(super) fn read(reader: &Reader) -> Defaults {
             round_interval: Settings::ROUND_INTERVAL_DEFAULT,
             database_url_wins: true,
             adopts: true,
+            calls: CallDefaults::default(),
         },
     }
 }

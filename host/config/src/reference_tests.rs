@@ -35,8 +35,17 @@ fn configuration(text: &str) -> Result<String, Vec<ConfigError>> {
 }
 
 fn manifest(text: &str) -> Result<String, Vec<ConfigError>> {
-    let manifest =
+    let mut manifest =
         Manifest::parse("shop.toml", text, "shop", &Ceiling::default(), &RetryPolicy::default())?;
+    if text.is_empty() {
+        let current = outboxd_base::toml_reader::Reader::parse(
+            "",
+            &format!("defaults = {:?}", crate::DEFAULTS_CURRENT),
+        )?;
+        let defaults = crate::defaults::read(&current).calls;
+        manifest.limits.requests = defaults.requests;
+        manifest.limits.publishes = defaults.publishes;
+    }
     Ok(format!("{manifest:#?}"))
 }
 
@@ -66,7 +75,7 @@ fn the_page_names_every_key_and_no_other() {
     }
     // These are all sections except those whose keys are names, such as [secrets],
     // [grants.credentials] and [settings].
-    assert_eq!(compared, 15);
+    assert_eq!(compared, 16);
 }
 
 #[test]

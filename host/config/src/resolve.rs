@@ -115,8 +115,9 @@ pub fn resolve_settings(
     let roots = sandbox::roots(&sandbox_section);
     let proxies = Arc::new(proxy::proxies(&reader.section("proxy"), environment, read_secret));
     let secrets = secrets(&reader.section("secrets"), environment, read_secret);
-    let secrets =
-        secrets.with_readable(sandbox_section.strings("read_secrets").unwrap_or_default());
+    let secrets = secrets
+        .with_call_defaults(defaults.calls)
+        .with_readable(sandbox_section.strings("read_secrets").unwrap_or_default());
     // The overrides in `[plugin.NAME]` are kept with the secrets, and can be read like them.
     let secrets =
         plugin_overrides::add(secrets, &reader.section("plugin"), environment, read_secret);

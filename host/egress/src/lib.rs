@@ -51,6 +51,11 @@ pub use self::call::idempotency::{KeyHistory, SentKeys};
 pub use self::call::limits::Limits;
 pub use self::call::state::CallEgress;
 #[doc(hidden)]
+pub use self::call::{
+    default_keys::{DefaultKeys, KeyUse},
+    limits::CallDefaults,
+};
+#[doc(hidden)]
 pub use self::call::{idempotency::is_idempotency_header, recorder::Transcripts};
 pub use self::credentials::{AwsKeys, Credentials};
 pub use self::guard::addresses::AddressGuard;

@@ -19,6 +19,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 
+use crate::call::limits::CallDefaults;
 use crate::credentials::jwt;
 use crate::mock::capture::Capture;
 
@@ -54,6 +55,7 @@ struct PluginSettings {
     /// Set for a command that only checks plugins, and with `capture`.
     sends_nothing: bool,
     capture: Option<Capture>,
+    call_defaults: CallDefaults,
 }
 
 impl Secrets {
@@ -127,6 +129,17 @@ impl Secrets {
     pub fn declaring(mut self, names: Vec<String>) -> Secrets {
         Arc::make_mut(&mut self.settings).declared_names = names;
         self
+    }
+
+    #[doc(hidden)]
+    pub fn with_call_defaults(mut self, defaults: CallDefaults) -> Secrets {
+        Arc::make_mut(&mut self.settings).call_defaults = defaults;
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn call_defaults(&self) -> CallDefaults {
+        self.settings.call_defaults
     }
 
     pub fn with_readable(mut self, names: Vec<String>) -> Secrets {

@@ -34,8 +34,9 @@ pub async fn warnings(
     store: &dyn OutboxAdmin,
     id: MessageId,
 ) -> Result<Vec<&'static str>, StoreError> {
-    let mut warnings =
-        vec!["the message keeps its ID, so a receiver that deduplicates may ignore the correction"];
+    let mut warnings = vec![
+        "the message keeps its ID and its idempotency keys, so a receiver that deduplicates may ignore or reject the correction; if so, publish a new message",
+    ];
     if store.checkpoint(id).await?.is_some() {
         warnings.push(
             "its handler continues from its checkpoint, and does not repeat the earlier steps",

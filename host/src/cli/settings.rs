@@ -55,11 +55,16 @@ pub fn load_all(
 /// Reads the configuration for `plugin check DIR` and `plugin test`, which send nothing. Database
 /// URLs may be unavailable, and missing secrets get dummy values.
 pub fn load_for_checks(global: &Global) -> anyhow::Result<Config> {
+    let config = load_without_database(global)?;
+    Ok(Config { secrets: config.secrets.for_checks(), ..config })
+}
+
+/// Reads the configuration for a command that opens no database.
+pub fn load_without_database(global: &Global) -> anyhow::Result<Config> {
     // Act as if `--database` named the default, so that the configured URLs aren't needed.
     let global =
         Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
-    let (Settings { config, .. }, _) = read(&global, Overrides::default(), Purpose::Outbox)?;
-    Ok(Config { secrets: config.secrets.for_checks(), ..config })
+    Ok(read(&global, Overrides::default(), Purpose::Outbox)?.0.config)
 }
 
 /// Returns the URL that the file names, even if a flag or a variable takes precedence.

@@ -21,6 +21,7 @@ export interface Rejection {
 export interface Findings {
   fates?: Fates;
   formatsDates: boolean;
+  formatsNumbers: boolean;
 }
 
 const EXPORT = /\bexport\b/;
@@ -62,8 +63,9 @@ export function compile(name: string, bytes: Uint8Array, imports: Uint8Array, ma
   const findings: Findings = {
     fates: findFates(own),
     formatsDates: scripts.some(({ text }) => text.includes('DateTimeFormat')),
+    formatsNumbers: own.some(([, text]) => text.includes('NumberFormat')),
   };
-  const hasFindings = findings.fates || findings.formatsDates;
+  const hasFindings = findings.fates || findings.formatsDates || findings.formatsNumbers;
   return { parts: [places, encode(hasFindings ? JSON.stringify(findings) : ''), ...modules] };
 }
 

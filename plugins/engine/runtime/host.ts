@@ -130,10 +130,6 @@ export const state = {
   failures: undefined as Error[] | undefined,
   /** How many of `failures` were followed by a successful request, send or follow-up. Those count as handled by a fallback. */
   failuresHandled: 0,
-  /** The last request or send, unless it succeeded. Without a response, it has no status. */
-  failedRequest: undefined as { url: string; status?: number } | undefined,
-  /** Whether a send, a follow-up or a request other than GET and HEAD has succeeded. */
-  hasWritten: false,
   /** Describes this call's error responses whose status nothing has read. */
   unchecked: undefined as Map<object, string> | undefined,
   /** The names that were not found in `process.env`. */

@@ -48,7 +48,7 @@ export function beginLoad(places: Uint8Array | undefined, findings: Uint8Array |
   if (!findings) return;
   const found: Findings = JSON.parse(decode(findings));
   fates = found.fates;
-  if (found.formatsDates) defineIntl();
+  if (found.formatsDates || found.formatsNumbers) defineIntl(found.formatsNumbers);
 }
 
 /**

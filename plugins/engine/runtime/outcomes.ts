@@ -1,17 +1,16 @@
 // Turns what a handler returned or threw into the message's outcome.
 //
 // If the handler reports a delivery, this also checks for failures that it overlooked. A discarded `retry` or `cancel` fails the
-// call. An unchecked error response, a caught failure or a failed last request only causes a warning.
+// call. An unchecked error response or a caught failure only causes a warning.
 import type { Message } from 'outboxd';
 import type { Outcome } from './batches.ts';
 import { outcomesOf } from './batches.ts';
 import type { Chain, Fates } from './discards.ts';
 import type { Ending } from './event_loop.ts';
-import { host, state, warn } from './host.ts';
+import { host, state } from './host.ts';
 import { returnedText, thrownText } from './mistakes.ts';
 import { framesOf, frameText, traceOf } from './places.ts';
 import { failureOf } from './sdk/failures.ts';
-import { resultText } from './sdk/requests.ts';
 
 const DELIVERED = 'so the message counts as delivered';
 
@@ -21,8 +20,6 @@ export function beginCall(messageId: string, messages: Message[]): void {
   state.messages = messages;
   state.failures = undefined;
   state.failuresHandled = 0;
-  state.failedRequest = undefined;
-  state.hasWritten = false;
   state.unchecked = undefined;
 }
 
@@ -48,8 +45,8 @@ function checkDelivery(fates: Fates | undefined, delivered: 'all' | 'some'): voi
     host.exit([`${call} was discarded: throw it, or return it from the handler`, ...places].join('\n    at '));
   }
   // If some messages of a batch have failed, the handler has passed a failure on.
-  const warning = ignoredResponse() ?? (delivered === 'all' ? (caughtFailure(fates) ?? failedLastRequest()) : undefined);
-  if (warning) warn(warning);
+  const warning = ignoredResponse() ?? (delivered === 'all' ? caughtFailure(fates) : undefined);
+  if (warning) host.log('error', 'outboxd:warning', warning);
 }
 
 function ignoredResponse(): string | undefined {
@@ -63,13 +60,6 @@ function caughtFailure(fates: Fates | undefined): string | undefined {
   if (!caught) return undefined;
   const [place] = ownFrames(caught).map(frameText);
   return `the handler caught its own ${caught.name}(…) from ${place}, ${DELIVERED}: throw it again`;
-}
-
-/** Warns if the last request failed, unless a write succeeded earlier. The failed request may then have been optional. */
-function failedLastRequest(): string | undefined {
-  if (!state.failedRequest || state.hasWritten) return undefined;
-  const result = resultText(state.failedRequest.status, state.failedRequest.url);
-  return `the handler returned after ${result}, ${DELIVERED}: throw retry(…), or cancel(…) to give up`;
 }
 
 function ownFrames(failure: Error): ReturnType<typeof framesOf> {

@@ -1,4 +1,4 @@
-//! Generates the default idempotency key of each HTTP request.
+//! Generates the default idempotency key of each HTTP request, unless the relay assigns it.
 //!
 //! A request must get the same key on every attempt. Sequential requests are numbered. Concurrent
 //! ones may start in a different order on a retry, so they are identified by a hash of their
@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use sha1::{Digest as _, Sha1};
 
 use crate::bindings::outboxd::plugin::context;
+use crate::bindings::wasi::config::store;
 use crate::secrets;
 
 /// The part of a call between two checkpoints.
@@ -44,6 +45,9 @@ pub fn set_overlapping(is_overlapping: bool) {
 /// retry, and the target would drop that request as a duplicate. From then on, the key is
 /// `KEY-HASH-N`, where N counts the requests with the same content.
 pub fn next(method: &str, url: &str, body: &[u8]) -> String {
+    if let Ok(Some(placeholder)) = store::get("outboxd:default-key") {
+        return placeholder;
+    }
     let key = context::idempotency_key();
     STEP.with_borrow_mut(|step| {
         if step.key != key {

@@ -9,6 +9,7 @@ import { endRequest } from '../runtime/event_loop.ts';
 import type { Exchanged, Host, HostOutgoing, Pairs } from '../runtime/host.ts';
 import { CONTENT_TYPE_HEADER } from '../runtime/sdk/messages.ts';
 import { headerOf } from '../runtime/sdk/requests.ts';
+import { DEFAULT_KEY, withDefaultKeys } from './default_keys.ts';
 import { Exit } from './natives.ts';
 
 export interface Call {
@@ -129,17 +130,16 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
   const data = JSON.stringify([given.message, given.messages, given.replies, given.saved]);
   const sentIds = new Set<string>();
   const traceparent = given.messages ? undefined : headerOf(headers, 'traceparent');
-  const counts = new Map<string, number>();
+  const counts = new Map<number, number>();
   let checkpoint: string | undefined;
   let step = 0;
   let saves = 0;
-  let signatures = 0;
 
   const stepKey = (): string => (step > 0 ? `${id}-s${step}` : id);
 
-  function nextKey(kind: 'request' | 'send'): string {
-    const count = (counts.get(kind + step) ?? 0) + 1;
-    counts.set(kind + step, count);
+  function nextSendId(): string {
+    const count = (counts.get(step) ?? 0) + 1;
+    counts.set(step, count);
     return count === 1 ? stepKey() : `${stepKey()}-${count}`;
   }
 
@@ -181,32 +181,27 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     return value;
   }
 
-  const hmacSha256: Host['hmacSha256'] = (name, bytes) => {
-    signatures += 1;
-    if (signatures > 64) halt('more than 64 signatures in one call');
-    return new Uint8Array(createHmac('sha256', readSecret(name)).update(bytes).digest());
-  };
+  const hmacSha256: Host['hmacSha256'] = (name, bytes) => new Uint8Array(createHmac('sha256', readSecret(name)).update(bytes).digest());
 
-  const sendRequest: Host['sendRequest'] = ({ method, url, headers, body }) => {
+  const sendRequest = withDefaultKeys(stepKey, ({ method, url, headers, body }) => {
     const reply = given.replies?.[effects.requests.length] ?? { error: 'connect' };
-    // A library may have escaped a placeholder's braces.
-    const plain = url.replace(/%7B%7Bsecret(?::|%3A)(.+?)%7D%7D/g, '{{secret:$1}}');
-    checkRequest(method, plain, headers);
-    checkSecrets(plain, headers, body);
-    effects.requests.push({ method, url: plain, headers: Object.fromEntries(lowercase(headers)), body: decoded(body) });
+    checkRequest(method, url, headers);
+    checkSecrets(url, headers, body);
+    effects.requests.push({ method, url, headers: Object.fromEntries(lowercase(headers)), body: decoded(body) });
     if (reply.error) throw contractError(reply.error);
     return { status: reply.status ?? 200, headers: lowercase(Object.entries(reply.headers ?? {})), body: encoded(reply.body) };
-  };
+  });
 
-  function exchange(method: string, url: string, own: Pairs, body: Uint8Array | string, key = nextKey('request')): Exchanged {
-    const defaults = Object.entries({ 'idempotency-key': key, ...(traceparent && { traceparent }) });
-    const response = sendRequest({ method, url, headers: [...defaults, ...own], body: encoded(body) });
+  function exchange(method: string, url: string, own: Pairs, body: Uint8Array | string): Exchanged {
+    const defaults = Object.entries({ 'idempotency-key': DEFAULT_KEY, ...(traceparent && { traceparent }) });
+    const missing = defaults.filter(([name]) => headerOf(own, name) === undefined);
+    const response = sendRequest({ method, url, headers: [...missing, ...own], body: encoded(body) });
     return [response.status, JSON.stringify(response.headers), response.body, undefined];
   }
 
   const sendToBroker: Host['sendToBroker'] = (broker, message) => {
     if (given.messages && message.id === undefined) halt(NEEDS_ID);
-    const { destination, key, id = nextKey('send'), headers, body } = message;
+    const { destination, key, id = nextSendId(), headers, body } = message;
     const why = whyUnfilled('inside a broker message', headers, body);
     if (why) throw contractError('denied', why);
     if (sentIds.has(`${broker} ${id}`))
@@ -240,9 +235,9 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     },
     sendRequest,
     exchange,
-    nextKey: () => nextKey('request'),
-    startRequest(method, url, headers, body, _, key) {
-      const result = caught(() => exchange(method, url, headers as Pairs, body, key));
+    nextKey: () => DEFAULT_KEY,
+    startRequest(method, url, headers, body) {
+      const result = caught(() => exchange(method, url, headers as Pairs, body));
       const requestId = ++lastRequestId;
       call.requestsInFlight += 1;
       setImmediate(() => {

@@ -28,8 +28,9 @@ pub fn run<T>(deliver: impl FnOnce() -> T) -> T {
     deliver()
 }
 
-/// Returns the idempotency key of the next request: the step's `KEY`, then `KEY-2`, `KEY-3`. The
-/// count restarts with each step, so a retry that skips earlier steps sends the same keys.
+/// Returns the next request's key, on a relay that doesn't assign it: the step's `KEY`, then
+/// `KEY-2`, `KEY-3`. The count restarts with each step, so a retry that skips earlier steps sends
+/// the same keys.
 pub(crate) fn next_request_key(key: String) -> String {
     STEP.with_borrow_mut(|step| {
         if step.key != key {

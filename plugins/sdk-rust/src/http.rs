@@ -8,14 +8,14 @@ use serde::de::DeserializeOwned;
 
 use crate::bindings::outboxd::plugin::http::{self, HttpError};
 use crate::{
-    Failure, add_default_header, call, context, milliseconds, retry, retry_after, to_json,
+    Failure, add_default_header, call, context, milliseconds, optional_setting, retry, retry_after,
+    to_json,
 };
 
 /// An HTTP request that is being built.
 ///
-/// A message's first request has the message's ID as its `idempotency-key`, and later ones have
-/// `ID-2`, `ID-3`. These keys are the same on every attempt. After a checkpoint, they restart from
-/// `ID-s1`. To use your own key, set it with [`Request::header`].
+/// It gets a default `idempotency-key`, which for a message's first request is the message's ID. To
+/// use your own key, set it with [`Request::header`].
 #[must_use = "a request does nothing until you call `send`"]
 pub struct Request(http::Request);
 
@@ -81,7 +81,8 @@ impl Request {
         add_default_header(
             &mut self.0.headers,
             "idempotency-key",
-            call::next_request_key(context::idempotency_key()),
+            optional_setting("outboxd:default-key")
+                .unwrap_or_else(|| call::next_request_key(context::idempotency_key())),
         );
         if let Some(parent) = context::traceparent() {
             add_default_header(&mut self.0.headers, "traceparent", parent);
@@ -102,9 +103,12 @@ impl Answer {
         }
     }
 
-    /// Returns the first header with this name, which must be in lower case.
+    /// Returns the first header with this name, in any letter case.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.headers
+            .iter()
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value.as_str())
     }
 
     /// The wait that `retry-after` asks for, in seconds or until a date.
@@ -150,7 +154,7 @@ mod tests {
     #[test]
     fn only_2xx_is_accepted_and_a_retry_respects_retry_after() {
         assert!(response(204, &[]).accepted().is_ok());
-        let Err(Failure::Retry(retry)) = response(503, &[("retry-after", " 30 ")]).accepted()
+        let Err(Failure::Retry(retry)) = response(503, &[("Retry-After", " 30 ")]).accepted()
         else {
             panic!("accepted")
         };

@@ -12,8 +12,7 @@ const char *own_text(uint8_t *bytes, size_t length);
 
 plugin_string_t borrowed(const char *text);
 
-// The idempotency key of the next request: KEY, KEY-2, KEY-3. Each step counts anew, so that it sends the same keys in an attempt that
-// skips the steps before it.
+// Leaves the next request's idempotency key to the relay. If that assigns none, each step counts: KEY, KEY-2, KEY-3.
 const char *next_key(void);
 
 // Headers as the contract takes them, with room for two more.

@@ -57,6 +57,9 @@ plugin_string_t borrowed(const char *text)
 
 const char *next_key(void)
 {
+    const char *from_relay = setting("outboxd:default-key");
+    if (from_relay != NULL)
+        return from_relay;
     plugin_string_t given;
     outboxd_plugin_context_idempotency_key(&given);
     const char *key = own_text(given.ptr, given.len);

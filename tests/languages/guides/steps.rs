@@ -4,7 +4,7 @@
 //! For `pass-on`, it sends a tombstone and its unchanged payload to a broker, and publishes that
 //! payload.
 
-use outboxd_test_support::receiver::{Answer, Receiver};
+use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use serde_json::{Value, json};
 
 use outboxd_test_support::redis::Redis;
@@ -28,13 +28,20 @@ pub fn a_resumed_step_sends_the_keys_that_it_sent_before(
     stage.wait_until(&id, "delivered");
 
     let received = &receiver.received()[before..];
-    let keys: Vec<&str> =
-        received.iter().filter_map(|request| request.header("idempotency-key")).collect();
+    let keys = Vec::from_iter(received.iter().map(key_without_hash));
     // The first is the payment's named key, whose value a test case checks.
-    assert_eq!(keys[1..], ["-s1", "-s1-2", "-s1", "-s1-2"].map(|end| format!("{id}{end}")));
+    assert_eq!(
+        keys[1..],
+        ["-s1", "-s1-HASH-1", "-s1", "-s1-HASH-1"].map(|end| format!("{id}{end}"))
+    );
     let entry = ["id", &format!("{id}-s1"), "shop", "eu", "key", "p-7", "payload", PAYMENT];
     assert_eq!(redis.entries("payments"), [entry]);
     assert_eq!(receipts(stage).iter().map(|receipt| &receipt["key"]).collect::<Vec<_>>(), ["p-7"]);
+}
+
+pub fn key_without_hash(request: &Received) -> String {
+    let parts = request.header("idempotency-key").expect("a key").split('-');
+    Vec::from_iter(parts.map(|part| if part.len() == 16 { "HASH" } else { part })).join("-")
 }
 
 fn receipts(stage: &Stage) -> Vec<Value> {

@@ -76,7 +76,7 @@ impl<'a> RecordRedactor<'a> {
         let name = name.to_ascii_lowercase();
         let is_sensitive = match uses::kind_of_header(&name) {
             _ if uses::is_signature(&name) => true,
-            Some(Kind::Suspect) => !self.is_in_message(value),
+            Some(Kind::Suspect | Kind::PathSegment) => !self.is_in_message(value),
             Some(Kind::Secret | Kind::Credential | Kind::Field) => true,
             None => false,
         };
@@ -96,7 +96,9 @@ impl<'a> RecordRedactor<'a> {
     /// Formats a request's method and URL, and hides the query values and tokens that aren't in the
     /// message. Pass the result through [`Self::text`] too.
     pub fn request_line(&self, method: &str, url: &str) -> String {
-        request_line_with(method, url, &|value| self.is_in_message(value))
+        request_line_with(method, url, &|value| {
+            self.redactor.is_path_id(value) || self.is_in_message(value)
+        })
     }
 
     /// Returns the number of a masked value, and assigns the next one if the value is new.

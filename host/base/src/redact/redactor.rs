@@ -42,7 +42,9 @@ struct State {
     /// The ID of the current message. It looks like a token, but operators need it.
     message_id: Option<MessageId>,
     /// One list for each [`Kind`], so that many values of one kind can't displace those of another.
-    watched: [WatchList; 4],
+    watched: [WatchList; 5],
+    /// The path segments of this call that are IDs. See [`Redactor::trust_path`].
+    path_ids: WatchList,
     /// The names of the requests' query parameters. The history masks their values, so an echo of
     /// them is masked too.
     parameters: BTreeSet<String>,
@@ -65,6 +67,7 @@ impl Redactor {
         let mut state = self.0.lock();
         state.settings = settings.clone();
         state.message_id = message_id;
+        state.path_ids = WatchList::default();
         for watched in &mut state.watched {
             while watched.values.len() > RETAINED_MAX {
                 watched.forget_oldest();
@@ -89,6 +92,23 @@ impl Redactor {
                 state.parameters.insert(name.into());
             }
         }
+    }
+
+    /// Stops guessing at the path of a request that a header authenticates. A segment stays masked
+    /// if there is another reason, such as a setting or a response's field `token`.
+    #[doc(hidden)]
+    pub fn trust_path(&self, url: &str) {
+        let mut state = self.0.lock();
+        uses::find_in_url(url, |kind, value| {
+            if kind == Kind::PathSegment {
+                state.watched[kind as usize].remove(value);
+                state.path_ids.add(value);
+            }
+        });
+    }
+
+    pub(super) fn is_path_id(&self, value: &str) -> bool {
+        self.0.lock().path_ids.values.iter().any(|id| id == value)
     }
 
     /// Watches the values of headers such as `Authorization`, wherever the plugin got them from.
@@ -148,10 +168,11 @@ impl Redactor {
     ) -> Vec<Range<usize>> {
         let State { settings, watched, parameters, .. } = &mut *self.0.lock();
         // The lists are in the order of `Kind`'s variants.
-        let [secrets, credentials, fields, suspects] = watched.each_mut().map(WatchList::index);
+        let [secrets, credentials, fields, suspects, segments] =
+            watched.each_mut().map(WatchList::index);
         Search {
             credentials: &[&**settings, secrets, credentials, fields],
-            suspects: &[suspects, extra_suspects],
+            suspects: &[suspects, segments, extra_suspects],
             parameters,
         }
         .find(text, is_readable)
@@ -210,6 +231,14 @@ impl WatchList {
         self.bytes += value.len();
         self.values.push_back(value.into());
         self.index = None;
+    }
+
+    fn remove(&mut self, value: &str) {
+        if let Some(at) = self.values.iter().position(|known| known == value) {
+            self.values.remove(at);
+            self.bytes -= value.len();
+            self.index = None;
+        }
     }
 
     fn forget_oldest(&mut self) {

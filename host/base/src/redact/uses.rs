@@ -33,6 +33,8 @@ pub(super) enum Kind {
     /// A value that looks like a credential, but may be an ordinary ID. Unlike the other kinds, it
     /// stays readable in a message's history if it occurs in that message.
     Suspect,
+    /// A suspect in a URL's path. It turns out to be an ID if a header authenticates the request.
+    PathSegment,
 }
 
 /// Classifies the value of a header by its name, which is in lower case. Returns `None` for an
@@ -115,7 +117,12 @@ pub(super) fn find_in_url(url: &str, mut on_found: impl FnMut(Kind, &str)) {
     for value in url_credentials(url) {
         let is_certain = url_password(url) == Some(value)
             || values_named(is_credential_name).any(|named| named == value);
-        on_found(if is_certain { Kind::Credential } else { Kind::Suspect }, value);
+        let is_in_path = url
+            .split(['?', '#'])
+            .next()
+            .is_some_and(|start| start.split('/').any(|segment| segment == value));
+        let suspect = if is_in_path { Kind::PathSegment } else { Kind::Suspect };
+        on_found(if is_certain { Kind::Credential } else { suspect }, value);
     }
     let suspects = values_named(patterns::may_name_credential)
         .filter(|value| patterns::looks_generated(value));

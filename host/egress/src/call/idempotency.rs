@@ -135,6 +135,13 @@ impl SentKeys {
     /// Returns a warning about the first mistake in this call's requests, given those of the
     /// `earlier` call.
     fn warning(&self, earlier: &[Fingerprint]) -> Option<String> {
+        Some(
+            self.mistake(earlier)?
+                + "; if it is intended, set warnings.idempotency_key = false in the manifest",
+        )
+    }
+
+    fn mistake(&self, earlier: &[Fingerprint]) -> Option<String> {
         let current = self.fingerprints();
         let line = |index: usize| masked_request_line(&self.sent[index].1);
         if let Some(line) = find_changed_key(&current, earlier).map(line) {

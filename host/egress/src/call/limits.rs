@@ -47,3 +47,19 @@ impl Default for Limits {
         }
     }
 }
+
+/// The defaults of plugin calls that outboxd.toml chooses.
+#[derive(Clone, Copy)]
+pub struct CallDefaults {
+    pub requests: u32,
+    pub publishes: u32,
+    /// Whether the host assigns default idempotency keys. Otherwise an SDK numbers its requests.
+    pub assigns_keys: bool,
+}
+
+impl Default for CallDefaults {
+    fn default() -> Self {
+        let Limits { requests, publishes, .. } = Limits::default();
+        CallDefaults { requests, publishes, assigns_keys: false }
+    }
+}

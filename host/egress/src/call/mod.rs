@@ -14,6 +14,7 @@ pub(crate) mod at_most_once;
 pub(crate) mod blame;
 pub(crate) mod content;
 pub(crate) mod deadline;
+pub(crate) mod default_keys;
 pub(crate) mod error;
 pub(crate) mod exchanges;
 pub(crate) mod gateway;

@@ -81,6 +81,11 @@ impl CallEgress {
         ) {
             self.timed_out.store(true, Ordering::Relaxed);
         }
+        match error {
+            EgressError::UploadSpent => _ = self.reached_limit.set("upload"),
+            EgressError::DownloadSpent => _ = self.reached_limit.set("download"),
+            _ => {}
+        }
         let saved = if error.is_refusal() { &self.last_refusal } else { &self.last_failure };
         *saved.lock() = Some(error.to_string());
     }
@@ -89,6 +94,12 @@ impl CallEgress {
     /// unavailable.
     pub fn unavailable(&self) -> Option<String> {
         self.unavailable_reasons.lock().last().cloned()
+    }
+
+    /// Returns the key in `[limits]` of a budget that the call has used up.
+    #[doc(hidden)]
+    pub fn reached_limit(&self) -> Option<&'static str> {
+        self.reached_limit.get().copied()
     }
 
     /// Returns the error of the last request that the host refused.

@@ -41,8 +41,12 @@ pub(crate) struct Recorder {
     /// The number of entries in the *prelude*: what the handler sent before it read its checkpoint,
     /// and so sends again on every attempt. `None` until it reads or saves a checkpoint.
     prelude_len: Option<usize>,
+    /// The last write, or the last read if there was none. A follow-up is a write without an entry.
+    decisive: Option<Entry>,
+    has_written: bool,
 }
 
+#[derive(Clone)]
 enum Entry {
     /// An HTTP request or a TCP connection. `is_for_endpoint` refers to a customer's webhook URL.
     Request { record: Arc<RequestRecord>, is_for_endpoint: bool },
@@ -169,6 +173,24 @@ impl CallEgress {
         record
     }
 
+    #[doc(hidden)]
+    pub fn note_follow_up(&self) {
+        let mut recorder = self.recorder.lock();
+        recorder.decisive = None;
+        recorder.has_written = true;
+    }
+
+    /// Describes how the call's last write has failed. If it only read, its last read counts.
+    #[doc(hidden)]
+    pub fn last_write_failure(&self) -> Option<String> {
+        match self.recorder.lock().decisive.as_ref()? {
+            Entry::Request { record, .. } => record.describe_failure(),
+            Entry::Send(record) => {
+                (!record.has_succeeded()).then(|| "a failed send to a broker".into())
+            }
+        }
+    }
+
     /// Returns the idempotency keys of the requests in the record.
     #[doc(hidden)]
     pub fn sent_keys(&self) -> SentKeys {
@@ -270,7 +292,13 @@ impl CallEgress {
     /// Adds an entry. At the limit it replaces the last one, because a call usually ends with the
     /// request that made it fail.
     fn add_entry(&self, entry: Entry) {
-        let Recorder { entries, omitted, step, .. } = &mut *self.recorder.lock();
+        let Recorder { entries, omitted, step, decisive, has_written, .. } =
+            &mut *self.recorder.lock();
+        let is_read = matches!(&entry, Entry::Request { record, .. } if record.method.is_safe());
+        if !(is_read && *has_written) {
+            *decisive = Some(entry.clone());
+            *has_written = !is_read;
+        }
         if entries.len() >= EXCHANGES_MAX + self.messages().len() {
             entries.pop();
             *omitted += 1;

@@ -224,6 +224,22 @@ impl RequestRecord {
         self.result()?.as_ref().ok()?.map(u16::from)
     }
 
+    /// Returns `None` for a success, and for a status that often means that the work is done or
+    /// unnecessary. It names only the host, since each distinct warning is logged.
+    pub(super) fn describe_failure(&self) -> Option<String> {
+        let result = match self.result() {
+            Some(Ok(_)) => match self.status()? {
+                ..300 | 302..=304 | 404 | 409 | 410 | 412 => return None,
+                status => format!("HTTP {status}"),
+            },
+            _ => "no response".into(),
+        };
+        Some(match split_origin(&self.masked_line()).0.split_once("://") {
+            Some((_, host)) => format!("{result} from {host}"),
+            None => result,
+        })
+    }
+
     /// Returns how long the request took, or has taken so far.
     pub(super) fn ms(&self) -> u64 {
         self.completion.get().map_or_else(|| self.started.elapsed(), |(_, took)| *took).as_millis()

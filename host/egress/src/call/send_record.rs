@@ -67,6 +67,10 @@ impl SendRecord {
         self.completion.get_or_init(|| (result.clone(), self.started.elapsed()));
     }
 
+    pub(super) fn has_succeeded(&self) -> bool {
+        matches!(self.completion.get(), Some((Ok(()), _)))
+    }
+
     /// Returns the redacted form that the outbox message's history stores.
     pub(super) fn to_exchange(&self, payload: &[u8], redactor: &RecordRedactor<'_>) -> Exchange {
         let (result, took) = self.completion.get_or_init(|| {

@@ -91,6 +91,8 @@ pub struct SharedState {
     pub(crate) culprit: Mutex<Option<Culprit>>,
     /// The error of the last request that failed for any other reason.
     pub(crate) last_failure: Mutex<Option<String>>,
+    /// The key in `[limits]` of the first budget that the call has used up.
+    pub(crate) reached_limit: OnceLock<&'static str>,
     pub(crate) timed_out: AtomicBool,
     /// The messages of the call's [`EgressError::Unavailable`] errors. While the call waits for a
     /// token, that is listed here too.
@@ -154,6 +156,7 @@ impl CallEgress {
             last_refusal: Mutex::default(),
             culprit: Mutex::default(),
             last_failure: Mutex::default(),
+            reached_limit: OnceLock::new(),
             timed_out: AtomicBool::new(false),
             unavailable_reasons: Mutex::default(),
             contacts: Mutex::default(),
@@ -193,7 +196,10 @@ impl CallEgress {
         let decrement = |left: u32| left.checked_sub(1);
         let charged =
             self.requests_left.fetch_update(Ordering::AcqRel, Ordering::Acquire, decrement);
-        charged.map(|_| ()).map_err(|_| EgressError::RequestsSpent)
+        charged.map(|_| ()).map_err(|_| {
+            self.reached_limit.get_or_init(|| "requests");
+            EgressError::RequestsSpent
+        })
     }
 
     /// Checks that a secret may be sent to `destination`.

@@ -163,6 +163,9 @@ impl CallEgress {
         let credential = self
             .choose_credential(&destination, url.uri.path(), &headers)
             .map_err(|error| self.noted(error))?;
+        if credential.is_some() || headers.keys().any(|name| is_credential_name(name.as_str())) {
+            self.redactor.trust_path(&url.written);
+        }
         // An AWS credential takes precedence over the AWS keys that a placeholder in the headers
         // names.
         let is_aws_credential =
@@ -221,7 +224,10 @@ impl CallEgress {
     /// Charges a request to the budget, and takes one of the permits for requests in flight.
     fn start_request(&self) -> Result<OwnedSemaphorePermit, EgressError> {
         self.charge_request()?;
-        self.in_flight.clone().try_acquire_owned().map_err(|_| EgressError::RequestsSpent)
+        self.in_flight.clone().try_acquire_owned().map_err(|_| {
+            self.reached_limit.get_or_init(|| "requests_at_once");
+            EgressError::RequestsSpent
+        })
     }
 
     /// Removes the reserved headers, charges the request to the budget, and fills in the secrets of

@@ -27,6 +27,14 @@ pub struct ManifestExtras {
     pub at_most_once: bool,
     /// `component = "builtin:webhook"`.
     pub is_webhook: bool,
+    pub silenced: SilencedWarnings,
+}
+
+/// What `[warnings]` has turned off.
+#[derive(Clone, Copy, Default)]
+pub struct SilencedWarnings {
+    pub unhandled_failure: bool,
+    pub idempotency_key: bool,
 }
 
 impl ManifestExtras {
@@ -37,6 +45,7 @@ impl ManifestExtras {
 
     pub(super) fn read(reader: &Reader) -> ManifestExtras {
         let limits = reader.section("limits");
+        let warnings = reader.section("warnings");
         ManifestExtras {
             dead_letter_topic: dead_letter::read(reader),
             endpoint_options: endpoint_options::read(reader),
@@ -48,6 +57,12 @@ impl ManifestExtras {
             event_types: event_types::read(reader),
             at_most_once: reader.section("retry").bool("at_most_once") == Some(true),
             is_webhook: reader.string("component").as_deref() == Some("builtin:webhook"),
+            silenced: SilencedWarnings {
+                // A built-in plugin checks every response.
+                unhandled_failure: warnings.bool("unhandled_failure") == Some(false)
+                    || reader.has("component"),
+                idempotency_key: warnings.bool("idempotency_key") == Some(false),
+            },
         }
     }
 

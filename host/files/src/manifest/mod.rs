@@ -30,9 +30,9 @@ use outboxd_core::{
 
 pub use self::compat::{dead_letter_topic, endpoint_options, read_secrets};
 pub use self::credentials::credential_allowlist;
-#[doc(hidden)]
-pub use self::extras::ManifestExtras;
 pub use self::extras::inserting_key;
+#[doc(hidden)]
+pub use self::extras::{ManifestExtras, SilencedWarnings};
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
 pub use self::rollout::Rollout;
 use crate::embedded::builtin;

@@ -19,6 +19,10 @@ const WARNINGS_MAX: usize = 5;
 pub(crate) struct Diagnostics {
     /// The likely mistakes that don't fail the call, one per line.
     pub(crate) warning: Option<String>,
+    /// A failure that the SDK has seen the handler ignore or catch.
+    pub(crate) unhandled_failure: Option<String>,
+    /// Whether a batch's handler has returned a failure for some message.
+    pub(crate) has_reported_failure: bool,
     /// The file and line that the guest was running when its CPU budget was spent.
     pub(crate) location: Option<String>,
     cpu_budget: Duration,
@@ -27,7 +31,14 @@ pub(crate) struct Diagnostics {
 
 impl Diagnostics {
     pub(crate) fn new(cpu_budget: Duration) -> Diagnostics {
-        Diagnostics { warning: None, location: None, cpu_budget, has_polled_cpu: false }
+        Diagnostics {
+            warning: None,
+            unhandled_failure: None,
+            has_reported_failure: false,
+            location: None,
+            cpu_budget,
+            has_polled_cpu: false,
+        }
     }
 
     /// Keeps a warning of one line, unless the call already has it, or has too many.

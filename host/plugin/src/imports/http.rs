@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use outboxd_core::safe_text;
-use outboxd_egress::{Asked, CallEgress, EgressError};
+use outboxd_egress::{Asked, CallEgress, EgressError, KeyUse};
 
+use crate::runtime::bindings::outboxd::plugin::context::Host as _;
 use crate::runtime::bindings::outboxd::plugin::http as wit;
 use crate::runtime::call_state::CallState;
 
@@ -18,18 +19,22 @@ const HEADER_BYTES_MIN: usize = size_of::<(String, String)>();
 const URL_BYTES_MAX: usize = 16 << 10;
 const HEADERS_MAX: usize = 1000;
 
+/// An SDK sends this as `idempotency-key`, and the host replaces it.
+pub(super) const DEFAULT_KEY: &str = "outboxd:default-key";
+
 type HttpResult = Result<wit::Response, wit::HttpError>;
 
 impl wit::Host for CallState {
-    async fn send(&mut self, request: wit::Request) -> wasmtime::Result<HttpResult> {
+    async fn send(&mut self, mut request: wit::Request) -> wasmtime::Result<HttpResult> {
         let is_only_request = self.call.requests.is_empty();
         if is_only_request {
             // This only warns, if messages could reach an SQS or SNS FIFO destination out of order.
             self.call.check_fifo_order(&request);
+            let key_use = self.fill_in_key(&mut request)?;
             let egress = self.call.egress.clone();
             return Ok(self
                 .host_call
-                .run(|| check_and_send(egress, request))
+                .run(|| check_and_send(egress, request, key_use))
                 .await
                 .map_err(|error| to_wit(&error)));
         }
@@ -41,7 +46,7 @@ impl wit::Host for CallState {
             .ok_or_else(|| wasmtime::format_err!("a request was lost, please report it"))
     }
 
-    fn start(&mut self, request: wit::Request) -> wasmtime::Result<u32> {
+    fn start(&mut self, mut request: wit::Request) -> wasmtime::Result<u32> {
         self.call.check_fifo_order(&request);
         let header_bytes: usize = request
             .headers
@@ -50,10 +55,11 @@ impl wit::Host for CallState {
             .sum();
         let request_bytes =
             request.method.len() + request.url.len() + header_bytes + request.body.len();
+        let key_use = self.fill_in_key(&mut request)?;
         let egress = self.call.egress.clone();
         self.call.requests.start(
             request_bytes,
-            check_and_send(egress, request).boxed(),
+            check_and_send(egress, request, key_use).boxed(),
             &self.call.egress,
         )
     }
@@ -72,6 +78,23 @@ impl wit::Host for CallState {
 }
 
 impl CallState {
+    fn fill_in_key(&mut self, request: &mut wit::Request) -> wasmtime::Result<Option<KeyUse>> {
+        let step_key = self.idempotency_key()?;
+        let Some(keys) = &mut self.call.default_keys else { return Ok(None) };
+        let header = request
+            .headers
+            .iter_mut()
+            .find(|(name, value)| name == "idempotency-key" && value == DEFAULT_KEY);
+        let Some((_, value)) = header else {
+            keys.skip(&step_key);
+            return Ok(None);
+        };
+        let url = self.call.egress.shown_url(&request.url);
+        let (key, key_use) = keys.assign(&step_key, &request.method, &url, &request.body);
+        *value = key;
+        Ok(Some(key_use))
+    }
+
     /// Waits for the request `id` to finish, or for any request if `id` is `None`.
     async fn wait_for(
         &mut self,
@@ -92,6 +115,7 @@ impl CallState {
 async fn check_and_send(
     egress: CallEgress,
     request: wit::Request,
+    key_use: Option<KeyUse>,
 ) -> Result<wit::Response, EgressError> {
     // Both closures record the error for the call's outcome, and return it. `Asked` holds the
     // invalid part of the request: if that text comes from the message, the message is blamed
@@ -134,6 +158,10 @@ async fn check_and_send(
     let total_timeout = request.timeout_ms.map(Duration::from_millis);
     let (status, headers, body) =
         egress.send_buffered(admitted, request.body.into(), total_timeout).await?;
+    if let Some(key_use) = key_use {
+        key_use
+            .end(status, headers.get(http::header::LOCATION).and_then(|value| value.to_str().ok()));
+    }
     let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let headers =
         headers.iter().map(|(name, value)| (name.as_str().to_string(), text(value))).collect();

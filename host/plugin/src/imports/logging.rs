@@ -30,6 +30,9 @@ impl logging::Host for CallState {
         let redacted =
             || one_line(&self.call.egress.redactor().redact(&message), DIAGNOSTIC_BYTES_MAX);
         match context.as_str() {
+            "outboxd:warning" if is_short && matches!(level, Level::Error) => {
+                self.call.diagnostics.unhandled_failure = Some(redacted())
+            }
             "outboxd:warning" if is_short => {
                 let warning = redacted();
                 self.call.diagnostics.warn(warning);

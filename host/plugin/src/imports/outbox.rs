@@ -31,6 +31,7 @@ pub(crate) struct FollowUps {
     grant: Arc<PublishGrant>,
     pub(crate) drafts: Vec<Draft>,
     drafts_bytes: u64,
+    pub(crate) has_reached_limit: bool,
 }
 
 impl Host for CallState {
@@ -45,13 +46,14 @@ impl Host for CallState {
         {
             self.call.egress.check_stored(text).map_err(Halt::Denied)?;
         }
+        self.call.egress.note_follow_up();
         Ok(self.call.follow_ups.publish(message, &claim.message)?)
     }
 }
 
 impl FollowUps {
     pub(crate) fn new(grant: Arc<PublishGrant>) -> FollowUps {
-        FollowUps { grant, drafts: Vec::new(), drafts_bytes: 0 }
+        FollowUps { grant, drafts: Vec::new(), drafts_bytes: 0, has_reached_limit: false }
     }
 
     /// Checks a follow-up of the message `cause`, and keeps it until that message is settled.
@@ -73,6 +75,7 @@ impl FollowUps {
                 "a call publishes at most {} messages (limits.publishes)",
                 grant.limits.publishes
             );
+            self.has_reached_limit = true;
             let allows_none = grant.limits.publishes == 0;
             return Err(if allows_none { denied(&why) } else { over_limit(&why) });
         }

@@ -13,11 +13,12 @@ use outboxd_egress::secrets::{
 };
 use secrecy::SecretString;
 
+use crate::limits::Limits;
 use crate::runtime::bindings::outboxd::plugin::secrets::{Host, SignError};
 use crate::runtime::call_state::CallState;
 
-/// The most signatures that one call may request.
-const SIGNATURES_MAX: u32 = 64;
+/// A call may sign once for each of its requests, and at least this often.
+const SIGNATURES_MIN: u32 = 64;
 
 /// The secrets that a manifest grants. A guest can sign with no others.
 #[derive(Clone)]
@@ -33,12 +34,13 @@ pub(crate) struct GrantedSecrets {
 /// Per-call state: the grant, and how many more signatures the call may request.
 pub(crate) struct Signing {
     granted: GrantedSecrets,
-    signatures_left: u32,
+    signatures: u32,
+    signatures_max: u32,
 }
 
 impl Signing {
-    pub(crate) fn new(granted: GrantedSecrets) -> Signing {
-        Signing { granted, signatures_left: SIGNATURES_MAX }
+    pub(crate) fn new(granted: GrantedSecrets, limits: &Limits) -> Signing {
+        Signing { granted, signatures: 0, signatures_max: limits.requests.max(SIGNATURES_MIN) }
     }
 
     pub(super) fn granted_names(&self) -> &[String] {
@@ -142,10 +144,12 @@ impl CallState {
     /// outer error ends the call, and the inner one is for the guest.
     fn signing_key(&mut self, name: &str) -> wasmtime::Result<Result<SecretString, String>> {
         let signing = &mut self.call.signing;
-        signing.signatures_left = match signing.signatures_left.checked_sub(1) {
-            Some(left) => left,
-            None => wasmtime::bail!("more than {SIGNATURES_MAX} signatures in one call"),
-        };
+        signing.signatures += 1;
+        wasmtime::ensure!(
+            signing.signatures <= signing.signatures_max,
+            "more than {} signatures in one call (limits.requests)",
+            signing.signatures_max
+        );
         let is_granted = signing.granted.names.iter().any(|granted| granted == name);
         Ok(match signing.granted.all.get(name) {
             Some(secret) if is_granted => Ok(secret),

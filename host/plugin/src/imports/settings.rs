@@ -7,6 +7,7 @@ use outboxd_base::toml_reader::plain_table;
 use toml::Value;
 
 use self::bindings::wasi::config::store::{Error, Host};
+use super::http::DEFAULT_KEY;
 use crate::runtime::call_state::CallState;
 
 pub(super) mod bindings {
@@ -36,6 +37,7 @@ pub(crate) fn setting_types(manifest: &str) -> SettingTypes {
 impl Host for CallState {
     fn get(&mut self, key: String) -> Result<Option<String>, Error> {
         Ok(match key.as_str() {
+            DEFAULT_KEY => self.call.default_keys.is_some().then_some(key),
             "outboxd:secrets" => Some(self.call.signing.granted_names().join("\n")),
             // These two are flags: an empty string means yes, and no value means no.
             "outboxd:cpu-spent" => {

@@ -22,6 +22,7 @@ impl ManifestRules {
     ) -> Result<Manifest, Vec<ConfigError>> {
         let parse = |file: &str, text: &str| {
             Manifest::parse(file, text, name, &self.ceiling, &self.default_retry)
+                .map(|manifest| with_defaults(manifest, text, secrets))
         };
         let Some(overrides) = secrets.overrides().get(name) else { return parse(file, text) };
         // The manifest's own mistakes are found first, because only they have line numbers.
@@ -29,7 +30,7 @@ impl ManifestRules {
         // A command that sends nothing, such as `plugin test`, ignores the overrides if one of them
         // has no value on this machine.
         if secrets.skips_overrides(name) {
-            return Ok(without_overrides);
+            return Ok(with_defaults(without_overrides, text, secrets));
         }
         let mut merged = plain_table(text).unwrap_or_default();
         merge(&mut merged, plain_table(overrides).unwrap_or_default());
@@ -40,6 +41,19 @@ impl ManifestRules {
         parse(&format!("{file} with [plugin.{name}] of outboxd.toml"), &merged.to_string())
             .map_err(without_lines)
     }
+}
+
+/// Applies the defaults of outboxd.toml to the limits that the manifest's `text` leaves out.
+fn with_defaults(mut manifest: Manifest, text: &str, secrets: &Secrets) -> Manifest {
+    let limits = plain_table(text).and_then(|mut table| table.remove("limits"));
+    let lacks = |key| limits.as_ref().is_none_or(|limits| limits.get(key).is_none());
+    if lacks("requests") {
+        manifest.limits.requests = secrets.call_defaults().requests;
+    }
+    if lacks("publishes") {
+        manifest.limits.publishes = secrets.call_defaults().publishes;
+    }
+    manifest
 }
 
 /// Parses a manifest without its overrides. The limits of `[sandbox]` don't apply, because the

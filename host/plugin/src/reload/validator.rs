@@ -344,6 +344,7 @@ fn apply_extras(
         code.setup.order_check =
             Some(OrderCheck::new(name, manifest.order, &sandbox.order_warnings));
     }
+    code.setup.silenced = extras.silenced;
     code.setup.setting_types = Arc::new(setting_types(text));
     code.setup.secrets.readable = extras.read_secrets.clone().into();
     if let Some(secret) = code

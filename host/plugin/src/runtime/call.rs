@@ -320,6 +320,7 @@ pub(super) fn build_report(
     }
     let (http_status, response_excerpt) = call.egress.last_response();
 
+    let warning = super::warnings::of_call(state, &ended, &code.setup);
     let mut verdict = judge(ended, &observed, &code.setup.limits);
     // A fault is a failure of the plugin itself, and counts toward parking it. But a customer
     // controls its endpoint's responses, and could cause faults that park the plugin for all
@@ -331,7 +332,7 @@ pub(super) fn build_report(
     call.egress.redact(&mut verdict.outcome);
     let has_succeeded = verdict.outcome == Outcome::Success;
 
-    let warning = call.diagnostics.warning.as_ref().map(|text| call.egress.redactor().redact(text));
+    let warning = warning.map(|text| call.egress.redactor().redact(&text));
     if let (Some(claim), Some(warning)) = (&call.claim, &warning) {
         code.warn_once(claim, warning);
     }

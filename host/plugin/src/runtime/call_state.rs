@@ -19,7 +19,7 @@ use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::CallPacing;
 use outboxd_base::redact::Redactor;
 use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
-use outboxd_egress::{CallDeadline, CallEgress, Gateway, SendIds};
+use outboxd_egress::{CallDeadline, CallEgress, DefaultKeys, Gateway, SendIds};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
 use wasmtime::{StoreContextMut, UpdateDeadline};
@@ -44,6 +44,7 @@ use crate::imports::secrets::{GrantedSecrets, Signing};
 use crate::imports::settings::SettingTypes;
 use crate::imports::wasi_http::EgressHooks;
 use crate::limits::Limits;
+use crate::manifest::SilencedWarnings;
 use crate::order_check::OrderCheck;
 
 /// The most resource handles that a guest may hold at once, in its own table and in the host's.
@@ -61,6 +62,7 @@ pub(crate) struct CallSetup {
     /// Set once the version gets no more messages.
     pub(crate) is_replaced: Arc<AtomicBool>,
     pub(crate) limits: Limits,
+    pub(crate) silenced: SilencedWarnings,
     pub(crate) max_attempts: u32,
     /// Whether an instance serves several calls, and whether it keeps state between them.
     pub(crate) reuse: Reuse,
@@ -155,6 +157,8 @@ pub(crate) struct Call {
     pub(crate) signing: Signing,
     /// The IDs of the messages that the call has sent to brokers.
     pub(crate) send_ids: SendIds,
+    /// None if the SDK chooses the default idempotency keys.
+    pub(crate) default_keys: Option<DefaultKeys>,
     pub(crate) order_check: Option<Arc<OrderCheck>>,
     /// The concurrent HTTP requests that the guest has started and not yet collected.
     pub(crate) requests: Requests<Response>,
@@ -222,8 +226,9 @@ impl Call {
             context: Context::new(setup.max_attempts, outbox, CallCheckpoint::new(checkpoints)),
             diagnostics: Diagnostics::new(setup.limits.cpu),
             follow_ups: FollowUps::new(setup.publish.clone()),
-            signing: Signing::new(setup.secrets.clone()),
+            signing: Signing::new(setup.secrets.clone(), &setup.limits),
             send_ids: SendIds::default(),
+            default_keys: setup.secrets.all.call_defaults().assigns_keys.then(DefaultKeys::default),
             order_check,
             requests: Requests::new(&setup.limits),
             wasi_http: EgressHooks::new(egress.clone()),

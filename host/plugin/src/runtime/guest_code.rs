@@ -41,7 +41,7 @@ pub(crate) struct GuestCode {
     pub(crate) is_noisy: AtomicBool,
     /// The kinds of failure whose backtrace was logged.
     logged_backtraces: Mutex<BTreeSet<String>>,
-    /// The warnings of its SDK that were logged.
+    /// The warnings that were logged.
     logged_warnings: Mutex<BTreeSet<String>>,
     /// The idempotency keys of failed attempts, to compare with those of their retries.
     key_history: Mutex<KeyHistory>,
@@ -105,6 +105,7 @@ impl GuestCode {
             },
             gateway: sandbox.gateway(manifest, sandbox.secrets.clone()),
             clock_start: None,
+            silenced: Default::default(),
             order_check: None,
             publish: Arc::new(PublishGrant {
                 topics: manifest.publish.clone(),
@@ -147,6 +148,7 @@ impl GuestCode {
         code.setup.gateway = sandbox.gateway(manifest, secrets.clone());
         code.setup.secrets.all = secrets;
         code.setup.secrets.readable = self.setup.secrets.readable.clone();
+        code.setup.silenced = self.setup.silenced;
         code.setup.setting_types = self.setup.setting_types.clone();
         Ok(code)
     }
@@ -157,7 +159,10 @@ impl GuestCode {
         let will_be_retried = matches!(outcome, Outcome::Retry { .. } | Outcome::Fault { .. });
         let is_only_attempt = claim.attempt.0 <= 1 && !will_be_retried;
         // An only attempt has nothing to be compared with, so it matters only if it reuses a key.
-        if keys.is_empty() || (is_only_attempt && !keys.reuses_a_key()) {
+        if self.setup.silenced.idempotency_key
+            || keys.is_empty()
+            || (is_only_attempt && !keys.reuses_a_key())
+        {
             return;
         }
         let plugin = &self.setup.plugin;
@@ -168,7 +173,7 @@ impl GuestCode {
         }
     }
 
-    /// Logs the warnings that the SDK has reported about a handler, one per line. Each is logged
+    /// Logs the warnings about a handler, one per line. Each is logged
     /// only once for this version.
     pub(crate) fn warn_once(&self, claim: &Claim, warnings: &str) {
         let mut logged_warnings = self.logged_warnings.lock();

@@ -28,6 +28,7 @@ pub(crate) mod script;
 pub(crate) mod threads;
 pub(crate) mod ticker;
 pub(crate) mod verdict;
+mod warnings;
 
 pub(crate) use bindings::outboxd::plugin::messages;
 pub use engine::{POOLED_CALLS_MAX, Pooling};

@@ -300,7 +300,11 @@ impl TestCase {
         // number.
         let extra_attempts = 1;
         let (retry_report, _) = self.call(sandbox, version, &code, extra_attempts).await?;
-        let warning = retry_report.call.keys.changed_since(&keys);
+        let warning = retry_report
+            .call
+            .keys
+            .changed_since(&keys)
+            .filter(|_| !code.setup.silenced.idempotency_key);
         Ok(warning.map(|warning| redact::text_with_urls(&warning).into_owned()))
     }
 
@@ -393,7 +397,8 @@ impl ExpectedRequest {
         for (name, value) in &self.headers {
             let actual = sent.headers.get(&name.to_ascii_lowercase());
             if actual != Some(value) {
-                return Err(format!("expected header {name}: {value}, got {actual:?}"));
+                let actual = actual.map_or("none".into(), |actual| format!("{actual:?}"));
+                return Err(format!("expected header {name}: {value}, got {actual}"));
             }
         }
         if let Some(expected) = &self.body_base64 {

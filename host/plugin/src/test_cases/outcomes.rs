@@ -64,8 +64,11 @@ impl ExpectedOutcome {
             ));
         }
         let after_ms = after.map(|after| after.as_millis() as u64);
-        if self.after_ms.is_some() && self.after_ms != after_ms {
-            return Err(format!("expected a delay of {:?} ms, got {after_ms:?}", self.after_ms));
+        if let Some(expected) = self.after_ms
+            && self.after_ms != after_ms
+        {
+            let actual = after_ms.map_or("none".into(), |ms| format!("{ms} ms"));
+            return Err(format!("expected a delay of {expected} ms, got {actual}"));
         }
         Ok(())
     }

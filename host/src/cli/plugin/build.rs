@@ -50,7 +50,7 @@ pub async fn build(global: &Global, args: BuildArgs) -> anyhow::Result<()> {
     // top-level code has run. The alternative is to append its bytecode to the unchanged engine.
     let form = if args.no_snapshot { Form::Bytecode } else { Form::Snapshot };
     let component = if is_source(file) {
-        bundle::component_of(&settings::load_for_command(global)?, file, content, form).await
+        bundle::component_of(&settings::load_without_database(global)?, file, content, form).await
     } else {
         component_of(content)
     };

@@ -25,7 +25,7 @@ const RERUNS_MAX: u32 = 3;
 /// again.
 pub async fn dev(global: &Global, path: &Path) -> anyhow::Result<()> {
     std::fs::metadata(path).with_context(|| format!("cannot read {path:?}"))?;
-    settings::load_for_command(global)?;
+    settings::load_without_database(global)?;
     let script = Some(path.join("build")).filter(|script| script.is_file());
     let mut watched = WatchedFiles::new(path, script.is_some());
     let mut reruns = 0;
@@ -82,7 +82,7 @@ async fn build_and_test(global: &Global, path: &Path, script: Option<&Path>) -> 
         if read_test_cases(file).is_ok_and(|cases| cases.is_empty()) {
             // Loading still finds syntax errors and mistakes in the manifest.
             super::load(
-                &settings::load_for_command(global)?,
+                &settings::load_without_database(global)?,
                 file,
                 vec![],
                 AbsentSecrets::Replaced,

@@ -21,7 +21,7 @@ export interface Outgoing {
 export function exchange(method: string, url: string, headers: Pairs, body: Uint8Array | string): Exchanged {
   requireMessage('sending a request');
   checkForArtifacts(url, headers, body);
-  const noteEnd = noteStart(method, url);
+  const noteEnd = noteStart();
   const response = host.exchange(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body);
   noteEnd(response[0]);
   return response;
@@ -35,16 +35,13 @@ export function start({ method, url, headers, body, key }: Outgoing, timeoutMs: 
 }
 
 /**
- * Records the start of a request, or without arguments of a broker send or a follow-up. It counts as failed until the returned
+ * Records the start of a request, a broker send or a follow-up. It counts as failed until the returned
  * function is called with its status. From this, outcomes.ts tells whether the handler recovered from its failures.
  */
-export function noteStart(method = 'POST', url = ''): (status?: number) => void {
+export function noteStart(): (status?: number) => void {
   const earlierFailures = state.failures?.length ?? 0;
-  state.failedRequest = { url };
   return (status = 200) => {
-    state.failedRequest = status >= 500 || (status >= 300 && FAILURE_STATUSES.includes(status)) ? { url, status } : undefined;
-    if (state.failedRequest) return;
-    state.hasWritten ||= method !== 'GET' && method !== 'HEAD';
+    if (status >= 500 || (status >= 300 && FAILURE_STATUSES.includes(status))) return;
     state.failuresHandled = Math.max(state.failuresHandled, earlierFailures);
   };
 }
@@ -56,10 +53,9 @@ export function expectCheck(response: object, status: number, url: string): void
 }
 
 /** Describes a request's result for a warning. It names only the host, since the rest of a URL may be confidential. */
-export function resultText(status: number | undefined, url: string): string {
-  if (!url) return 'a failed send to a broker';
+function resultText(status: number, url: string): string {
   const target = host.parseUrl(url, undefined)?.host;
-  const result = status ? `HTTP ${status}` : 'no response';
+  const result = `HTTP ${status}`;
   return target && host.findPlaceholder(target) === undefined ? `${result} from ${target}` : result;
 }
 

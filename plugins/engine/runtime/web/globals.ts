@@ -75,6 +75,7 @@ export function defineGlobals(): void {
   }
   defineLocaleMethods();
   correctDateParsing();
+  rejectLegacyMatches();
   Object.assign(Error, { stackTraceLimit: STACK_FRAMES_MAX });
 
   // QuickJS's random generator is part of the snapshot, so every message would get the same numbers. It is only used during a
@@ -86,6 +87,17 @@ export function defineGlobals(): void {
   // Last, since reading `env` calls the host. Libraries that find `process` look at its versions.
   const process = { env: createEnvironment(), argv: [], version: '', versions: {}, nextTick };
   Object.defineProperty(globalThis, 'process', { value: process, writable: true, configurable: true });
+}
+
+/** QuickJS doesn't keep the last match, so `RegExp.$1` would silently be undefined. */
+function rejectLegacyMatches(): void {
+  const short = Array.from("123456789&+`'", (sign) => `$${sign}`);
+  for (const name of [...short, 'lastMatch', 'lastParen', 'leftContext', 'rightContext']) {
+    const get = (): never => {
+      throw new TypeError(`RegExp.${name} is not supported: read the result of exec() or match()`);
+    };
+    Object.defineProperty(RegExp, name, { get, set() {}, configurable: true });
+  }
 }
 
 /** QuickJS creates each built-in method when it is first read. Reading them now spares every instance that work. */

@@ -2,6 +2,7 @@
 import { state } from '../host.ts';
 import type { Fields, Part } from './date_patterns.ts';
 import { partsOf } from './date_patterns.ts';
+import { NumberFormat } from './numbers.ts';
 import { zoneOf } from './time_zones.ts';
 
 /** Which fields to add by default if the options name none. It depends on the method that was called. */
@@ -123,13 +124,13 @@ class DateTimeFormat {
 }
 
 /**
- * Defines `Intl`, only for code that mentions `DateTimeFormat`. Other libraries have fallbacks that they use only if all of
- * `Intl` is missing.
+ * Defines `Intl`, only for code that mentions `DateTimeFormat`, or whose own files mention `NumberFormat`. Libraries have
+ * fallbacks that they use only if those are missing.
  */
-export function defineIntl(): void {
-  const callable = new Proxy(DateTimeFormat, { apply: (_, __, values) => new DateTimeFormat(...values) });
+export function defineIntl(formatsNumbers: boolean): void {
+  const callable = (type: new () => object): object => new Proxy(type, { apply: (_, __, values) => Reflect.construct(type, values) });
   const value = new Proxy(
-    { DateTimeFormat: callable },
+    { DateTimeFormat: callable(DateTimeFormat), ...(formatsNumbers && { NumberFormat: callable(NumberFormat) }) },
     {
       get(members, name): unknown {
         if (typeof name === 'string') state.missingFromIntl = name in members ? undefined : name;

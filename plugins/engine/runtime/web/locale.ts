@@ -1,12 +1,17 @@
 // The methods that depend on a locale. QuickJS ignores their arguments, which gives wrong results. These support only the
-// default, American English, and options only for dates. They throw otherwise. An `Intl` polyfill replaces them.
+// default, American English, and options only for dates and numbers. They throw otherwise. An `Intl` polyfill replaces them.
 import { formatDate } from './intl.ts';
+import { isDefaultLocale, NumberFormat } from './numbers.ts';
 
 /** ASCII in the order of Unicode's default collation, without letters, which come last. */
 const PUNCTUATION = '\t\n\v\f\r _-,;:!?.\'"()[]{}@*/\\&#%`^+<=>|~$0123456789';
 
 export function defineLocaleMethods(): void {
-  for (const { prototype } of [Number, BigInt]) define(prototype, 'toLocaleString', 0, numberText);
+  for (const { prototype } of [Number, BigInt]) {
+    replace(prototype, 'toLocaleString', function (this: number | bigint, locales?: unknown, options?: object): string {
+      return new NumberFormat(locales, options).format(this.valueOf());
+    });
+  }
   for (const [name, defaults] of [
     ['toLocaleDateString', 'date'],
     ['toLocaleTimeString', 'time'],
@@ -30,8 +35,7 @@ export function defineLocaleMethods(): void {
 function define<T>(prototype: object, name: string, count: number, run: (self: T, first: unknown) => unknown): void {
   replace(prototype, name, function (this: T, ...values: unknown[]): unknown {
     const [locales, options] = [values[count], values[count + 1]];
-    const isDefault = locales === undefined || /^(en(-US)?)?$/i.test(String(locales));
-    if (!isDefault || (options !== undefined && Object.keys(options as object).length > 0)) {
+    if (!isDefaultLocale(locales) || (options !== undefined && Object.keys(options as object).length > 0)) {
       throw new RangeError(`${name} with a locale or options needs Intl; see docs/reference/runtimes.md`);
     }
     return run(this, values[0]);
@@ -40,20 +44,6 @@ function define<T>(prototype: object, name: string, count: number, run: (self: T
 
 function replace(prototype: object, name: string, method: unknown): void {
   Object.defineProperty(prototype, name, { value: method, writable: true, configurable: true });
-}
-
-/** Groups thousands, and rounds the shortest decimal form to three places. */
-function numberText(boxed: number | bigint): string {
-  const value = boxed.valueOf();
-  if (typeof value === 'number' && !Number.isFinite(value)) return String(value).replace('Infinity', '∞');
-  const [mantissa = '', exponent = '0'] = String(value).replace(/^-/, '').split('e');
-  const [whole = '', fraction = ''] = mantissa.split('.');
-  const shift = Number(exponent) + 3 - fraction.length;
-  const scale = 10n ** BigInt(Math.abs(shift));
-  const digits = BigInt(whole + fraction);
-  const thousandths = String(shift >= 0 ? digits * scale : (digits + scale / 2n) / scale).padStart(4, '0');
-  const sign = value < 0 || Object.is(value, -0) ? '-' : '';
-  return sign + thousandths.slice(0, -3).replace(/\B(?=(\d{3})+$)/g, ',') + `.${thousandths.slice(-3)}`.replace(/\.?0*$/, '');
 }
 
 /** Compares by base letters, then accents, then case. Other letters than A to Z are ordered by code point. */

@@ -28,7 +28,7 @@ export function send(outgoing: Outgoing, signal: AbortSignal | undefined): Promi
   if (deadline && (timeoutMs as number) <= 0) deadline.expire();
   if (signal?.aborted) throw signal.reason;
   const id = start(outgoing, timeoutMs);
-  const noteEnd = noteStart(outgoing.method, outgoing.url);
+  const noteEnd = noteStart();
 
   return new Promise((resolve, reject) => {
     const abort = (): void => {

@@ -21,8 +21,11 @@ var inHand struct {
 	received int
 }
 
-// nextKey is KEY, KEY-2, KEY-3. Each step counts anew, so that it sends the same keys in an attempt that skips the steps before it.
+// nextKey leaves the idempotency key to the relay. If that assigns none, each step counts: KEY, KEY-2, KEY-3.
 func nextKey() string {
+	if key := Setting("outboxd:default-key"); key != "" {
+		return key
+	}
 	if key := context.IdempotencyKey(); key != inHand.step {
 		inHand.step, inHand.requests = key, 0
 	}

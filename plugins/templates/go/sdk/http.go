@@ -43,8 +43,7 @@ func Send(method, url string, body []byte, headers ...Header) (Answer, error) {
 // Request sends any bytes by any method to an absolute URL. Its error means that no answer came; returned from the handler it tries
 // the message again.
 //
-// The first request of a message carries the message's id as idempotency-key, the next ones ID-2, ID-3. They are the same at every
-// attempt. After a checkpoint they begin anew, from ID-s1. A key among headers replaces it.
+// A request gets a default idempotency-key, which for a message's first request is the message's ID. Your own header replaces it.
 func Request(method, url string, headers []Header, body []byte) (Answer, error) {
 	return RequestWithin(0, method, url, headers, body)
 }
@@ -96,10 +95,10 @@ func withDefault(headers []Header, name, value string) []Header {
 	return append(headers[:len(headers):len(headers)], Header{name, value})
 }
 
-// Header is the first of this name, in lower case, or nothing.
+// Header returns the first header with this name, in any letter case, or "".
 func (a Answer) Header(name string) string {
 	for _, header := range a.Headers {
-		if header.Name == name {
+		if strings.EqualFold(header.Name, name) {
 			return header.Value
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"strings"
 	"time"
+	_ "time/tzdata" // A plugin has no files to read time zones from.
 
 	_ "outboxd/gen"
 	exported "outboxd/gen/export_outboxd_plugin_handler"

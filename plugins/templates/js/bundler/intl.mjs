@@ -19,13 +19,13 @@ const DEFAULT_LOCALE = 'en-US';
 const EXAMPLE = '"outboxd": { "locales": ["de-DE"] }';
 
 /**
- * Fails if one of the project's files needs more of `Intl` than the engine's dates in American English,
+ * Fails if one of the project's files needs more of `Intl` than the engine's dates and numbers in American English,
  * which would otherwise throw during a delivery.
  * @param {string[]} files
  */
 export async function rejectIntl(files) {
   const use =
-    /(?<!typeof )\bIntl\.(?!DateTimeFormat)[A-Za-z]+(?=[.(])|(Intl\.DateTimeFormat|\.toLocale(Date|Time)?String)(?=\((?!\)|void 0|\[\]|"en(-US)?"))/;
+    /(?<!typeof )\bIntl\.(?!(DateTime|Number)Format)[A-Za-z]+(?=[.(])|(Intl\.(DateTime|Number)Format|\.toLocale(Date|Time)?String)(?=\((?!\)|void 0|\[\]|"en(-US)?"))/;
   for (const file of files.filter((file) => /\.[cm]?[jt]s$/.test(file))) {
     const source = readFileSync(file, 'utf8');
     if (!use.test(source)) continue;

@@ -175,7 +175,7 @@ def request(
 ) -> Answer:
     """Sends a request and returns the answer, whatever its status. If none comes the message is tried again.
 
-    The first request of a message carries its id as `idempotency-key`, the next ones ID-2, ID-3; a key of your own replaces it.
+    Unless you set `idempotency-key`, a request gets a default key. For a message's first request, that is the message's ID.
     Use `idempotency_key(name)` if an attempt may skip a request. `timeout` is in seconds.
     """
     if not isinstance(method, str) or "/" in method:

@@ -2,7 +2,9 @@
 
 from typing import NoReturn
 
-from . import answers, discards, loop, places, traps, unchecked
+from wit_world.imports import logging
+
+from . import answers, discards, loop, traps, unchecked
 from .answers import Failure
 
 DELIVERED = "so the message counts as delivered"
@@ -18,8 +20,8 @@ def check_delivery(*, has_failures: bool = False) -> None:
         result = task.result() if task.done() and not task.cancelled() and not task.exception() else None
         if isinstance(result, Failure) and not result.__traceback__ and discards.ignores_result(started):
             fail(result.call_text(), result.site or started)
-    if oversight := ignored_response() or (not has_failures and (caught_failure() or last_setback())):
-        places.warn(oversight)
+    if oversight := ignored_response() or (not has_failures and caught_failure()):
+        logging.log(logging.Level.ERROR, "outboxd:warning", oversight)
 
 
 def ignored_response() -> str | None:
@@ -37,14 +39,6 @@ def caught_failure() -> str | None:
         if number > unchecked.failures_handled:
             return f"the handler caught its own {kind}(…) from {site.place()}, {DELIVERED}: raise it again"
     return None
-
-
-def last_setback() -> str | None:
-    """After a write that succeeded, a request may be optional."""
-    if not unchecked.setback or unchecked.has_written:
-        return None
-    result = unchecked.result_text(*unchecked.setback)
-    return f"the handler returned after {result}, {DELIVERED}: raise retry(…), or cancel(…) to give up"
 
 
 def fail(text: str, site: discards.Site) -> NoReturn:

@@ -8,7 +8,7 @@ import uuid
 from email.utils import parsedate_to_datetime
 
 from componentize_py_types import Err
-from wit_world.imports import context, http, messages
+from wit_world.imports import context, http, messages, store
 
 from . import environment, placeholders, unchecked
 
@@ -50,7 +50,7 @@ def idempotency_key(name: str, message: messages.Message | None = None) -> str:
 
 def send(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None = None) -> http.Response:
     """Sends one request, and waits for it."""
-    note_status = unchecked.note_start(method, url)
+    note_status = unchecked.note_start()
     response = http.send(request_of(method, url, headers, body, timeout))
     note_status(response.status)
     return response
@@ -58,7 +58,7 @@ def send(method: str, url: str, headers: list[tuple[str, str]], body: bytes, tim
 
 async def send_async(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> http.Response:
     """The same while the event loop continues. Cancelling it aborts the request."""
-    note_status = unchecked.note_start(method, url)
+    note_status = unchecked.note_start()
     id = http.start(request_of(method, url, headers, body, timeout))
     in_flight[id] = asyncio.get_running_loop().create_future()
     try:
@@ -102,7 +102,8 @@ def note_end() -> None:
 def request_of(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> http.Request:
     """Adds the default headers. A header that the handler sets itself, in any case, replaces ours."""
     environment.check_for_blanks(url, headers, body)
-    headers = traced(with_default(headers, "idempotency-key", next_key(method, url, body)))
+    key = store.get("outboxd:default-key") or next_key(method, url, body)
+    headers = traced(with_default(headers, "idempotency-key", key))
     return http.Request(method, url, headers, body, None if timeout is None else timeout_ms(timeout))
 
 
@@ -116,7 +117,7 @@ def timeout_ms(seconds: float) -> int:
 
 
 def next_key(method: str, url: str, body: bytes) -> str:
-    """KEY, KEY-2, KEY-3. Each step counts from 1, so that it sends the same keys in an attempt that skips earlier steps.
+    """For a relay that assigns no keys: KEY, KEY-2, KEY-3. Each step counts from 1, since a retry skips earlier steps.
 
     Once the order can differ between attempts, a number could name another request on a retry, which the target would drop as a
     duplicate. The request's content replaces the number then.

@@ -15,42 +15,30 @@ responses: dict[int, tuple[object, str]] = {}
 # The number of failures that this instance has created, and how many of them came before this call or before a success.
 failures = 0
 failures_handled = 0
-# The status and the URL of the last request or send, unless it succeeded.
-setback: tuple[int | None, str] | None = None
-# Whether a send, a follow-up or a request other than GET and HEAD has succeeded.
-has_written = False
 
 
 def begin_call() -> None:
-    global failures_handled, setback, has_written
+    global failures_handled
     responses.clear()
     failures_handled = failures
-    setback = None
-    has_written = False
 
 
-def note_start(method: str = "POST", url: str = "") -> Callable[..., None]:
-    """Notes a request, or without arguments a send or a follow-up. Call the result if it gets a response or a confirmation."""
-    global setback
+def note_start() -> Callable[..., None]:
+    """Notes a request, a send or a follow-up. Call the result if it gets a response or a confirmation."""
     earlier_failures = failures
-    setback = None, url
 
     def note_end(status: int = 200) -> None:
-        global failures_handled, setback, has_written
-        setback = (status, url) if status >= 500 or status in NEVER_DONE else None
-        if not setback:
-            has_written |= method not in ("GET", "HEAD")
+        global failures_handled
+        if status < 500 and status not in NEVER_DONE:
             failures_handled = max(failures_handled, earlier_failures)
 
     return note_end
 
 
-def result_text(status: int | None, url: str) -> str:
+def result_text(status: int, url: str) -> str:
     """Only the host is named, since the rest of a URL may be confidential."""
-    if not url:
-        return "a failed send to a broker"
     target = re.match(r"\w+://(?:[^/?#]*@)?([^/?#]+)", url)
-    result = f"HTTP {status}" if status else "no response"
+    result = f"HTTP {status}"
     return f"{result} from {target[1]}" if target and not placeholders.is_in(target[1].encode()) else result
 
 

@@ -69,5 +69,16 @@ func (Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	for _, header := range answer.Headers {
 		response.Header.Add(header.Name, header.Value)
 	}
+	if why := answer.Header("outboxd-cut"); why != "" {
+		response.Body = io.NopCloser(io.MultiReader(response.Body, incomplete(why)))
+		response.ContentLength = -1
+	}
 	return response, nil
+}
+
+// incomplete is the missing end of a truncated body.
+type incomplete string
+
+func (why incomplete) Read([]byte) (int, error) {
+	return 0, fmt.Errorf("%w: %s", io.ErrUnexpectedEOF, string(why))
 }

@@ -20,6 +20,7 @@ from wit_world.imports import brokers, context, http, logging, messages, outbox,
 
 from ..messages import CONTENT_TYPE, as_json
 from ..signing import Algorithm
+from .default_keys import DEFAULT_KEY, DefaultKeys
 from .records import Confirm, Delivery, FollowUp, Reply, Request, Send
 
 DEADLINE_MS = 30_000
@@ -125,7 +126,7 @@ class FakeHost:
     step: int = 0
     checkpoint: bytes | None = None
     saves: int = 0
-    signatures: int = 0
+    keys: DefaultKeys = field(default_factory=DefaultKeys)
     sent_ids: set[tuple[str, str]] = field(default_factory=set)
     sends_by_step: Counter[int] = field(default_factory=Counter)
     request_ids: Iterator[int] = field(default_factory=itertools.count)
@@ -134,7 +135,7 @@ class FakeHost:
     def functions(self) -> dict[ModuleType, dict[str, Callable[..., Any]]]:
         """Returns the contract's functions by interface."""
         texts = {name: encoded(value).decode() for name, value in self.settings.items()}
-        reserved = {"outboxd:secrets": "\n".join(self.secrets or ()), "outboxd:kafka-options": ""}
+        reserved = {"outboxd:secrets": "\n".join(self.secrets or ()), "outboxd:kafka-options": "", DEFAULT_KEY: DEFAULT_KEY}
         for name, value in self.settings.items():
             reserved[f"outboxd:setting-type:{name}"] = next(
                 text for kind, text in SETTING_TYPES.items() if isinstance(value, kind)
@@ -227,9 +228,6 @@ class FakeHost:
         return self.secrets[name]
 
     def sign(self, name: str, data: bytes) -> bytes:
-        self.signatures += 1
-        if self.signatures > 64:
-            self.halt("more than 64 signatures in one call")
         return hmac.digest(self.read_secret(name).encode(), data, "sha256")
 
     def sign_token(self, name: str, algorithm: str, data: bytes) -> bytes:
@@ -240,15 +238,21 @@ class FakeHost:
     def request(self, request: http.Request) -> http.Response:
         # A library may have escaped a placeholder's braces.
         url = re.sub(r"%7B%7Bsecret(?::|%3A)(.+?)%7D%7D", r"{{secret:\1}}", request.url)
+        issued = self.keys.assign(self.step_key(), url, request)
         check_request(request.method, url, request.headers)
         headers = {name.lower(): value for name, value in request.headers}
+        if issued:
+            headers["idempotency-key"] = issued.key
         self.check_secrets(url, headers, request.body)
         self.delivery.requests.append(Request(request.method, url, headers, decoded(request.body)))
         reply = next(self.replies, Reply(error="connect"))
         if "error" in reply:
             raise Err(getattr(http, f"HttpError_{reply['error'].title()}")())
         pairs = [(name.lower(), str(value)) for name, value in reply.get("headers", {}).items()]
-        return http.Response(reply.get("status", 200), pairs, encoded(reply.get("body", b"")))
+        response = http.Response(reply.get("status", 200), pairs, encoded(reply.get("body", b"")))
+        if issued:
+            issued.end(response)
+        return response
 
     def start(self, request: http.Request) -> int:
         id = next(self.request_ids)

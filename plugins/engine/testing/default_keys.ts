@@ -1,0 +1,50 @@
+// Assigns default idempotency keys as a relay does.
+import { createHash } from 'node:crypto';
+import type { Host } from '../runtime/host.ts';
+import { headerOf } from '../runtime/sdk/requests.ts';
+
+export const DEFAULT_KEY = 'outboxd:default-key';
+
+interface IssuedKey {
+  key: string;
+  action: Buffer;
+  url: string;
+  hasFailed: boolean;
+  redirect: string;
+}
+
+/** Wraps a function that sends a request, so that it gets a key in place of `DEFAULT_KEY`. */
+export function withDefaultKeys(stepKey: () => string, send: Host['sendRequest']): Host['sendRequest'] {
+  let step = '';
+  let issued: IssuedKey[] = [];
+  return (request) => {
+    const isFirst = step !== stepKey();
+    if (isFirst) [step, issued] = [stepKey(), []];
+    // A library may have escaped a placeholder's braces.
+    const url = request.url.replace(/%7B%7Bsecret(?::|%3A)(.+?)%7D%7D/g, '{{secret:$1}}');
+    if (headerOf(request.headers, 'idempotency-key') !== DEFAULT_KEY) return send({ ...request, url });
+
+    const action = hashAction(request.method, request.body);
+    const similar = issued.filter((each) => each.action.equals(action));
+    let own = similar.find((each) => (each.redirect.length > 1 ? url.endsWith(each.redirect) : each.hasFailed && each.url === url));
+    if (!own) {
+      const content = createHash('sha256').update(action).update(url).digest('hex').slice(0, 16);
+      const number = similar.filter((each) => each.url === url).length + 1;
+      own = { key: isFirst ? step : `${step}-${content}-${number}`, action, url, hasFailed: true, redirect: '' };
+      issued.push(own);
+    }
+    Object.assign(own, { hasFailed: true, redirect: '' });
+    const response = send({ ...request, url, headers: [...request.headers, ['idempotency-key', own.key]] });
+    own.hasFailed = response.status >= 400;
+    if ([307, 308].includes(response.status)) own.redirect = headerOf(response.headers, 'location') ?? '';
+    return response;
+  };
+}
+
+function hashAction(method: string, body: Uint8Array): Buffer {
+  const text = Buffer.from(body).toString('latin1');
+  const [boundary = ''] = text.split('\r\n', 1);
+  const isMultipart = boundary.startsWith('--') && text.trimEnd().endsWith(`${boundary}--`);
+  const content = isMultipart ? text.replaceAll(boundary, '') : text;
+  return createHash('sha256').update(`${method}\n${content}`, 'latin1').digest();
+}

@@ -1,0 +1,49 @@
+"""Assigns default idempotency keys as a relay does."""
+
+import hashlib
+from dataclasses import dataclass, field
+
+from wit_world.imports import http
+
+DEFAULT_KEY = "outboxd:default-key"
+
+
+@dataclass
+class IssuedKey:
+    key: str
+    action: bytes
+    url: str
+    has_failed: bool = True
+    redirect: str = ""
+
+    def end(self, response: http.Response) -> None:
+        self.has_failed = response.status >= 400
+        self.redirect = dict(response.headers).get("location", "") if response.status in (307, 308) else ""
+
+
+@dataclass
+class DefaultKeys:
+    step: str = ""
+    issued: list[IssuedKey] = field(default_factory=list)
+
+    def assign(self, step: str, url: str, request: http.Request) -> IssuedKey | None:
+        """Returns None if the request has a key of its own."""
+        is_first = step != self.step
+        if is_first:
+            self.step, self.issued = step, []
+        if ("idempotency-key", DEFAULT_KEY) not in request.headers:
+            return None
+        body = request.body
+        boundary = body.partition(b"\r\n")[0]
+        if boundary.startswith(b"--") and body.rstrip().endswith(boundary + b"--"):
+            body = body.replace(boundary, b"")
+        action = hashlib.sha256(f"{request.method}\n".encode() + body).digest()
+        number = 1
+        for each in (each for each in self.issued if each.action == action):
+            if (each.has_failed and each.url == url) or (len(each.redirect) > 1 and url.endswith(each.redirect)):
+                each.has_failed, each.redirect = True, ""
+                return each
+            number += each.url == url
+        content = hashlib.sha256(action + url.encode()).hexdigest()[:16]
+        self.issued.append(IssuedKey(step if is_first else f"{step}-{content}-{number}", action, url))
+        return self.issued[-1]

@@ -1,0 +1,188 @@
+//! Correct handlers with several requests: their default keys, limits, warnings and records.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use outboxd_test_support::docs::block;
+use outboxd_test_support::receiver::{Answer, Received};
+use outboxd_test_support::stage::PATIENCE;
+use outboxd_test_support::wait_for;
+use serde_json::{Value, json};
+
+use crate::source::Source;
+
+/// The payload says how this handler looks up, skips, loops, repeats and saves.
+const DRAWN_HANDLER: &str = "
+    const { order, groups } = payload;
+    const call = async (tries, path, options) => {
+      for (; tries > 0; tries -= 1) {
+        const response = await send(`/${order}${path}`, options);
+        if (response.ok) return response.json();
+      }
+      throw o.retry('down');
+    };
+    for (let at = o.saved() ?? 0; at < groups.length; at += 1) {
+      const { items, tries, looksUp, isConcurrent, saves } = groups[at];
+      const existing = looksUp ? await call(tries, '', { method: 'GET' }) : [];
+      const missing = items.filter((item) => !existing.includes(item));
+      const write = (item) => call(tries, '', { body: String(item) });
+      if (isConcurrent) await Promise.all(missing.map(write));
+      else for (const item of missing) await write(item);
+      if (saves) o.save(at + 1);
+    }";
+
+/// Ignores a key that it knows, and fails at random before or after acting.
+struct Target {
+    random: fastrand::Rng,
+    /// The order and the item of each key that took effect.
+    writes: BTreeMap<String, (String, Value)>,
+}
+
+impl Target {
+    fn items(&self, order: &str) -> Vec<u64> {
+        let writes = self.writes.values().filter(|(path, _)| path == order);
+        let mut items = Vec::from_iter(writes.map(|(_, item)| item.as_u64().unwrap()));
+        items.sort_unstable();
+        items
+    }
+
+    fn respond(&mut self, request: &Received) -> Answer {
+        let luck = self.random.u8(..14);
+        if luck > 0 && request.method == "POST" {
+            let key = request.header("idempotency-key").unwrap().into();
+            self.writes.entry(key).or_insert((request.path.clone(), request.json()));
+        }
+        Answer::status(if luck < 2 { 500 } else { 200 })
+            .body(json!(self.items(&request.path)).to_string())
+    }
+}
+
+#[test]
+fn each_write_of_a_drawn_handler_takes_effect_once() {
+    let source = Source::new();
+    source.manifest("[retry]\nmax_attempts = 200\nbase = '5ms'\nmax = '10ms'");
+    source.write(DRAWN_HANDLER);
+    let mut random = fastrand::Rng::with_seed(1);
+    let target = Arc::new(Mutex::new(Target { random: random.fork(), writes: BTreeMap::new() }));
+    let shared = target.clone();
+    source.target.answer(move |request| shared.lock().unwrap().respond(request));
+    let mut draw_group = |first: u64| {
+        json!({
+            "items": [first, first + 1, first + 2], "tries": random.u8(1..3),
+            "looksUp": random.bool(), "isConcurrent": random.bool(), "saves": random.bool(),
+        })
+    };
+    let orders = Vec::from_iter((0..60).map(|order| {
+        json!({ "order": order, "groups": ([0, 3, 6].map(&mut draw_group)) }).to_string()
+    }));
+    source.stage.publish_lines("orders", &orders);
+
+    let _relay = source.stage.relay();
+    source.stage.wait_until_delivered(orders.len());
+
+    for (order, handler) in orders.iter().enumerate() {
+        assert_eq!(
+            target.lock().unwrap().items(&format!("/{order}")),
+            Vec::from_iter(0..9),
+            "{handler}"
+        );
+    }
+}
+
+/// Returns the log of one call.
+fn log_of(source: &Source, body: &str) -> String {
+    source.write(body);
+    source.stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", "{}"]).stderr
+}
+
+#[test]
+fn the_earlier_defaults_keep_their_keys_and_their_limit() {
+    let source = Source::new();
+    let forty = "for (let n = 0; n < 40; n += 1) await send(`/${n}`).catch(() => {});";
+
+    assert!(!log_of(&source, forty).contains("WARN"));
+    source.stage.replace_setting("defaults = \"0.6\"", "");
+    assert!(log_of(&source, forty).contains("ran into limits.requests;"));
+
+    let received = source.target.received();
+    assert_eq!(
+        (received.len(), &received[71].header("idempotency-key").unwrap()[36..]),
+        (72, "-32")
+    );
+}
+
+#[test]
+fn a_limit_is_named_although_the_handler_catches_its_error() {
+    let source = Source::new();
+    source.target.answer(|request| match &*request.path {
+        "/slow" => Answer::status(200).after(PATIENCE),
+        _ => Answer::status(200).body("x".repeat(2000)),
+    });
+    for (name, value, code) in [
+        ("upload", "'1KiB'", "o.post(api, ['x'.repeat(2000)])"),
+        ("download", "'1KiB'", "o.get(api)"),
+        ("deadline", "'1s'", "await send('/slow')"),
+        ("memory", "'32MiB'", "new ArrayBuffer(64 << 20)"),
+        ("publishes", "1", "o.publish('next', 1); o.publish('next', 2)"),
+    ] {
+        source.manifest(&format!("publish = ['next']\n[limits]\n{name} = {value}"));
+
+        let log = log_of(&source, &format!("try {{ {code} }} catch {{}}"));
+
+        assert!(log.contains(&format!("ran into limits.{name};")), "{name}: {log}");
+    }
+}
+
+#[test]
+fn a_failed_last_write_can_be_intended() {
+    let source = Source::new();
+    source.target.answer(|_| Answer::status(503));
+    for handler in ["o.log((await send('/')).status)", "await send('/')"] {
+        source.manifest("");
+        assert_eq!(
+            log_of(&source, handler).matches("warnings.unhandled_failure = false").count(),
+            1
+        );
+        source.manifest("[warnings]\nunhandled_failure = false");
+        assert!(!log_of(&source, handler).contains("WARN"));
+    }
+    assert_eq!(source.target.count(), 4);
+}
+
+#[test]
+fn a_record_has_the_ids_in_an_authenticated_path_but_no_token() {
+    let source = Source::new();
+    let values = json!({ "id": "pi_3QkX7bLm2Rt9Vw4Z1cHn8YdA", "token": "canaryJf5uT0eWq6PzK3xGb9", "hook": "canaryHx81LpQz40MvRt77Ab" });
+    source.target.script([Answer::status(200).body(values.to_string())]);
+    source.write(
+        "const { id, token, hook } = o.get(api).json();
+        await send(`/${id}/${token}`, { headers: { authorization: o.setting('auth') } });
+        await send(`/${hook}`);",
+    );
+    let id = source.stage.publish("orders", "{}");
+
+    source.stage.outboxd(&["run", "--once"]).ok();
+
+    let shown = source.stage.show(&id).to_string();
+    assert!(
+        shown.contains("/pi_3QkX7bLm2Rt9Vw4Z1cHn8YdA/") && !shown.contains("canary"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn the_guide_sends_a_follow_up_to_each_recipient() {
+    let source = Source::new();
+    let handler = block(include_str!("../../docs/guides/handlers.md"), "Send to many recipients");
+    let api = source.target.url("");
+    let manifest = format!(
+        "topics = ['alerts', 'alerts.sms']\ngrants.publish = ['alerts.sms']\ngrants.hosts = ['{api}']\nsettings.api = '{api}'"
+    );
+    std::fs::write(source.stage.plugins().join("orders.toml"), manifest).unwrap();
+    std::fs::write(source.stage.plugins().join("orders.js"), handler).unwrap();
+    source.stage.publish("alerts", &json!({ "recipients": Vec::from_iter(0..150) }).to_string());
+
+    let relay = source.stage.relay();
+
+    assert!(wait_for(PATIENCE, || source.target.count() == 150), "{}", relay.log());
+}

@@ -141,3 +141,37 @@ fn a_removal_does_not_cascade() {
 
     assert!(error.contains("depend"), "{error}");
 }
+
+/// The `sqlite3` program does that, and so does MySQL's `source`.
+fn run_despite_errors(stage: &Stage, script: &str) {
+    let mut session = Session::open(&stage.database).unwrap();
+    let errors = script.split_inclusive(";\n").filter(|statement| {
+        !statement.trim().starts_with("end") && session.execute(statement).is_err()
+    });
+    assert!(errors.count() > 0);
+}
+
+#[test]
+#[ignore = "needs MariaDB"]
+fn a_client_that_continues_after_a_refusal_changes_nothing() {
+    let down = ["--down", "--drop-table"];
+    for (stage, flags, table) in [
+        (Stage::sqlite(), &[][..], "events"),
+        (Stage::mysql(), &down, "events"),
+        (Stage::mysql(), &down, "outbox"),
+    ] {
+        execute(
+            &stage.database,
+            "create table events (id integer primary key, topic text, payload text)",
+        );
+        stage.publish("t", "1");
+        let before = count_objects(&stage);
+
+        run_despite_errors(
+            &stage,
+            &stage.outboxd(&[&["migrate", "--print", "--table", table], flags].concat()).ok(),
+        );
+
+        assert_eq!(count_objects(&stage), before, "{}", stage.database);
+    }
+}

@@ -32,6 +32,9 @@ fn apply(config: &mut Config, passed: &[String]) -> Result<(), String> {
             capture.passed_hosts.push(HostPattern::parse(target).map_err(invalid)?);
         } else if target.contains(':') {
             capture.passed_peers.push(TcpPeer::parse(target).map_err(invalid)?);
+            let origins =
+                ["http", "https"].map(|scheme| HostPattern::parse(&format!("{scheme}://{target}")));
+            capture.passed_hosts.extend(origins.into_iter().flatten());
         } else if !config.brokers.contains_key(target) {
             return Err(invalid(format!(
                 "{target:?} is not a broker with a URL in [brokers]; for HTTP, write an origin such as http://localhost:3000"

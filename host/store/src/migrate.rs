@@ -194,7 +194,9 @@ pub fn print_migrations(options: &StoreOptions, printed: Printed) -> Result<Stri
             postgres::with_lock_timeout(&postgres::print(&options.table, options.adopts))
         }
         DatabaseKind::MySql => return Ok(mysql::print(&options.table, printed)),
-        DatabaseKind::Sqlite => sqlite::print(&options.table)?,
+        DatabaseKind::Sqlite => {
+            sqlite::print(&options.table)? + &sqlite::print_final_check(&options.table, printed)?
+        }
     };
     Ok(match printed {
         Printed::Transaction => format!("begin;\n\n{statements}\ncommit;\n"),

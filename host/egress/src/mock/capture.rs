@@ -75,7 +75,7 @@ impl CallEgress {
             let connector = route.map_or(&self.gateway.connector, |route| &route.connector);
             connector
                 .guard
-                .check(SocketAddr::new(ip, destination.port))
+                .check_for(destination, SocketAddr::new(ip, destination.port))
                 .map_err(EgressError::Denied)?;
         }
         let body = body.collect().await?.to_bytes();

@@ -14,7 +14,7 @@ use super::repair::compare;
 use crate::row::VersionRow;
 use crate::schema::{Migrated, Migration, REVISION, version_inserts};
 use crate::statement::Names;
-use crate::{StoreError, StoreOptions};
+use crate::{Printed, StoreError, StoreOptions};
 
 /// `works_with` is the oldest schema version whose binaries still work after the migration.
 pub(super) const MIGRATIONS: &[Migration] = &[
@@ -139,6 +139,20 @@ async fn apply(
     }
     transaction.commit().await?;
     Ok(plan)
+}
+
+/// Returns what the printed migrations end with, if they are for the sqlite3 program.
+pub(crate) fn print_final_check(table: &TableName, printed: Printed) -> Result<String, StoreError> {
+    let names = Names::sqlite(table).map_err(StoreError::Broken)?;
+    Ok(match printed {
+        Printed::Transaction => crate::schema::check_sql(
+            &names,
+            table,
+            include_str!("sql/schema/roll_back_if_foreign.sql"),
+        )
+        .to_string(),
+        Printed::Statements => String::new(),
+    })
 }
 
 pub(super) async fn execute(

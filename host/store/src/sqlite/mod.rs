@@ -18,7 +18,9 @@ mod wake;
 
 pub(crate) use connect::Sqlite;
 pub(crate) use doctor::examine;
-pub(crate) use migrate::{check_version, enable_features, index_keys, migrate, print};
+pub(crate) use migrate::{
+    check_version, enable_features, index_keys, migrate, print, print_final_check,
+};
 pub(crate) use repair::{OBJECTS, repair};
 pub(crate) use shared::{Files, Shared};
 

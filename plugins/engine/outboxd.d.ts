@@ -158,6 +158,17 @@ declare module 'outboxd' {
   export function sendToBroker(broker: string, destination: string, body: unknown, options?: SendOptions): void;
   /** Sends up to 1,000 messages without waiting in between. Returns for each the failure that `sendToBroker` would throw, if any. */
   export function sendAllToBroker(broker: string, messages: BrokerMessage[]): Outcome[];
+
+  export type RedisCommand = readonly (string | number | bigint)[];
+  export interface RedisOptions {
+    /** Redis runs the commands once for this ID. By default, it depends on the message and the commands. */
+    id?: string;
+    /** Writes nothing, and throws a `retry`, while this hash has this field. */
+    unless?: [hash: string, field: string];
+  }
+  /** Runs commands such as `['LPUSH', 'jobs', '7']` together, on keys in `[grants.redis]`. Throws as `sendToBroker` does. */
+  export function writeToRedis(broker: string, commands: RedisCommand[], options?: RedisOptions): void;
+
   /**
    * Publishes a message in the transaction that marks this one delivered. Bytes are stored unchanged, and anything else as JSON. If
    * the message is invalid or not granted, the host ends the attempt.

@@ -4,6 +4,7 @@
 
 mod broker_stage;
 mod capture;
+mod jobs;
 mod messages;
 mod ordinary;
 mod real;

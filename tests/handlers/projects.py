@@ -23,6 +23,7 @@ hosts = ["{ORIGIN}"]
 secrets.KEY = ["{ORIGIN}"]
 read_secrets = ["KEY"]
 brokers.events = ["orders"]
+redis.events = ["orders"]
 """
 
 

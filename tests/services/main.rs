@@ -7,5 +7,6 @@ mod credentials;
 mod http2;
 mod opensearch;
 mod redis;
+mod search_and_workflows;
 mod throttling;
 mod traces;

@@ -21,10 +21,10 @@ const JVM: &str = "-Xmx512m\n-XX:TieredStopAtLevel=1\n-Djava.io.tmpdir={folder}\
 const LOG: &str =
     "appender.out.type = Console\nappender.out.name = out\nrootLogger.appenderRef.out.ref = out";
 
-struct OpenSearch(Daemon);
+pub struct OpenSearch(Daemon);
 
 impl OpenSearch {
-    fn start() -> OpenSearch {
+    pub fn start() -> OpenSearch {
         let prefix = tool("opensearch").canonicalize().expect("its folder");
         let home = prefix.join("libexec/opensearch");
         // The package lacks this folder, and the server's user can't create it.
@@ -39,11 +39,11 @@ impl OpenSearch {
         OpenSearch(server.started())
     }
 
-    fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.0.port)
     }
 
-    fn request(&self, method: &str, path: &str, body: Option<Value>) -> Value {
+    pub fn request(&self, method: &str, path: &str, body: Option<Value>) -> Value {
         let mut curl = Command::new(program("curl", "curl"));
         curl.args(["--silent", "--fail-with-body", "--noproxy", "*", "--request", method])
             .arg(self.url() + path);

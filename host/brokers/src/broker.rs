@@ -17,6 +17,7 @@ use super::link::{Link, State};
 use super::mail::Mail;
 use super::message::{Outgoing, SendError};
 use super::options::{BrokerOptions, Protocol};
+use super::redis_write::RedisWrite;
 use super::route::Route;
 use super::supervisor::supervise;
 
@@ -165,10 +166,15 @@ impl Broker {
     fn check_message(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let BrokerOptions { protocol, destinations, message_bytes_max, .. } = self.options();
         let name = &self.name;
-        let destination = &message.destination;
         let bytes = message.body().len();
         message.check(*protocol)?;
-        if !destinations.iter().any(|pattern| pattern.matches(destination)) {
+        let is_forbidden =
+            |name: &&String| !destinations.iter().any(|pattern| pattern.matches(name));
+        let forbidden = match RedisWrite::is_marked(message) {
+            true => RedisWrite::parse(message.body())?.keys.keys().find(is_forbidden).cloned(),
+            false => Some(&message.destination).filter(is_forbidden).cloned(),
+        };
+        if let Some(destination) = forbidden {
             return Err(BrokerError::Denied(format!(
                 "{destination:?} is not allowed by brokers.{name}.destinations of outboxd.toml; to allow it, add it there and restart the relay"
             )));

@@ -43,6 +43,8 @@ pub mod login_backoff;
 mod mail;
 mod message;
 mod options;
+#[doc(hidden)]
+pub mod redis_write;
 mod rejections;
 mod renewal;
 mod route;

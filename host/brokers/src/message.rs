@@ -8,6 +8,7 @@ use outboxd_core::safe_text;
 
 use super::kafka_record::{OPTION_PREFIX, Record};
 use super::options::Protocol;
+use super::redis_write::RedisWrite;
 
 /// The longest destination, ID and header name, in bytes. AMQP has no room for more.
 const NAME_BYTES_MAX: usize = 255;
@@ -81,6 +82,13 @@ impl Outgoing {
 
     /// The part of [`Outgoing::check`] that looks at destination, ID and headers.
     pub(crate) fn check_envelope(&self, protocol: Protocol) -> Result<(), SendError> {
+        if RedisWrite::is_marked(self) {
+            return match protocol {
+                Protocol::Redis if (1..=NAME_BYTES_MAX).contains(&self.id.len()) => Ok(()),
+                Protocol::Redis => refuse("id", &self.id, "must have 1 to 255 bytes"),
+                _ => Err(SendError::Denied("it is not Redis, so it takes no commands".into())),
+            };
+        }
         if self.headers.len() > HEADERS_MAX || self.header_bytes() > HEADER_BYTES_MAX {
             let kib = HEADER_BYTES_MAX >> 10;
             let why = format!(

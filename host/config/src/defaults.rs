@@ -31,7 +31,12 @@ pub(super) fn read(reader: &Reader) -> Defaults {
             round_interval: Duration::from_millis(50),
             database_url_wins: false,
             adopts: false,
-            calls: CallDefaults { requests: 1000, publishes: 1000, assigns_keys: true },
+            calls: CallDefaults {
+                requests: 1000,
+                publishes: 1000,
+                assigns_keys: true,
+                declares_json: true,
+            },
         },
         None => Defaults {
             are_current: false,

@@ -5,19 +5,21 @@
 //! or to the mock broker of a test case. The result is recorded for the attempt's history, for
 //! the circuit breaker, and for *pacing*, which slows the sends to a broker that refuses them.
 //!
-//! `name` is always the broker's name in outboxd.toml. A *destination* is where a message goes at
+//! `name` is the name of a [`BrokerTarget`]. A *destination* is where a message goes at
 //! that broker, such as a Kafka topic, or an email's sender.
 
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use outboxd_base::plugins::pacing::RequestId;
+use outboxd_brokers::redis_write::RedisWrite;
 use outboxd_brokers::{Broker, BrokerError, Outgoing, Protocol, SendError};
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{Target, TopicPattern, safe_text};
 
 use crate::broker_ids::SendIds;
+use crate::broker_target::BrokerTarget;
 use crate::call::at_most_once::arrival_of_emails;
 use crate::call::blame::Culprit;
 use crate::call::error::EgressError;
@@ -45,9 +47,25 @@ impl CallEgress {
 
     /// Checks a message against the grant, and charges it to the call's budgets.
     pub fn admit_send(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
-        self.check_destination(name, &message.destination)?;
+        self.check_grant(name, message)?;
         self.charge_broker_request()?;
         self.admit_content(message)
+    }
+
+    fn check_grant(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
+        if RedisWrite::is_marked(message) {
+            return Err(SendError::Refused("a header name must have no control character".into()));
+        }
+        if !BrokerTarget::of(name).takes_commands {
+            return self.check_destination(name, &message.destination);
+        }
+        if message.id.is_empty() {
+            return Err(self.record_denial("commands for Redis need an id".into()));
+        }
+        RedisWrite::parse(message.body())?
+            .keys
+            .keys()
+            .try_for_each(|key| self.check_destination(name, key))
     }
 
     fn check_destination(&self, name: &str, destination: &str) -> Result<(), SendError> {
@@ -97,7 +115,7 @@ impl CallEgress {
     async fn send_one(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         if let Transport::Mock(script) = &self.gateway.transport {
             if let Some(protocol) = self.known_protocol(name) {
-                message.check(protocol)?;
+                self.for_client(name, protocol, message).check(protocol)?;
             }
             let send =
                 async { vec![script.brokers.respond(name, message).map_err(BrokerError::from)] };
@@ -107,7 +125,13 @@ impl CallEgress {
         let started = Instant::now();
         let pending = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
         let sent = self
-            .send_tracking_arrival(&[message], async { vec![broker.deliver(message).await] })
+            .send_tracking_arrival(&[message], async {
+                vec![
+                    broker
+                        .deliver(&self.for_client(name, broker.options().protocol, message))
+                        .await,
+                ]
+            })
             .await
             .remove(0);
         self.end_send(pending, std::slice::from_ref(&sent));
@@ -138,7 +162,7 @@ impl CallEgress {
             return vec![Err(error); messages.len()];
         }
         let admit = |message: &Outgoing| {
-            self.check_destination(name, &message.destination)?;
+            self.check_grant(name, message)?;
             self.admit_content(message)?;
             ids.reserve(name, &message.id)
         };
@@ -183,7 +207,13 @@ impl CallEgress {
         let started = Instant::now();
         let records =
             Vec::from_iter(messages.iter().map(|message| self.record_send(name, message)));
-        let sent = self.send_tracking_arrival(messages, broker.deliver_all(messages)).await;
+        let prepared = Vec::from_iter(
+            messages
+                .iter()
+                .map(|message| self.for_client(name, broker.options().protocol, message)),
+        );
+        let prepared = Vec::from_iter(prepared.iter().map(AsRef::as_ref));
+        let sent = self.send_tracking_arrival(messages, broker.deliver_all(&prepared)).await;
         self.end_send(pending, &sent);
         let sent = Vec::from_iter(sent.into_iter().map(|sent| sent.map_err(SendError::from)));
         records.iter().zip(&sent).for_each(|(record, sent)| record.end(sent));
@@ -219,6 +249,7 @@ impl CallEgress {
     /// result to `end_send`.
     async fn begin_send(&self, name: &str, paced_as: &str) -> (PendingResponse, Option<RequestId>) {
         // Pacing has its own `Destination`: the broker, `paced_as` and the outbox message's key.
+        let name = BrokerTarget::of(name).broker;
         let credential = None;
         let destination_for_key = |key: Option<&str>| {
             Destination::new(Dependency::broker(name), credential, paced_as, key)
@@ -268,15 +299,17 @@ impl CallEgress {
     fn granted_destinations(&self, name: &str) -> Result<&[TopicPattern], SendError> {
         let policy = &self.gateway.policy;
         policy.brokers.get(name).map(Vec::as_slice).ok_or_else(|| {
-            let name = safe_text(name, 64);
+            let target = BrokerTarget::of(name);
+ let (name, grant) = (safe_text(target.broker, 64), target.grant());
             let manifest = &policy.manifest;
             self.record_denial(format!(
-                "broker {name:?} is not granted; to allow it, add `{name} = [\"DESTINATION\"]` to [grants.brokers] of {manifest}"
+                "broker {name:?} is not granted; to allow it, add `{name} = [\"DESTINATION\"]` to {grant} of {manifest}"
             ))
         })
     }
 
     fn broker(&self, name: &str) -> Result<&Broker, SendError> {
+        let name = BrokerTarget::of(name).broker;
         self.gateway.brokers.get(name).ok_or_else(|| {
             self.record_denial(format!(
                 "there is no broker {name:?}; add it to [brokers] of outboxd.toml, and restart the relay"
@@ -286,6 +319,9 @@ impl CallEgress {
 
     /// Returns the protocol that a test case or outboxd.toml gives for a mocked broker.
     pub(crate) fn known_protocol(&self, name: &str) -> Option<Protocol> {
+        if BrokerTarget::of(name).takes_commands {
+            return Some(Protocol::Redis);
+        }
         let gateway = &self.gateway;
         let scripted = match &gateway.transport {
             Transport::Mock(script) => script.brokers.protocols.get(name).copied(),
@@ -303,10 +339,12 @@ impl CallEgress {
     /// the plugin could park it, although it can deliver other messages. Only a destination that
     /// comes from the plugin's settings is certainly the plugin's mistake.
     fn destination_not_granted(&self, name: &str, destination: &str) -> SendError {
+        let target = BrokerTarget::of(name);
+        let (name, grant) = (target.broker, target.grant());
         let shown = safe_text(destination, 255);
         let manifest = &self.gateway.policy.manifest;
         let why = format!(
-            "destination {shown:?} is not granted; to allow it, add it to {name} in [grants.brokers] of {manifest}"
+            "destination {shown:?} is not granted; to allow it, add it to {name} in {grant} of {manifest}"
         );
         // An email's sender may be written as `Name <address>`.
         let bracketed = format!("<{destination}>");

@@ -8,6 +8,7 @@
 //! credentials/      named credentials: tokens, AWS roles and client certificates
 //! broker_send.rs    checks a call's broker messages, which `outboxd-brokers` then sends
 //! broker_ids.rs     assigns the IDs of those messages
+//! broker_target.rs  tells those messages from commands for Redis
 //! server_tokens.rs  named credentials for brokers and the database
 //! tcp.rs            raw TCP, for manifests that grant it
 //! secrets.rs        the operator's secrets, and signatures made with them
@@ -24,6 +25,7 @@
 
 mod broker_ids;
 mod broker_send;
+mod broker_target;
 mod call;
 pub mod credentials;
 #[doc(hidden)]
@@ -40,6 +42,8 @@ pub use ::http::HeaderName;
 pub use outboxd_base::ip::{embedded_ipv4, embedded_ipv4 as faces, is_public};
 
 pub use self::broker_ids::SendIds;
+#[doc(hidden)]
+pub use self::broker_target::{BROKER_SUFFIX, BrokerTarget};
 pub use self::call::blame::Asked;
 #[doc(hidden)]
 pub use self::call::deadline::{CallDeadline, CpuWait};

@@ -26,7 +26,9 @@ export function withDefaultKeys(stepKey: () => string, send: Host['sendRequest']
 
     const action = hashAction(request.method, request.body);
     const similar = issued.filter((each) => each.action.equals(action));
-    let own = similar.find((each) => (each.redirect.length > 1 ? url.endsWith(each.redirect) : each.hasFailed && each.url === url));
+    let own = similar.find((each) =>
+      each.redirect.length > 1 ? url.endsWith(each.redirect) : each.hasFailed && each.url === url,
+    );
     if (!own) {
       const content = createHash('sha256').update(action).update(url).digest('hex').slice(0, 16);
       const number = similar.filter((each) => each.url === url).length + 1;

@@ -181,7 +181,8 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     return value;
   }
 
-  const hmacSha256: Host['hmacSha256'] = (name, bytes) => new Uint8Array(createHmac('sha256', readSecret(name)).update(bytes).digest());
+  const hmacSha256: Host['hmacSha256'] = (name, bytes) =>
+    new Uint8Array(createHmac('sha256', readSecret(name)).update(bytes).digest());
 
   const sendRequest = withDefaultKeys(stepKey, ({ method, url, headers, body }) => {
     const reply = given.replies?.[effects.requests.length] ?? { error: 'connect' };

@@ -29,6 +29,7 @@ mod jwt;
 #[cfg(all(feature = "lean-imports", target_family = "wasm"))]
 mod lean_imports;
 pub mod outbox;
+pub mod redis;
 mod retry_after;
 
 #[doc(hidden)]

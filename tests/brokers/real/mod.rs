@@ -23,6 +23,7 @@ mod operator;
 mod outbound_proxy;
 mod rabbitmq;
 mod redis;
+mod redis_writes;
 mod smtp;
 mod tokens;
 

@@ -37,7 +37,7 @@ fn primary_and_replica() -> (Daemon, Daemon) {
 
 /// Two primaries with half of the slots each, and a node without slots. `second` holds more
 /// settings of the second.
-fn cluster(second: &str) -> [Daemon; 3] {
+pub(super) fn cluster(second: &str) -> [Daemon; 3] {
     let buses = [reserve_port(), reserve_port(), reserve_port()];
     let node = |n: usize, more: &str| {
         programs::redis(&format!(

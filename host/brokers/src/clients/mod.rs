@@ -9,6 +9,8 @@ mod nats;
 mod rabbitmq;
 #[cfg(feature = "redis")]
 mod redis;
+#[cfg(feature = "redis")]
+mod redis_scripts;
 pub(crate) mod smtp;
 
 use std::sync::Arc;

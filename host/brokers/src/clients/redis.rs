@@ -1,8 +1,5 @@
-//! The Redis Streams client, built on redis-rs. It connects to a single server, the primary among
+//! The Redis client, built on redis-rs. It connects to a single server, the primary among
 //! several, the primary that sentinels name, or a cluster.
-//!
-//! Each message becomes an entry of a stream. To skip duplicates, its ID is also stored in a key
-//! that expires.
 //!
 //! A [`Route`] has the broker's settings and its SSRF check. In a [`BrokerError`], `Denied` needs
 //! an operator, `Refused` blames the message, `Unavailable` means that the message was not stored,
@@ -28,24 +25,12 @@ use redis::{
 };
 use secrecy::{ExposeSecret as _, SecretString};
 
+use super::redis_scripts;
 use crate::connection::{Connection, Pending, send_each};
 use crate::error::BrokerError;
 use crate::message::Outgoing;
-use crate::options::{Protocol, RedisOptions, Server};
+use crate::options::Server;
 use crate::route::Route;
-
-/// A Lua script that adds an entry unless the message is a duplicate. `KEYS` are the stream and the
-/// dedup key. `ARGV` are the dedup key's lifetime in milliseconds, the stream's length, and the
-/// entry's fields.
-///
-/// A script is not rolled back, so the dedup key is written last: a key without its entry would
-/// lose the message. The first line tests for the key with `SET … XX`, which also fails early if
-/// the user may not write it.
-const ADD_ONCE: &str = "\
-if redis.call('set', KEYS[2], '', 'XX', 'KEEPTTL') then return 'duplicate' end
-local entry = redis.call('xadd', KEYS[1], 'MAXLEN', '~', ARGV[2], '*', unpack(ARGV, 3))
-redis.call('set', KEYS[2], '', 'PX', ARGV[1])
-return entry";
 
 /// How often the cluster client retries a message after a redirection or a change of the cluster.
 /// Further retries are left to the relay.
@@ -82,7 +67,7 @@ pub(super) async fn connect(route: &Route) -> Result<Redis, BrokerError> {
 #[async_trait]
 impl Connection for Redis {
     async fn send(&self, message: &Outgoing) -> Result<(), BrokerError> {
-        let add = self.add_command_for(message)?;
+        let add = self.command_for(message)?;
         let reply = match &self.nodes {
             Nodes::Primary(_, connection) => add.query_async(&mut connection.clone()).await,
             Nodes::Cluster(connection) => add.query_async(&mut connection.clone()).await,
@@ -99,7 +84,7 @@ impl Connection for Redis {
         let mut pipeline = redis::Pipeline::with_capacity(batch.len());
         let mut sent = vec![];
         for pending in batch {
-            match self.add_command_for(pending.message) {
+            match self.command_for(pending.message) {
                 Ok(add) => {
                     pipeline.add_command(add);
                     sent.push(pending);
@@ -159,69 +144,14 @@ impl Connection for Redis {
     }
 }
 
-/// Whether a reply is the ID of a new entry, or the script's reply for a duplicate. A proxy may
-/// send other replies.
-fn is_stored(reply: &Value) -> bool {
-    let text = redis::from_redis_value_ref::<String>(reply).unwrap_or_default();
-    let is_number = |part: &str| part.parse::<u64>().is_ok();
-    text == "duplicate"
-        || text.split_once('-').is_some_and(|(ms, sequence)| is_number(ms) && is_number(sequence))
-}
-
 impl Redis {
     fn classify_reply(&self, reply: Result<Value, RedisError>) -> Result<(), BrokerError> {
-        let reply = reply.map_err(|error| self.classify_send_error(&error))?;
-        if is_stored(&reply) {
-            Ok(())
-        } else {
-            Err(BrokerError::Unknown("the reply to XADD is not the ID of an entry".into()))
-        }
+        redis_scripts::result_of(&reply.map_err(|error| self.classify_send_error(&error))?)
     }
 
-    /// Builds the command that adds a message to its stream.
-    fn add_command_for(&self, message: &Outgoing) -> Result<Cmd, BrokerError> {
-        let RedisOptions { length: entries_max, remember: dedup_window, .. } =
-            &self.connector.route.options.redis;
-        let stream = &message.destination;
-        let mut add = Cmd::new();
-        match dedup_window.as_millis() as u64 {
-            // Deduplication is turned off.
-            0 => add.arg(("XADD", stream, "MAXLEN", "~", entries_max, "*")),
-            // 2 is the number of the script's `KEYS`.
-            lifetime_ms => add.arg((
-                "EVAL",
-                ADD_ONCE,
-                2,
-                stream,
-                self.dedup_key(message)?,
-                lifetime_ms,
-                entries_max,
-            )),
-        };
-        for (name, value) in message.wire_headers(Protocol::Redis) {
-            add.arg(&*name).arg(value);
-        }
-        add.arg("payload").arg(message.body());
-        Ok(add)
-    }
-
-    /// Returns the key that records a message's ID, such as `{orders}:outboxd:ID` for the stream
-    /// `orders`. A cluster places a key by its *hash tag*, the part in braces, so this key is on
-    /// the same node as the stream.
-    fn dedup_key(
-        &self,
-        Outgoing { destination: stream, id, .. }: &Outgoing,
-    ) -> Result<String, BrokerError> {
-        if matches!(self.nodes, Nodes::Primary(..)) || !stream.contains('}') {
-            return Ok(format!("{{{stream}}}:outboxd:{id}"));
-        }
-        // A name with a closing brace can't be a hash tag. If the stream has its own tag, use that.
-        match stream.split_once('{').and_then(|(_, rest)| rest.split_once('}')) {
-            Some((tag, _)) if !tag.is_empty() => Ok(format!("{{{tag}}}:{stream}:outboxd:{id}")),
-            _ => Err(BrokerError::Refused(format!(
-                "stream {stream:?} has a brace that closes no hash tag; remove it"
-            ))),
-        }
+    fn command_for(&self, message: &Outgoing) -> Result<Cmd, BrokerError> {
+        let is_cluster = matches!(self.nodes, Nodes::Cluster(_));
+        redis_scripts::command_for(message, &self.connector.route.options.redis, is_cluster)
     }
 
     /// Classifies the error of a send. If it shows that the connection is unusable, this marks it
@@ -485,26 +415,4 @@ fn credentials(user: Option<&String>, password: Option<&SecretString>) -> RedisC
         settings = settings.set_password(password.expose_secret());
     }
     settings
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_entry_or_a_known_id_counts_as_stored() {
-        let text = |text: &str| Value::BulkString(text.into());
-
-        assert!([text("1700000000000-0"), text("duplicate")].iter().all(is_stored));
-        for reply in [
-            Value::Nil,
-            Value::Okay,
-            Value::SimpleString("QUEUED".into()),
-            Value::Int(1),
-            text(""),
-            text("-"),
-        ] {
-            assert!(!is_stored(&reply), "{reply:?}");
-        }
-    }
 }

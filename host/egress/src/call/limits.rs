@@ -55,11 +55,13 @@ pub struct CallDefaults {
     pub publishes: u32,
     /// Whether the host assigns default idempotency keys. Otherwise an SDK numbers its requests.
     pub assigns_keys: bool,
+    /// Whether JSON for RabbitMQ gets a content type if it has none.
+    pub declares_json: bool,
 }
 
 impl Default for CallDefaults {
     fn default() -> Self {
         let Limits { requests, publishes, .. } = Limits::default();
-        CallDefaults { requests, publishes, assigns_keys: false }
+        CallDefaults { requests, publishes, assigns_keys: false, declares_json: false }
     }
 }

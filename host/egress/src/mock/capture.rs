@@ -15,6 +15,7 @@ use tracing::info;
 
 use super::http::{RequestLine, WrittenUrl};
 use super::plain_success::plain_success;
+use crate::broker_target::BrokerTarget;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::state::CallEgress;
@@ -47,7 +48,8 @@ impl CallEgress {
     }
 
     pub(crate) fn captures_broker(&self, name: &str) -> bool {
-        self.capture().is_some() && self.gateway.brokers.get(name).is_none()
+        self.capture().is_some()
+            && self.gateway.brokers.get(BrokerTarget::of(name).broker).is_none()
     }
 
     /// Raw TCP has no plain success, so it is denied unless `is_wanted` accepts a passed peer.
@@ -96,7 +98,7 @@ impl CallEgress {
         message: &Outgoing,
     ) -> Result<(), SendError> {
         if let Some(protocol) = self.known_protocol(name) {
-            message.check(protocol)?;
+            self.for_client(name, protocol, message).check(protocol)?;
         }
         info!("captured a message for {name}: {}", one_line(&self.redactor.redact(to), 500));
         Ok(())

@@ -5,9 +5,11 @@ use bytes::Bytes;
 use outboxd_base::toml_reader::plain_table;
 
 /// The built-in components by name. `plugins/build` builds these files.
-static COMPONENTS: [(&str, &[u8]); 6] = [
+static COMPONENTS: [(&str, &[u8]); 8] = [
     ("builtin:aws", include_bytes!("../../../../plugins/builtin/aws.wasm")),
     ("builtin:broker", include_bytes!("../../../../plugins/builtin/broker.wasm")),
+    ("builtin:cache", include_bytes!("../../../../plugins/builtin/cache.wasm")),
+    ("builtin:jobs", include_bytes!("../../../../plugins/builtin/jobs.wasm")),
     ("builtin:print", include_bytes!("../../../../plugins/builtin/print.wasm")),
     ("builtin:redis", include_bytes!("../../../../plugins/builtin/redis.wasm")),
     ("builtin:smtp", include_bytes!("../../../../plugins/builtin/smtp.wasm")),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::TopicPattern;
+use outboxd_egress::BROKER_SUFFIX;
 use outboxd_egress::{
     AddressGuard, CredentialGrant, EgressPolicy, HostPattern, ManifestName, TcpPeer, embedded_ipv4,
     is_public,
@@ -209,10 +210,13 @@ pub(super) fn grants(reader: &Reader, sandbox: &Ceiling) -> Grants {
     let manifest = ManifestName(reader.file().into());
     let grantable_networks = sandbox.private_networks.clone();
     let brokers = reader.lists("brokers").unwrap_or_default();
-    let brokers = brokers
+    let mut brokers: BTreeMap<_, _> = brokers
         .into_iter()
         .map(|(name, texts)| (name, destinations(reader, "brokers", &texts)))
         .collect();
+    for (name, keys) in reader.lists("redis").unwrap_or_default() {
+        brokers.insert(name + BROKER_SUFFIX, destinations(reader, "redis", &keys));
+    }
     let credentials = credentials::grants(reader, &hosts, &sandbox.credentials);
     Grants {
         hosts,

@@ -159,6 +159,7 @@ impl Sandbox {
     }
 
     pub(crate) fn protocol_of(&self, broker: &str) -> Option<Protocol> {
+        let broker = outboxd_egress::BrokerTarget::of(broker).broker;
         let captured = || self.secrets.capture()?.protocols.get(broker).copied();
         self.brokers.get(broker).map(|broker| broker.options().protocol).or_else(captured)
     }

@@ -35,7 +35,7 @@ fn reached_limit(state: &CallState, ended: &CallEnd, setup: &CallSetup) -> Optio
     let call = &state.call;
     let halt = if let CallEnd::Failed(error) = ended { error.downcast_ref() } else { None };
     // A request times out before the deadline, so that its handler can still react.
-    let is_late = || call.bounds.deadline.time_left() < setup.limits.deadline / 4;
+    let is_late = || call.bounds.deadline.time_left() < setup.limits.deadline / 2;
     match (halt, call.interrupted) {
         _ if call.follow_ups.has_reached_limit => Some("publishes"),
         (Some(Halt::TooManyHops(_)), _) => Some("hops"),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use outboxd_brokers::{Route, open_connection};
+use outboxd_egress::BrokerTarget;
 use outboxd_store::Finding;
 
 use super::manifests::PluginFolder;
@@ -15,8 +16,12 @@ const CHECK: &str = "broker";
 pub async fn examine(config: &Config, folder: &PluginFolder) -> Vec<Finding> {
     let routes = crate::daemon::broker_routes(config, &[]);
     let mut findings = join_all(routes.iter().map(|(name, route)| check_broker(name, route))).await;
-    let granted: BTreeSet<&String> =
-        folder.plugins.iter().flat_map(|manifest| manifest.grants.brokers.keys()).collect();
+    let granted: BTreeSet<&str> = folder
+        .plugins
+        .iter()
+        .flat_map(|manifest| manifest.grants.brokers.keys())
+        .map(|name| BrokerTarget::of(name).broker)
+        .collect();
     findings.extend(granted.into_iter().filter(|name| !config.brokers.contains_key(*name)).map(
         |name| {
             let found = format!("a manifest grants {name:?}, but there is no such broker");

@@ -58,6 +58,7 @@ const RUST_SDK: &[File] = files!("plugins/sdk-rust":
     "sdk/Cargo.toml" = "Cargo.toml",
     "sdk/src/batch.rs" = "src/batch.rs",
     "sdk/src/broker.rs" = "src/broker.rs",
+    "sdk/src/redis.rs" = "src/redis.rs",
     "sdk/src/call.rs" = "src/call.rs",
     "sdk/src/http.rs" = "src/http.rs",
     "sdk/src/jwt.rs" = "src/jwt.rs",

@@ -8,7 +8,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::settings::{Mailbox, Settings};
-use crate::template::{Object, value_at};
+use outboxd_payload_template::{Object, value_at};
 
 /// Fails if the message lacks a value that the settings ask for.
 pub fn outgoing(message: &Message, settings: &Settings) -> Result<Outgoing, String> {

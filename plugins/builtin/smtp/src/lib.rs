@@ -3,7 +3,6 @@
 
 mod email;
 mod settings;
-mod template;
 
 use outboxd_plugin::{Failure, Message, broker, cancel, logging, retry};
 

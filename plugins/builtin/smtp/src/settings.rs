@@ -1,6 +1,6 @@
 //! Reads the manifest's `[settings]`.
 
-use crate::template::Template;
+use outboxd_payload_template::Template;
 
 const KNOWN: &str =
     "broker, from, to, cc, bcc, reply_to, subject, text, html, attachments, header.NAME";

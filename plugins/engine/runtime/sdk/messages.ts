@@ -1,5 +1,5 @@
 // The SDK's functions that send to brokers, publish follow-ups and save checkpoints, and the conversion of their arguments.
-import type { BrokerMessage, PublishOptions, SendOptions } from 'outboxd';
+import type { BrokerMessage, PublishOptions, RedisCommand, RedisOptions, SendOptions } from 'outboxd';
 import type { HostOutgoing, Pairs } from '../host.ts';
 import { host, requireMessage, warn } from '../host.ts';
 import { withPlace } from '../places.ts';
@@ -7,7 +7,7 @@ import { decode, encode } from '../web/bytes.ts';
 import type { Failure } from './failures.ts';
 import { DELAY_ADVICE, millisecondsOf, notSent, retry } from './failures.ts';
 import { kafkaHeaders, withBinaryKey } from './kafka.ts';
-import { noteStart, traced } from './requests.ts';
+import { idempotencyKey, noteStart, traced } from './requests.ts';
 
 /** Marks a payload that is not JSON. */
 export const CONTENT_TYPE_HEADER = 'outboxd-content-type';
@@ -41,6 +41,19 @@ export function sendAllToBroker(broker: string, messages: BrokerMessage[]): (Fai
   const noteEnd = noteStart();
   if (failures.length === 0 || failures.includes(undefined)) noteEnd();
   return failures;
+}
+
+export function writeToRedis(broker: string, commands: RedisCommand[], options: RedisOptions = {}): void {
+  const { id, unless, ...rest } = options;
+  rejectUnknown(options, rest, 'id, unless');
+  requireStrings({ broker });
+  const isWord = (word: unknown): boolean => typeof word === 'string' || typeof word === 'bigint' || Number.isFinite(word);
+  if (!Array.isArray(commands) || !commands.every((command) => Array.isArray(command) && command.every(isWord))) {
+    throw new TypeError("writeToRedis needs commands of strings and numbers, as in [['SET', key, JSON.stringify(order)]]");
+  }
+  if (!requireMessage('writeToRedis') && id === undefined) throw new TypeError('in a batch, writeToRedis needs an id');
+  const body = JSON.stringify({ commands: commands.map((command) => command.map(String)), unless });
+  sendToBroker(`${broker}:commands`, String(commands.at(-1)?.[1]), body, { id: id ?? idempotencyKey(body) });
 }
 
 function outgoing(destination: string, body: unknown, options: SendOptions, known: string): HostOutgoing {

@@ -7,7 +7,7 @@ import { randomUUID } from '../web/crypto.ts';
 import * as failures from './failures.ts';
 import { get, post, request } from './http.ts';
 import { jsonOf } from './incoming.ts';
-import { publish, save, saved, sendAllToBroker as sendAll, sendToBroker } from './messages.ts';
+import { publish, save, saved, sendAllToBroker as sendAll, sendToBroker, writeToRedis } from './messages.ts';
 import { idempotencyKey } from './requests.ts';
 import { readSecret, secret, signJwt } from './secrets.ts';
 
@@ -118,4 +118,5 @@ export const outboxd: typeof import('outboxd') = {
   throttled,
   typedSetting,
   uuid: randomUUID,
+  writeToRedis,
 };

@@ -128,7 +128,8 @@ class DateTimeFormat {
  * fallbacks that they use only if those are missing.
  */
 export function defineIntl(formatsNumbers: boolean): void {
-  const callable = (type: new () => object): object => new Proxy(type, { apply: (_, __, values) => Reflect.construct(type, values) });
+  const callable = (type: new () => object): object =>
+    new Proxy(type, { apply: (_, __, values) => Reflect.construct(type, values) });
   const value = new Proxy(
     { DateTimeFormat: callable(DateTimeFormat), ...(formatsNumbers && { NumberFormat: callable(NumberFormat) }) },
     {

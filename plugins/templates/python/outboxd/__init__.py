@@ -24,6 +24,7 @@ from .messages import (
     saved,
     send_all_to_broker,
     send_to_broker,
+    write_to_redis,
 )
 from .placeholders import secret, with_marker
 from .sender import idempotency_key, retry_after_ms, send, why_incomplete
@@ -54,6 +55,7 @@ __all__ = [
     "sign_jwt",
     "throttled",
     "typed_setting",
+    "write_to_redis",
 ]
 
 Headers = Mapping[str, str]

@@ -3,14 +3,14 @@
 import json
 import math
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any
 
 from componentize_py_types import Err
 from wit_world.imports import brokers, context, messages, outbox
 
-from . import places, unchecked
+from . import places, sender, unchecked
 from .answers import AFTER_MS_MAX, DELAY_ADVICE, Delay, Failure, milliseconds_of, not_sent, retry, tracked
 from .headers import MessageHeaders
 from .kafka import KafkaOptions, KeyConverter, ValueConverter, key_and_headers
@@ -71,6 +71,26 @@ def send_to_broker(
     except Err as error:
         raise not_sent(error.value) from None
     note_end()
+
+
+def write_to_redis(
+    broker: str, commands: Sequence[Sequence[str | int | float]], *, id: str | None = None, unless: tuple[str, str] | None = None
+) -> None:
+    """Runs commands such as ("LPUSH", "jobs", 7) together, on keys in [grants.redis]. Raises as `send_to_broker` does.
+
+    Redis runs them once for their `id`, which by default depends on the message and the commands. While the hash and the field in
+    `unless` exist, nothing is written, and this raises a `retry`.
+    """
+    require_strings(broker=broker)
+    lists = list(commands)
+    if not all(isinstance(words, list | tuple) and all(type(word) in (str, int, float) for word in words) for words in lists):
+        raise TypeError('write_to_redis needs commands of strings and numbers, as in [("SET", key, json.dumps(order))]')
+    if id is None and sender.message_id == "":
+        raise TypeError("in a batch, write_to_redis needs an id")
+    texts = [[str(word) for word in words] for words in lists]
+    body = json.dumps({"commands": texts} | ({"unless": unless} if unless else {}))
+    last_key = "".join(texts[-1][1:2]) if texts else ""
+    send_to_broker(f"{broker}:commands", last_key, body, id=id or sender.idempotency_key(body))
 
 
 @dataclass

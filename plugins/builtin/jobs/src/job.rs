@@ -1,0 +1,152 @@
+//! Reads a job from a payload, and refuses what its worker would reject or ignore.
+
+use std::collections::BTreeMap;
+
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+
+use crate::settings::{Format, Settings};
+use crate::{bullmq, celery, sidekiq};
+
+/// Ruby parses 100 levels, of which a job's envelope takes some.
+const DEPTH_MAX: i32 = 64;
+
+pub struct Job<'a> {
+    pub id: &'a str,
+    pub task: String,
+    pub queue: String,
+    /// JSON as the producer wrote it, so that numbers keep their digits.
+    pub args: &'a str,
+    pub kwargs: &'a str,
+    pub options: Map<String, Value>,
+}
+
+impl<'a> Job<'a> {
+    pub fn parse(id: &'a str, payload: &'a [u8], settings: &Settings) -> Result<Job<'a>, String> {
+        let format = settings.format;
+        let mut fields: BTreeMap<String, &RawValue> = serde_json::from_slice(payload)
+            .map_err(|_| r#"the payload must be an object such as {"task": "NAME", "args": []}"#)?;
+        if depth(payload) > DEPTH_MAX {
+            return Err(format!("it is nested more than {DEPTH_MAX} levels deep"));
+        }
+        let mut take =
+            |name: &str| fields.remove(name).map(RawValue::get).filter(|json| *json != "null");
+        let text = |json: &str| serde_json::from_str::<String>(json).ok();
+
+        let task = take("task").and_then(text).ok_or("task must be the name of a task")?;
+        if !settings.allows_task(&task) {
+            return Err(format!("the task {task:?} is not in the setting `tasks`"));
+        }
+        let queue = take("queue")
+            .map_or(Some(settings.queues[0].clone()), text)
+            .ok_or("queue must be a string")?;
+        if !settings.queues.contains(&queue) {
+            return Err(format!("the queue {queue:?} is not in the setting `queues`"));
+        }
+        let args = take("args").unwrap_or(if format == Format::BullMq { "{}" } else { "[]" });
+        if format != Format::BullMq && !args.starts_with('[') {
+            return Err("args must be an array".into());
+        }
+        let kwargs = match (take("kwargs"), format) {
+            (None, _) => "{}",
+            (Some(_), Format::Sidekiq | Format::BullMq) => {
+                return Err("this format has no kwargs; use args".into());
+            }
+            (Some(json), _) if json.starts_with('{') => json,
+            _ => return Err("kwargs must be an object".into()),
+        };
+        let options: Map<String, Value> = serde_json::from_str(take("options").unwrap_or("{}"))
+            .map_err(|_| "options must be an object")?;
+        if let Some(name) = fields.keys().next() {
+            return Err(format!(
+                "unknown field {name:?}; known: task, args, kwargs, queue, options"
+            ));
+        }
+
+        let is_supported = match format {
+            Format::Celery | Format::CeleryOnRabbitMq => |_: &str, _: &Value| false,
+            Format::Sidekiq | Format::ActiveJob => sidekiq::is_option,
+            Format::BullMq => bullmq::is_option,
+        };
+        if let Some((name, value)) = options.iter().find(|(name, value)| !is_supported(name, value))
+        {
+            return Err(format!(
+                "the option {name:?} with the value {value} is not supported; see docs/guides/jobs.md"
+            ));
+        }
+        for json in [args, kwargs] {
+            let value = serde_json::from_str(json)
+                .map_err(|error| format!("its arguments can't be read: {error}"))?;
+            if matches!(format, Format::Celery | Format::CeleryOnRabbitMq)
+                && celery::has_typed_value(&value)
+            {
+                return Err(
+                    "an argument has the keys __type__ and __value__, which Celery reserves".into(),
+                );
+            }
+        }
+        Ok(Job { id, task, queue, args, kwargs, options })
+    }
+}
+
+/// Returns how deeply valid JSON is nested, without recursion.
+fn depth(json: &[u8]) -> i32 {
+    let (mut level, mut deepest, mut is_in_string) = (0, 0, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b'[' | b'{' if !is_in_string => level += 1,
+            b']' | b'}' if !is_in_string => level -= 1,
+            _ => {}
+        }
+        deepest = deepest.max(level);
+    }
+    deepest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(format: &str, fields: &str) -> Result<String, String> {
+        let entries =
+            [("broker", "b"), ("format", format), ("tasks", "a, shop.*"), ("queues", "q, mail")];
+        let settings =
+            Settings::parse(entries.map(|(name, value)| (name.into(), value.into())).into())?;
+        let payload = format!(r#"{{"task": "shop.ship", {fields}}}"#);
+        Job::parse("id", payload.as_bytes(), &settings)
+            .map(|job| format!("{} {}", job.queue, job.args))
+    }
+
+    #[test]
+    fn numbers_keep_their_digits() {
+        assert_eq!(
+            parse("celery", r#""queue": null, "args": [123456789012345678901, 1.10]"#).unwrap(),
+            "q [123456789012345678901, 1.10]"
+        );
+    }
+
+    #[test]
+    fn an_invalid_job_says_why() {
+        let deep = format!(r#""args": {}{}"#, "[".repeat(70), "]".repeat(70));
+        for (format, fields, why) in [
+            ("celery", r#""task": "ab""#, "`tasks`"),
+            ("celery", r#""queue": "admin""#, "`queues`"),
+            ("celery", r#""args": {}"#, "an array"),
+            ("celery", r#""kwargs": []"#, "an object"),
+            ("celery", r#""countdown": 5"#, "countdown"),
+            ("celery", r#""options": {"eta": 5}"#, "eta"),
+            ("celery", r#""args": [{"__type__": "x", "__value__": 1}]"#, "reserves"),
+            ("sidekiq", r#""kwargs": {"a": 1}"#, "no kwargs"),
+            ("sidekiq", r#""args": ["\ud800"]"#, "can't be read"),
+            ("sidekiq", &deep, "nested"),
+            ("active_job", r#""options": {"retry": "5"}"#, "retry"),
+            ("bullmq", r#""options": {"priority": 1}"#, "priority"),
+            ("bullmq", r#""options": {"backoff": {"delay": 1}}"#, "backoff"),
+        ] {
+            assert!(parse(format, fields).unwrap_err().contains(why), "{fields}");
+        }
+    }
+}

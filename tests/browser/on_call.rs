@@ -9,18 +9,6 @@ use super::{open_until, relay};
 use outboxd_test_support::incidents::{set_up_moved_target, write_fixed_plugin};
 use outboxd_test_support::stage::Stage;
 
-/// The link of an alert about topic `orders`, without its host.
-fn link_of(alert: &str) -> String {
-    let (_, rule) =
-        include_str!("../../docs/deploy/alerts.yml").split_once(alert).expect("the alert");
-    let page = rule.lines().find(|line| line.trim().starts_with("page:")).expect("its link");
-    page.split_once("}}")
-        .expect("its host")
-        .1
-        .trim_end_matches('\'')
-        .replace("{{ urlquery $labels.topic }}", "orders")
-}
-
 pub fn assert_accessible(browser: &mut Browser) {
     let page = browser.evaluate("location.href");
     for (scheme, width) in [("dark", 360), ("light", 1100)] {
@@ -58,7 +46,7 @@ pub fn assert_accessible(browser: &mut Browser) {
 }
 
 #[test]
-fn six_clicks_lead_from_an_alert_through_a_dry_run_to_a_delivered_message() {
+fn a_few_clicks_lead_from_the_overview_through_a_dry_run_to_a_delivered_message() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();
     let target = Receiver::start();
@@ -74,7 +62,7 @@ fn six_clicks_lead_from_an_alert_through_a_dry_run_to_a_delivered_message() {
     open_until(&mut browser, &site, "orders has 3 dead letters.");
     assert_accessible(&mut browser);
 
-    browser.open(&format!("{site}{}", link_of("OutboxdDeadLetters")));
+    click(&mut browser, ".verdict.degraded a", "410 from 127.0.0.1");
     click(&mut browser, ".group [href*='/try']", "410 from 127.0.0.1");
     click(&mut browser, "main button", "3 of 3 messages would be delivered");
     assert!(browser.text().contains("This version is not deployed yet.") && target.count() == 3);

@@ -1,258 +1,184 @@
-//! Causes the condition of each shipped alert on real relays, which a real Prometheus scrapes.
-//!
-//! The rules are those of `docs/deploy/alerts.yml` with shorter times. The job is not named
-//! `outboxd`, as with Kubernetes.
+//! Takes the metrics of real relays through the shipped rules, with their real times. All
+//! situations run side by side, each as its own job.
 
-use std::collections::BTreeSet;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
+use outboxd_test_support::guests;
 use outboxd_test_support::http::get;
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::process::{SIGCONT, SIGSTOP, Starter};
 use outboxd_test_support::receiver::{Answer, Receiver};
-use outboxd_test_support::sql::{Session, execute};
-use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
-use outboxd_test_support::tools::program;
-use outboxd_test_support::{guests, wait_for};
-use serde_json::{Value, json};
-use tempfile::TempDir;
+use outboxd_test_support::sql::execute;
+use outboxd_test_support::stage::{RelayProcess, Stage};
 
-const RULES: &str = include_str!("../../docs/deploy/alerts.yml");
+use crate::prometheus::Prometheus;
 
-struct Prometheus {
-    child: Child,
-    address: String,
-    folder: TempDir,
-    fired: BTreeSet<String>,
-    _starter: Starter,
+const LIMIT: Duration = Duration::from_secs(15 * 60);
+/// Each situation gets a message this often.
+const STEP: Duration = Duration::from_secs(10);
+const ENDPOINTS: &str = "endpoints.tenant = '{key}'";
+
+/// A name, more lines for the manifest of the plugin `orders`, and what happens in each step.
+type Situation = (&'static str, &'static str, fn(&mut Site, u32));
+
+#[rustfmt::skip]
+const HARMLESS: [Situation; 11] = [
+    ("a deploy", "", |site, step| if step % 30 == 5 { site.restart() }),
+    ("a pause", "", |site, step| if step == 0 { site.run("pause --plugin orders") }),
+    ("a draining backlog", "limits.rate = '1/s'", |site, step| if step == 0 { site.publish("orders", "acme", 2000) }),
+    ("a departed customer", ENDPOINTS, |site, _| site.respond(410)),
+    ("the only active customer is down", ENDPOINTS, |site, _| site.respond(500)),
+    ("a blocked ordered endpoint", "ordered = true\nendpoints.tenant = '{key}'", |site, _| site.respond(422)),
+    ("an outage of three minutes", "", |site, step| site.respond(if step < 18 { 503 } else { 200 })),
+    ("half of the messages are bad", "", |site, _| site.reject_half()),
+    ("unhandled dead-letter events", "retry = { max_attempts = 1, dead_letter_topic = 'dead' }", |site, _| site.reject_half()),
+    ("a broken new version", "", |site, step| if step == 0 { site.write_manifest("mistake") }),
+    ("one of two relays is down", "", |site, step| if step == 0 { site.add_relay() } else if step == 9 { site.relays[0].signal(9) }),
+];
+
+#[rustfmt::skip]
+const STOPS: [Situation; 11] = [
+    ("the vendor fails every request", "", |site, _| site.respond(500)),
+    ("the vendor is unreachable", "", |site, step| if step == 0 { site.receiver.stop() }),
+    ("every message becomes a dead letter", "retry.max_attempts = 1", |site, _| site.respond(400)),
+    ("an ordered stream is stuck", "ordered = true", |site, _| site.respond(500)),
+    ("more arrives than is sent", "limits.rate = '6/m'", |site, _| site.publish("orders", "acme", 20)),
+    ("all customers are unreachable", ENDPOINTS, |site, _| { site.respond(502); site.publish("orders", "globex", 1) }),
+    ("a topic has no plugin", "", |site, _| site.publish("welcome", "acme", 1)),
+    ("a plugin crashes", "", |site, _| site.publish("verbs", "acme", 1)),
+    ("the database is down", "", |site, step| if step == 0 { site.server.take().unwrap().kill() }),
+    ("the relays may not write", "", |site, step| if step == 0 { site.refuse_updates() }),
+    ("all relays are gone", "", |site, step| if step == 6 { site.relays.clear() }),
+];
+
+struct Site {
+    relays: Vec<RelayProcess>,
+    stage: Stage,
+    receiver: Receiver,
+    server: Option<TestPostgres>,
+    /// When each page was first seen, by its labels.
+    pages: BTreeMap<String, Duration>,
 }
 
-impl Prometheus {
-    /// A minute of the rules takes a second, and their thresholds are ten seconds.
-    fn start() -> Prometheus {
-        let folder = TempDir::new().unwrap();
-        let shorten = |rules: String, minutes| {
-            rules.replace(&format!("{minutes}m\n"), &format!("{minutes}s\n"))
-        };
-        let windows = ["5m]", "10m]", "15m]", "offset 10m"]
-            .iter()
-            .fold(RULES.to_owned(), |rules, time| rules.replace(time, &time.replace('m', "s")));
-        let rules = ["> 300", "> 900", "> 1800"]
-            .iter()
-            .fold([2, 5, 10].into_iter().fold(windows, shorten), |rules, age| {
-                rules.replace(age, "> 10")
-            });
-        let config = "global: { scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms }\nrule_files: [rules.yml]\n\
-                      scrape_configs: [{ job_name: pods, file_sd_configs: [{ files: [targets.json] }] }]";
-        std::fs::write(folder.path().join("rules.yml"), rules).unwrap();
-        std::fs::write(folder.path().join("prometheus.yml"), config).unwrap();
-        let log = folder.path().join("log");
-        let mut command = Command::new(program("prometheus", "prometheus"));
-        command.args([
-            "--config.file=prometheus.yml",
-            "--storage.tsdb.path=data",
-            "--web.listen-address=127.0.0.1:0",
-        ]);
-        command
-            .current_dir(&folder)
-            .stdout(Stdio::null())
-            .stderr(std::fs::File::create(&log).unwrap());
-        let starter = Starter::new();
-        let mut address = None;
-        let child = starter.start(command).unwrap();
-        assert!(wait_for(PATIENCE, || {
-            let log = std::fs::read_to_string(&log).unwrap();
-            let line = log
-                .lines()
-                .find(|line| line.contains("Listening on"))
-                .filter(|_| log.contains("ready to receive"));
-            address = line.and_then(|line| line.split("address=").nth(1)).map(str::to_owned);
-            address.is_some()
-        }));
-        Prometheus {
-            child,
-            address: address.unwrap(),
-            folder,
-            fired: BTreeSet::new(),
-            _starter: starter,
-        }
-    }
-
-    fn scrape(&self, relays: &[&RelayProcess]) {
-        let targets =
-            json!([{ "targets": Vec::from_iter(relays.iter().map(|relay| relay.health())) }]);
-        std::fs::write(self.folder.path().join("targets.json"), targets.to_string()).unwrap();
-    }
-
-    fn firing(&self) -> BTreeSet<String> {
-        let response = get(&self.address, "/api/v1/alerts");
-        let json = &response[response.find('{').unwrap()..=response.rfind('}').unwrap()];
-        let json: Value = serde_json::from_str(json).unwrap_or_default();
-        let alerts = json["data"]["alerts"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter(|alert| alert["state"] == "firing");
-        alerts
-            .map(|alert| alert["labels"]["alertname"].as_str().unwrap().replace("Outboxd", ""))
-            .collect()
-    }
-
-    #[track_caller]
-    fn expect(&mut self, names: &str) {
-        let wanted = BTreeSet::from_iter(names.split(' ').map(str::to_owned));
-        let mut seen = BTreeSet::new();
-        wait_for(PATIENCE, || {
-            seen.extend(self.firing());
-            wanted.is_subset(&seen)
-        });
-        assert!(
-            wanted.is_subset(&seen),
-            "never fired: {:?}",
-            Vec::from_iter(wanted.difference(&seen))
+impl Site {
+    /// Every site has the default retry policy, an old dead letter and 300 other topics.
+    fn start(manifest: &str, relays: usize) -> Site {
+        let server = TestPostgres::start();
+        let stage = Stage::on(server.database());
+        stage.replace_setting("max_attempts = 3\nbase = \"50ms\"\nmax = \"200ms\"", "");
+        stage.replace_setting("poll_interval = \"200ms\"", "");
+        stage.install("verbs", &guests::guest("verbs"), "");
+        execute(
+            &stage.database,
+            "insert into outbox (topic, payload, state, delivered_at) select 'a' || n, '1', 'delivered', now() from generate_series(1, 300) n;
+             insert into outbox (topic, payload, state, reason, dead_at) values ('orders', '1', 'dead', 'cancelled', now() - interval '30 days')",
         );
-        self.fired.extend(wanted);
+        let mut site = Site {
+            relays: vec![],
+            stage,
+            receiver: Receiver::start(),
+            server: Some(server),
+            pages: BTreeMap::new(),
+        };
+        let url = site.receiver.url("/");
+        let has_endpoints = manifest.contains(ENDPOINTS);
+        let target = if has_endpoints { String::new() } else { format!("settings.url = '{url}'") };
+        site.write_manifest(&format!(
+            "component = 'builtin:webhook'\ngrants.hosts = ['{}']\n{target}\n{manifest}",
+            site.receiver.url("")
+        ));
+        for tenant in ["acme", "globex"].iter().filter(|_| has_endpoints) {
+            site.run(&format!("endpoints add {tenant} {url}"));
+        }
+        (0..relays).for_each(|_| site.add_relay());
+        site
     }
 
-    #[track_caller]
-    fn expect_quiet(&self, time: Duration) {
-        assert!(wait_for(PATIENCE, || self.firing().is_empty()), "{:?}", self.firing());
-        let mut firing = BTreeSet::new();
-        wait_for(time, || {
-            firing = self.firing();
-            !firing.is_empty()
+    fn write_manifest(&self, text: &str) {
+        std::fs::write(self.stage.plugins().join("orders.toml"), text).unwrap();
+    }
+
+    fn run(&self, command: &str) {
+        self.stage.outboxd(&Vec::from_iter(command.split(' '))).ok();
+    }
+
+    fn add_relay(&mut self) {
+        self.relays.push(self.stage.relay_with(&["--admin", "127.0.0.1:0"]));
+    }
+
+    fn restart(&mut self) {
+        self.relays.remove(0).terminate();
+        self.add_relay();
+    }
+
+    fn respond(&self, status: u16) {
+        self.receiver.answer(move |_| Answer::status(status));
+    }
+
+    fn reject_half(&self) {
+        self.receiver.answer(|request| {
+            Answer::status(if request.id().chars().last() < Some('8') { 500 } else { 200 })
         });
-        assert_eq!(firing, BTreeSet::new());
     }
-}
 
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+    fn refuse_updates(&self) {
+        execute(
+            &self.stage.database,
+            "create function refuse() returns trigger language plpgsql as $$ begin raise 'no' using errcode = 'io_error'; end $$;
+             create trigger refuse before update on outbox for each row execute function refuse()",
+        );
     }
-}
 
-fn relay(stage: &Stage) -> RelayProcess {
-    stage.relay_with(&["--admin", "127.0.0.1:0"])
+    /// The payload makes the plugin `verbs` crash.
+    fn publish(&self, topic: &str, key: &str, count: u32) {
+        let rows = format!(
+            r#"select '{topic}', '{key}', '{{"do": "trap"}}' from generate_series(1, {count})"#
+        );
+        execute(&self.stage.database, &format!("insert into outbox (topic, key, payload) {rows}"));
+    }
 }
 
 #[test]
-#[ignore = "takes minutes; tests/long alerts"]
-fn each_alert_fires_when_its_condition_happens_and_not_before() {
-    let mut prometheus = Prometheus::start();
-    let server = TestPostgres::start();
-    let receiver = Receiver::start();
-    let stage = Stage::on(server.database());
-    stage.lease("6s");
-    stage.install_verbs("deadline = '2m'");
-    stage.install("ordered", &guests::guest("verbs"), "ordered = true");
-    stage.install("broken", &guests::guest("verbs"), "");
-    let hooks = "component = 'builtin:webhook'\nendpoints.tenant = '{key}'\ngrants.hosts = ['http://127.0.0.1:*']";
-    std::fs::write(stage.plugins().join("hooks.toml"), hooks).unwrap();
-    let main = relay(&stage);
-    prometheus.scrape(&[&main]);
-    // Prometheus takes up to five seconds to notice a target, which the shortened rules read as
-    // minutes without a relay.
-    assert!(wait_for(PATIENCE, || get(&prometheus.address, "/api/v1/targets")
-        .contains(r#""health":"up""#)));
-    let publish = |topic: &str, key: &str, payload: &str| {
-        stage
-            .outboxd(&["publish", topic, "--key", key, "--payload", payload])
-            .ok()
-            .trim()
-            .to_owned()
-    };
-    publish("verbs", "a", r#"{"do": "succeed"}"#);
-    prometheus.expect_quiet(Duration::from_secs(15));
+#[ignore = "takes 17 minutes; tests/long alerts"]
+fn each_stop_pages_once_within_15_minutes_and_nothing_harmless_does() {
+    // Each comes with its number of relays, and of pages.
+    let situations =
+        HARMLESS.map(|harmless| (harmless, 1, 0)).into_iter().chain(STOPS.map(|stop| (stop, 3, 1)));
+    let mut sites = Vec::from_iter(situations.map(|((name, manifest, act), relays, pages)| {
+        (name, act, pages, Site::start(manifest, relays))
+    }));
+    let prometheus = Prometheus::start();
+    let start = Instant::now();
 
-    publish("verbs", "a", r#"{"do": "cancel"}"#);
-    prometheus.expect("DeadLetters");
-    prometheus.expect_quiet(Duration::ZERO);
-    // A failed scrape makes the counter of dead letters stale.
-    main.signal(SIGSTOP);
-    std::thread::sleep(Duration::from_millis(1200));
-    main.signal(SIGCONT);
-    prometheus.expect_quiet(Duration::from_secs(15));
-
-    receiver.answer(|_| Answer::status(500));
-    for tenant in ["acme", "globex"] {
-        stage.outboxd(&["endpoints", "add", tenant, &receiver.url("/")]).ok();
-        publish("hooks", tenant, "1");
+    for step in (0..).take_while(|_| start.elapsed() < LIMIT) {
+        let firing = prometheus.firing();
+        for (name, act, _, site) in &mut sites {
+            act(site, step);
+            prometheus.scrape(name, &site.relays);
+            if site.server.is_some() {
+                site.publish("orders", "acme", 1);
+            }
+            for labels in firing
+                .iter()
+                .filter(|labels| labels["job"] == *name && labels["severity"] == "page")
+            {
+                site.pages.entry(labels.to_string()).or_insert(start.elapsed());
+            }
+        }
+        std::thread::sleep((STEP * (step + 1)).saturating_sub(start.elapsed()));
     }
-    stage.publish_lines("broken", &vec![r#"{"do": "trap"}"#.into(); 30]);
-    publish("unknown", "a", "1");
-    publish("ordered", "a", r#"{"do": "cancel"}"#);
-    publish("ordered", "a", r#"{"do": "succeed"}"#);
-    prometheus.expect(
-        "EndpointsFailing TopicParked TopicUnrouted MessagesLate KeysBlocked MessagesWaiting",
-    );
 
-    let sleep = || {
-        stage.wait_until(&publish("verbs", "a", r#"{"do": "sleep", "ms": 1500}"#), "processing")["id"]
-            .as_str()
-            .unwrap()
-            .to_owned()
-    };
-    stage.outboxd(&["messages", "discard", &sleep()]).ok();
-    prometheus.expect("SettlesFenced");
-    let mut application = Session::open(&stage.database).unwrap();
-    application.execute("begin; create table written (id int)").unwrap();
-    application
-        .execute(&format!("select from outbox where id = '{}' for update", sleep()))
-        .unwrap();
-    prometheus.expect("ResultsLocked SnapshotHeld");
-    drop(application);
-
-    let stamp = stage
-        .command(&["environment", "stamp"])
-        .env("OUTBOXD_ENVIRONMENT", "other")
-        .output()
-        .unwrap();
-    assert!(stamp.status.success());
-    prometheus.expect("DeliveryStopped");
-    stage.outboxd(&["environment", "adopt", "--yes"]).ok();
-
-    sleep();
-    server.kill();
-    prometheus.expect("DatabaseDown ListenerLost SettlesUnknown");
-
-    let fleet = Stage::sqlite();
-    execute(
-        &fleet.database,
-        "create table tenants (name text); insert into tenants values ('acme'), ('two words')",
-    );
-    let discovered = |name: &str, table: &str| {
-        format!(
-            "[outboxes.{name}]\ndatabase = 'sqlite:{{name}}.db'\ndiscover = {{ database = {:?}, query = 'select name from {table}' }}\n",
-            fleet.database
-        )
-    };
-    let entries = format!(
-        "[outboxes.down]\ndatabase = {:?}\n{}{}",
-        stage.database,
-        discovered("odd", "tenants"),
-        discovered("failing", "missing")
-    );
-    std::fs::write(fleet.config(), entries).unwrap();
-    std::fs::write(
-        fleet.plugins().join("report.toml"),
-        "component = 'builtin:print'\n[schedule]\ncron = '* * * * *'\noutbox = 'typo'",
-    )
-    .unwrap();
-    let other = relay(&fleet);
-    prometheus.scrape(&[&main, &other]);
-    prometheus.expect("OutboxDown DiscoveryFailing NamesSkipped ScheduleStopped");
-
-    std::fs::write(fleet.plugins().join("invalid.wasm"), "no component").unwrap();
-    prometheus.expect("Problem");
-
-    main.kill();
-    prometheus.expect("Down");
-    prometheus.scrape(&[]);
-    prometheus.expect("NoRelay");
-
-    let shipped = RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: Outboxd"));
-    assert_eq!(prometheus.fired, shipped.map(str::to_owned).collect());
+    let mut wrong = Vec::new();
+    for (name, _, pages, site) in &sites {
+        let problems = site.relays.last().map(|relay| get(&relay.admin(), "/api/problems"));
+        println!(
+            "{name}: {:.0?}\n  {}",
+            site.pages,
+            problems.unwrap_or_default().lines().last().unwrap_or_default()
+        );
+        if site.pages.len() != *pages {
+            wrong.push(name);
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:?}");
 }

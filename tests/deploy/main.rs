@@ -1,6 +1,7 @@
 //! The files in `docs/deploy`, checked by the programs that read them.
 
 mod alerts;
+mod prometheus;
 
 use std::process::Command;
 

@@ -129,7 +129,7 @@ fn only_the_core_compares_an_attempt_with_a_maximum() {
 
 #[test]
 fn only_the_core_knows_how_lineage_is_stored() {
-    for folder in ["admin", "daemon", "files", "operations", "plugin", "relay", "store"] {
+    for folder in LIBRARIES.into_iter().filter(|library| *library != "core").chain(["."]) {
         for word in ["ORIGINAL_HEADER", "TOPIC_HEADER", "COPY_TOPIC_SUFFIX"] {
             assert_absent(&format!("host/{folder}/src"), word, &[]);
         }
@@ -155,7 +155,7 @@ fn modules(folder: &str) -> BTreeMap<Module, String> {
         let mut module: Module =
             path.iter().map(|part| part.to_string_lossy().into_owned()).collect();
         module.pop_if(|name| name == "mod");
-        if ["lib", "main"].contains(&&*module[0]) {
+        if module[0] == "main" {
             continue;
         }
         let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
@@ -178,15 +178,25 @@ fn paths(tree: &str) -> Vec<String> {
     branches.flat_map(|branch| paths(&format!("{}{branch}", stem.trim()))).collect()
 }
 
-/// The modules that `module` imports.
-fn imports(modules: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Module> {
-    let code = &modules[module];
+/// The paths in the `use` statements of `code`, and those that it spells out from `crate` or
+/// `super`.
+fn used_paths(code: &str) -> Vec<String> {
     let starts = code.match_indices("use ").map(|(at, _)| at);
     let is_statement = |at: &usize| {
         let before = code[..*at].rsplit('\n').next().unwrap_or_default();
         before.is_empty() || before.starts_with("pub")
     };
     let trees = starts.filter(is_statement).filter_map(|at| code[at + 4..].split(';').next());
+    let words = code.split(|char: char| !char.is_alphanumeric() && !"_:".contains(char));
+    let inline = words.filter(|word| {
+        (word.starts_with("crate::") || word.starts_with("super::")) && !word.ends_with(':')
+    });
+    trees.flat_map(paths).chain(inline.map(String::from)).collect()
+}
+
+/// The modules that `module` imports, also through the names that `lib.rs` exports.
+fn imports(modules: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Module> {
+    let exports = used_paths(&modules[&vec!["lib".to_owned()]]);
     let resolve = |path: String| {
         let mut parts = path.split("::").peekable();
         let mut full = if parts.next_if_eq(&"crate").is_some() { vec![] } else { module.clone() };
@@ -197,14 +207,23 @@ fn imports(modules: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Modu
             full.pop();
         }
         full.extend(parts.map(str::to_string));
+        if let Some(name) = full.first().filter(|_| !modules.contains_key(&full[..1]))
+            && let Some(export) = exports.iter().find(|path| path.ends_with(&format!("::{name}")))
+        {
+            full = export
+                .split("::")
+                .filter(|part| !["crate", "self"].contains(part))
+                .map(String::from)
+                .collect();
+        }
         // The last parts name items of the module's file.
         while !full.is_empty() && !modules.contains_key(&full) {
             full.pop();
         }
         full
     };
-    trees
-        .flat_map(paths)
+    used_paths(&modules[module])
+        .into_iter()
         .map(resolve)
         .filter(|found| !found.is_empty() && found != module)
         .collect()
@@ -233,21 +252,9 @@ fn route_back(
 
 #[test]
 fn no_import_cycle_is_larger_than_two_files() {
-    for folder in [
-        "admin/src",
-        "base/src",
-        "brokers/src",
-        "client/src",
-        "config/src",
-        "daemon/src",
-        "egress/src",
-        "files/src",
-        "operations/src",
-        "plugin/src",
-        "relay/src",
-        "src",
-    ] {
-        assert_no_cycle(&modules(&format!("host/{folder}")));
+    assert_no_cycle(&modules("host/src"));
+    for library in LIBRARIES.iter().filter(|library| !["core", "store"].contains(library)) {
+        assert_no_cycle(&modules(&format!("host/{library}/src")));
     }
 }
 

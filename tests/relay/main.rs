@@ -46,6 +46,7 @@ mod message_details;
 mod misconfigured_database;
 mod on_call;
 mod operations;
+mod operator_view;
 mod outbox_commands;
 mod outcomes;
 mod oversize;

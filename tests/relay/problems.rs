@@ -15,7 +15,6 @@ use serde_json::Value;
 use crate::follow_ups::install_webhook;
 use crate::privileges::{grant, new_role};
 
-const RULES: &str = include_str!("../../docs/deploy/alerts.yml");
 const REFERENCE: &str = include_str!("../../docs/reference/metrics.md");
 const SUCCEED: &str = r#"{"do": "succeed"}"#;
 
@@ -99,26 +98,13 @@ impl Running {
             get(&self.address, "/metrics")
                 .contains(&format!("outboxd_problems{{kind=\"{kind}\"}}"))
         );
-        assert!(has_alert(kind), "{kind}");
+        assert!(REFERENCE.contains(&format!("| `{kind}` |")), "{kind} is not documented");
     }
 
     #[track_caller]
     fn expect_gone(&self, kind: &str) {
         assert!(wait_for(PATIENCE, || self.message(kind).is_none()), "{:?}", self.message(kind));
     }
-}
-
-/// `tests/long alerts` makes each alert fire.
-fn has_alert(kind: &str) -> bool {
-    let row = REFERENCE
-        .lines()
-        .find(|row| row.starts_with(&format!("| `{kind}` |")))
-        .expect("a documented kind");
-    let excepted =
-        RULES.split_once("outboxd_problems{kind!~\"").unwrap().1.split('"').next().unwrap();
-    let own = row.split('`').find(|word| word.starts_with("Outboxd"));
-    !excepted.split('|').any(|other| other == kind)
-        || own.is_some_and(|name| RULES.contains(&format!("alert: {name}\n")))
 }
 
 #[test]

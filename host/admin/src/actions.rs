@@ -252,7 +252,9 @@ impl ActionRequest {
             check_name(name, &Terms::ALL_NAMES)?;
             match value {
                 FilterValue::One(value) => pairs.push((name, value.clone())),
-                FilterValue::Flag(flag) if name == "failed" || name == "in_doubt" => {
+                FilterValue::Flag(flag)
+                    if ["failed", "in_doubt", "scheduled"].contains(&name.as_str()) =>
+                {
                     pairs.push((name, flag.to_string()))
                 }
                 FilterValue::Flag(_) => {

@@ -11,6 +11,7 @@ mod exposition;
 mod fleet;
 mod fleet_router;
 mod guard;
+mod link;
 mod prefix;
 #[doc(hidden)]
 pub mod problems;
@@ -135,8 +136,12 @@ pub fn starting(metrics: PrometheusHandle) -> Router {
     const STARTING: &str = "not ready: the relay is starting; it waits for the database or its migration, or loads plugins\n";
     Router::new()
         .route("/healthz", get(healthy))
-        // There are no plugins and no problems to report yet.
-        .route("/metrics", get(|| async move { exposition::render(&metrics, &[], &[]) }))
+        .route(
+            "/metrics",
+            get(
+                || async move { exposition::render(&metrics, &[], &problems::of_starting_relay()) },
+            ),
+        )
         .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, STARTING) })
 }
 

@@ -13,7 +13,6 @@ use crate::operations::activity::Activity;
 use crate::operations::causes::{self, Causes};
 use crate::operations::filter::Filter;
 use crate::operations::traffic::Traffic;
-use crate::problems::TopicFacts;
 
 /// The timeout of the overview's queries. The overview must load even while the database hangs.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,13 +44,13 @@ impl Topic {
         let snapshot = admin.snapshot.load_full();
         let are_estimated = TopicStats::are_estimated(&snapshot.topics);
         move |stats| {
-            let facts = TopicFacts::of(admin, &stats.topic);
+            let route = admin.handlers.route(&stats.topic);
             Topic {
                 is_counted: snapshot.counted_at.is_some(),
                 is_estimate: are_estimated || stats.is_estimate(),
                 is_stale: snapshot.is_stale(),
-                unrouted: facts.is_unrouted,
-                parked: facts.is_parked,
+                unrouted: route.is_none(),
+                parked: route.is_some_and(|route| route.is_parked()),
                 stats,
             }
         }
@@ -137,8 +136,6 @@ pub async fn causes(
     let (rollups, covers_all_relays) = load_rollups(admin, period).await;
     let activity = causes::activity_of(filter, rollups, period, covers_all_relays);
     let mut found = causes::causes_of(&*admin.store, &activity, filter).await?;
-    found.groups.retain(|group| {
-        filter.query.causes.is_empty() || filter.query.causes.contains(&group.cause)
-    });
+    found.groups.retain(|group| filter.query.takes_cause(&group.cause));
     Ok((found, activity))
 }

@@ -19,9 +19,9 @@ pub struct Clues {
 
 /// Returns the cause of a failed attempt, such as `503 from hooks.example.com`.
 ///
-/// If no target is to blame, the cause is the reason and the error. Each value in the error that
-/// contains a digit is replaced by `#`, so that IDs and amounts don't split a group of similar
-/// failures.
+/// A rejection's cause also has the error, since one status covers unrelated mistakes. If no target
+/// is to blame, the cause is the reason and the error. Each value in the error that contains a
+/// digit is replaced by `#`, so that IDs and amounts don't split a group of similar failures.
 pub fn cause(reason: &str, error: &str, status: Option<u16>, clues: &Clues) -> String {
     let url = clues.request.as_deref().and_then(|line| line.split(' ').nth(1));
     let host = url.and_then(|url| {
@@ -30,21 +30,66 @@ pub fn cause(reason: &str, error: &str, status: Option<u16>, clues: &Clues) -> S
     let host = host.unwrap_or("its target");
     let may_be_caused_by_target =
         matches!(reason.parse(), Ok(Reason::Retry | Reason::Cancelled | Reason::Deadline));
+    let start = unescape(&String::from_iter(error.chars().take(CAUSE_ERROR_CHARS)));
     let cause = match status {
         _ if may_be_caused_by_target && clues.unanswered => format!("no answer from {host}"),
+        Some(status @ (400 | 402 | 403 | 409 | 422)) if may_be_caused_by_target => {
+            format!("{status} from {host}: {}", rejection(&start, status))
+        }
         Some(status @ 300..) if may_be_caused_by_target => format!("{status} from {host}"),
         // This error starts with the tenant's name, which masking doesn't remove. Replace it with a
         // fixed sentence, so that the failures of all tenants form one group.
         None if reason == Reason::EndpointDisabled.as_str() && error.starts_with("tenant ") => {
             format!("{reason}: endpoint # is disabled; enable it, and resend what it missed")
         }
-        _ => {
-            let start: String = error.chars().take(CAUSE_ERROR_CHARS).collect();
-            let words: Vec<String> = unescape(&start).split_whitespace().map(mask_values).collect();
-            format!("{reason}: {}", words.join(" "))
-        }
+        _ => format!("{reason}: {}", mask(&start)),
     };
     one_line(cause.trim_end_matches([':', ' ']), CAUSE_CHARS_MAX)
+}
+
+/// Returns whether the filter `wanted` selects `cause`. `422 from HOST` selects all of its errors,
+/// and a `#` also stands for a status code.
+pub fn cause_matches(wanted: &str, cause: &str) -> bool {
+    let Some((start, error)) = cause.split_once(": ") else { return wanted == cause };
+    let without_codes = || Vec::from_iter(error.split(' ').map(mask_values)).join(" ");
+    wanted == cause
+        || (wanted == start && start.parse::<Reason>().is_err())
+        || (wanted.contains('#') && wanted == format!("{start}: {}", without_codes()))
+}
+
+/// Returns what a target has said about a request that it rejected. It leaves out the status and
+/// JSON's punctuation, so that the words that differ fit into a cause.
+fn rejection(error: &str, status: u16) -> String {
+    let has_status = |(start, _): &(&str, &str)| start.contains(&format!(" {status}"));
+    let body = error.split_once(": ").filter(has_status).map_or(error, |(_, body)| body);
+    let words = mask(&body.replace(['{', '}', '[', ']', '"', ':', ','], " "));
+    let is_field_name =
+        |word: &&str| ["error", "errors", "message", "code", "type", "detail"].contains(word);
+    let words = Vec::from_iter(
+        words.split_whitespace().filter(|word| !body.starts_with('{') || !is_field_name(word)),
+    );
+    if words.is_empty() { "no details".into() } else { words.join(" ") }
+}
+
+/// Masks the values in an error, but keeps status codes, as in `status 503` and SMTP's `550 5.1.1`.
+fn mask(error: &str) -> String {
+    let words = Vec::from_iter(error.split_whitespace());
+    let is_code =
+        |word: &str| matches!(word.trim_end_matches([':', ',', ';']).parse(), Ok(100..600));
+    let is_smtp_status = |at: usize| {
+        words.get(at + 1).is_some_and(|next| {
+            is_code(words[at])
+                && next.len() <= 9
+                && matches!(next.as_bytes(), [b'4' | b'5', b'.', b'0'..=b'9', b'.', ..])
+        })
+    };
+    let is_status = |at: usize| {
+        is_smtp_status(at)
+            || (at > 0
+                && (is_smtp_status(at - 1) || (words[at - 1] == "status" && is_code(words[at]))))
+    };
+    let masked = |at| if is_status(at) { words[at].to_owned() } else { mask_values(words[at]) };
+    Vec::from_iter((0..words.len()).map(masked)).join(" ")
 }
 
 /// Returns the `reason` of a cause of the form `reason: error`, or `None` for other causes. The
@@ -123,10 +168,24 @@ mod tests {
     }
 
     #[test]
+    fn rejections_are_grouped_by_their_error_and_released_filters_still_match() {
+        let rejected = |error| cause("cancelled", error, Some(422), &Clues::default());
+        let invalid = rejected(r#"responded with 422: {"error": "order 7 is invalid"}"#);
+
+        assert_eq!(invalid, "422 from its target: order # is invalid");
+        assert!(cause_matches("422 from its target", &invalid));
+        assert!(!cause_matches(&rejected(""), &invalid));
+        assert!(cause_matches("trap: got status #", "trap: got status 503"));
+        assert!(!cause_matches("trap", "trap: got status 503"));
+    }
+
+    #[test]
     fn only_the_values_of_an_error_are_masked() {
         for (error, expected) in [
             (r#"{"order":7,"error":"card_declined"}"#, r#"{"order":#,"error":"card_declined"}"#),
             ("no account for <ann@a.example>", "no account for <#>"),
+            ("POST /7 got status 503", "POST # got status 503"),
+            ("ann@a.example 550 5.1.1 user unknown", "# 550 5.1.1 user unknown"),
             ("订单9没有金额", "订单#没有金额"),
             (r"\u8ba2\u53559 in C:\users", r"订单# in C:\users"),
             ("id=550e8400-e29b-abcd-a716-446655440000;declined", "id=#;declined"),

@@ -85,6 +85,12 @@ pub fn endpoint_wants(patterns: &[String], topic: &str) -> bool {
         .any(|pattern| TopicPattern::parse(pattern).is_ok_and(|pattern| pattern.matches(topic)))
 }
 
+/// Like [`endpoint_wants`], for an event with a type. An endpoint that lists the topic by its name
+/// gets all of its types.
+pub fn endpoint_wants_event(patterns: &[String], topic: &str, event_type: &str) -> bool {
+    endpoint_wants(patterns, event_type) || patterns.iter().any(|pattern| pattern == topic)
+}
+
 /// What distinguishes a copy for one endpoint from the message that it is copied from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointCopy {

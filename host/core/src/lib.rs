@@ -56,9 +56,9 @@ mod url_credentials;
 
 pub use backoff::{Backoff, Jitter};
 pub use batch::{BATCH_COUNT_MAX, BatchLimits, Bisection};
-#[doc(hidden)]
-pub use cause::reason_of_quoting_cause;
 pub use cause::{CAUSE_ERROR_CHARS, Clues, cause};
+#[doc(hidden)]
+pub use cause::{cause_matches, reason_of_quoting_cause};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
 pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus, Settlement};
 pub use database_url::{
@@ -67,6 +67,7 @@ pub use database_url::{
 pub use decide::{admit, decide};
 pub use endpoint_copy::{
     ENDPOINT_URL, EndpointCopy, EndpointPolicy, TenantSource, endpoint_topic, endpoint_wants,
+    endpoint_wants_event,
 };
 pub use endpoint_health::{
     Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwap;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
@@ -16,7 +16,6 @@ use outboxd_admin::{Admin, FleetAdmin, Outboxes, RelayInfo};
 use outboxd_base::handler::Handlers;
 use outboxd_brokers::Brokers;
 use outboxd_plugin::{Candidates, PluginInfo};
-use secrecy::SecretString;
 use tokio::net::TcpListener;
 use tracing::info;
 
@@ -25,26 +24,9 @@ use super::loading::Loading;
 use super::options::plugin_options_with_databases;
 use super::outbox::OpenOutbox;
 use super::tasks::Tasks;
+use super::tokens::Tokens;
 use outboxd_config::Config;
 use outboxd_config::database_name::canonical_name;
-
-/// The tokens of the admin address. A reload replaces their values.
-#[derive(Clone)]
-pub struct Tokens {
-    pub admin: Arc<ArcSwapOption<SecretString>>,
-    pub read_only: Arc<ArcSwapOption<SecretString>>,
-}
-
-impl Tokens {
-    pub fn from_config(config: &Config) -> Tokens {
-        let shared =
-            |token: &Option<SecretString>| Arc::new(ArcSwapOption::from_pointee(token.clone()));
-        Tokens {
-            admin: shared(&config.admin_token),
-            read_only: shared(&config.admin_read_only_token),
-        }
-    }
-}
 
 pub struct AdminServer {
     pub address: SocketAddr,

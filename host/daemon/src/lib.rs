@@ -28,6 +28,7 @@ mod retention;
 mod rotation;
 mod shared_limits;
 mod tasks;
+mod tokens;
 
 use std::convert::identity;
 use std::sync::Arc;
@@ -41,13 +42,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use self::admin_server::{AdminServer, Tokens};
+use self::admin_server::AdminServer;
 use self::delivery::Delivery;
 use self::environment::EnvironmentGuard;
 use self::fleet::Supervisor;
 use self::outbox::OpenOutbox;
 use self::reload::{LoadSettings, Reload};
 use self::tasks::Tasks;
+use self::tokens::Tokens;
 use crate::process::systemd;
 use outboxd_config::database_name::without_password;
 use outboxd_config::{Config, Settings};

@@ -1,6 +1,7 @@
 //! Opens the outbox for a relay, and migrates it first if the configuration allows that.
 
 use outboxd_base::outage::Outage;
+use outboxd_base::problems::Reports;
 use outboxd_store::{Migrated, Notify, Store, StoreError, StoreOptions};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -76,8 +77,9 @@ pub async fn open_when_reachable(
     options: &StoreOptions,
     shutdown: &CancellationToken,
 ) -> Result<Option<Store>, StoreError> {
-    let mut database_outage = Outage::new("reaching the database");
-    let mut schema_outage = Outage::new("opening the outbox");
+    let outage = |activity| Outage::reported(Reports::of_process().add("database"), activity);
+    let mut database_outage = outage("reaching the database");
+    let mut schema_outage = outage("opening the outbox");
     loop {
         // An unresponsive server can block this for up to a minute, so shutdown interrupts it. An
         // interrupted migration runs again at the next start.

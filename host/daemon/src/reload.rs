@@ -17,10 +17,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::admin_server::Tokens;
 use super::retention::LiveRetention;
 use super::rotation;
 use super::shared_limits::SharedLimits;
+use super::tokens::Tokens;
 use crate::process::systemd;
 use outboxd_config::print::configuration;
 use outboxd_config::{Config, OutboxSource, Settings};

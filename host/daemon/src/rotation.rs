@@ -14,7 +14,7 @@ use outboxd_plugin::Secrets;
 use secrecy::{ExposeSecret as _, SecretString};
 use tracing::{info, warn};
 
-use super::admin_server::Tokens;
+use super::tokens::Tokens;
 use outboxd_config::SecretFiles;
 
 pub const INTERVAL: Duration = Duration::from_secs(1);

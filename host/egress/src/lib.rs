@@ -89,7 +89,7 @@ pub use self::mock::brokers::{BrokerScript, ScriptedConfirm};
 pub use self::mock::http::{Received, Replay};
 pub use self::mock::http::{Script, ScriptedReply, SentRequest};
 #[doc(hidden)]
-pub use self::mock::{capture::Capture, capture_mocks::CaptureMocks};
+pub use self::mock::{capture_mocks::CaptureMocks, capture_settings::Capture};
 pub use self::secret_value::SecretValue;
 pub use self::server_tokens::BrokerCredential;
 pub use self::tcp::Lookup;

@@ -21,7 +21,7 @@ use sha2::Sha256;
 
 use crate::call::limits::CallDefaults;
 use crate::credentials::jwt;
-use crate::mock::capture::Capture;
+use crate::mock::capture_settings::Capture;
 
 /// Decodes base64 with or without padding, because services issue keys in both forms.
 const BASE64: GeneralPurpose = GeneralPurpose::new(

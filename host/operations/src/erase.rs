@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId, Routing, State, TenantSource};
-use outboxd_store::{OutboxAdmin, RecipientSearch, Search, Selection, StoreError};
+use outboxd_store::{OutboxAdmin, Search, Selection, StoreError};
 
 use super::bulk::{BATCH, ChangeError};
-use super::filter::Filter;
+use super::filter::{Filter, IdPart};
 use super::find::Scan;
 use super::linked::LinkedMessage;
 
@@ -42,27 +42,56 @@ impl Erasure {
         store: &dyn OutboxAdmin,
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<Matches, StoreError> {
-        self.visit(store, &RecipientSearch::default(), progress, &mut |_| {}).await
+        self.visit(store, &Filter::default(), progress, &mut |_| {}).await
     }
 
     /// Like [`Self::find`], but also passes each match to `on_match`, possibly more than once.
+    /// `conditions` has the filters that a [`Search`] has no fields for.
     pub(super) async fn visit(
         &self,
         store: &dyn OutboxAdmin,
-        recipients: &RecipientSearch,
+        conditions: &Filter,
         progress: &(dyn Fn(u64) + Sync),
         on_match: &mut (dyn FnMut(&LinkedMessage) + Send),
     ) -> Result<Matches, StoreError> {
         let mut matches = Matches::default();
-        for search in self.candidate_searches() {
-            let filter =
-                Filter { query: search.into(), recipients: recipients.clone(), in_doubt: false };
+        let mut scans = Vec::from_iter(
+            self.candidate_searches().into_iter().map(|search| (conditions.with(search), false)),
+        );
+        // A copy has another ID than its original, and lacks some of its text. So a last scan looks
+        // for the copies of the matches.
+        let id = conditions.query.id.as_ref();
+        if id.is_some() || self.search.text.is_some() {
+            let text = Some(Lineage::text_of_copies().into());
+            let mut copies = conditions.with(Search {
+                text,
+                topics: vec![],
+                keys: vec![],
+                ..self.search.clone()
+            });
+            copies.query.id = None;
+            scans.push((copies, true));
+        }
+        for (filter, needs_original) in scans {
             let mut scan = Scan::new(store, &filter, None).await?;
             while let Some(ids) = scan.next(usize::MAX).await? {
                 for ids in ids.chunks(BATCH as usize) {
                     for message in LinkedMessage::load_without_payloads(store, ids).await? {
                         let summary = &message.listed.summary;
-                        if self.matches(&summary.topic, summary.key.as_deref(), &message.headers) {
+                        let original =
+                            message.lineage().original().and_then(|original| original.message_id());
+                        let has_original = original.is_some_and(|original| {
+                            matches.finished.contains(&original)
+                                || matches.waiting.contains(&original)
+                                || id.and_then(IdPart::whole) == Some(original)
+                        });
+                        if (has_original || !needs_original)
+                            && self.matches(
+                                &summary.topic,
+                                summary.key.as_deref(),
+                                &message.headers,
+                            )
+                        {
                             if message.is_finished() {
                                 matches.finished.insert(message.id);
                             } else {
@@ -108,10 +137,10 @@ impl Erasure {
                 }
             }
             searches.push(by_header((TENANT_HEADER.into(), tenant.clone())));
-        } else if !self.search.headers.is_empty() {
+        } else if !self.search.headers.is_empty() || self.search.text.is_some() {
             searches.push(base);
         } else {
-            // Without a key, a tenant or a header to search for, every copy is a candidate.
+            // Without a key, a tenant, a header or a text to search for, every copy is a candidate.
             searches.push(self.search.clone());
             searches.push(Search { text: Some(Lineage::text_of_copies().into()), ..base });
         }

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId, Routing};
-use outboxd_store::{Intervention, OutboxAdmin, RecipientSearch, Search, StoreError};
+use outboxd_store::{Copies, Intervention, OutboxAdmin, RecipientSearch, Search, StoreError};
 use serde_json::Value;
 
 use super::actor::Person;
 use super::bulk::{ChangeError, Done};
 use super::erase::{Erasure, Matches, erase};
 use super::fields::PAYLOADS_AT_ONCE;
-use super::filter::{find_plugin, topics_of};
+use super::filter::{Filter, Terms};
 use super::linked::LinkedMessage;
 use super::remnants::{KeysAndEndpoints, Remnants};
 use super::{OperationError, find};
@@ -38,8 +38,10 @@ type Progress<'a> = &'a (dyn Fn(u64) + Sync);
 /// What an operator has asked to erase.
 pub struct ErasePlan {
     pub filter: Erasure,
-    /// Narrows the erasure to the copies for some plugins or endpoints.
-    pub recipients: RecipientSearch,
+    /// The filters that `filter` has no fields for.
+    conditions: Filter,
+    /// The names of all filters.
+    names: Vec<&'static str>,
     /// Also deletes messages that are pending, held or in flight.
     pub includes_waiting: bool,
 }
@@ -63,17 +65,35 @@ impl ToErase {
 }
 
 impl ErasePlan {
-    /// Builds the `recipients` of a plan from the names of plugins and the IDs of endpoints. The
-    /// error names a plugin that is not among `known`.
-    pub fn recipients(
-        plugins: &[String],
-        endpoints: &[String],
-        known: &[Routing],
-    ) -> Result<RecipientSearch, String> {
-        let plugins: Vec<_> =
-            plugins.iter().map(|name| find_plugin(name, known)).collect::<Result<_, _>>()?;
-        let topics = plugins.into_iter().flat_map(topics_of).collect();
-        Ok(RecipientSearch { topics, endpoints: endpoints.into(), ..RecipientSearch::default() })
+    /// Parses the filters of a search. With a tenant, `plugins` must be complete, because they say
+    /// where a message names its tenant.
+    pub fn new(
+        terms: &Terms,
+        plugins: Vec<Routing>,
+        includes_waiting: bool,
+    ) -> Result<Self, String> {
+        // An erasure compares these itself, also with a copy's original, and takes any number of
+        // them.
+        let others = ["topic", "key", "tenant"]
+            .iter()
+            .fold(terms.clone(), |terms, name| terms.with(name, &[]));
+        let mut conditions = others.filter(&plugins)?;
+        // A plugin's messages include those that it has only copied for its endpoints.
+        conditions.recipients = RecipientSearch {
+            copies: Copies::None,
+            ..others.with("state", &[]).filter(&plugins)?.recipients
+        };
+        let values = |name| Vec::from_iter(terms.values(name).into_iter().map(String::from));
+        let search = Search {
+            topics: values("topic"),
+            keys: values("key"),
+            ..std::mem::take(&mut conditions.query.search)
+        };
+        let filter =
+            Erasure { search, tenant: values("tenant").pop().map(|tenant| (tenant, plugins)) };
+        let names =
+            Terms::ALL_NAMES.into_iter().filter(|name| !terms.values(name).is_empty()).collect();
+        Ok(ErasePlan { filter, conditions, names, includes_waiting })
     }
 
     /// Finds the messages, and changes nothing.
@@ -104,7 +124,8 @@ impl ErasePlan {
         found: ToErase,
         progress: Progress<'_>,
     ) -> Result<(Done, Vec<String>), ChangeError> {
-        let mut remnants = Remnants::new(store, &self.filter).await?;
+        let mut remnants =
+            Remnants::new(store, &self.filter, self.conditions.query.id.is_some()).await?;
         let delete = self.delete(store, found, &mut remnants, progress);
         let done = person.changes(store, ACTION, &self.description(), delete).await;
         // Erase the remnants even after an error. Some messages may be gone, so a second run would
@@ -169,7 +190,7 @@ impl ErasePlan {
             }
         };
         let Matches { finished, waiting } =
-            self.filter.visit(store, &self.recipients, progress, &mut on_match).await?;
+            self.filter.visit(store, &self.conditions, progress, &mut on_match).await?;
         let mut matches = finished;
         if self.includes_waiting {
             matches.extend(waiting.iter());
@@ -222,8 +243,13 @@ impl ErasePlan {
     fn describes_a_match(&self, payload: &[u8], matches: &BTreeSet<MessageId>) -> bool {
         // The payload cannot be checked against any other filter, such as a state or a time.
         let search = &self.filter.search;
-        let other_filters =
-            Search { topics: vec![], keys: vec![], headers: BTreeMap::new(), ..search.clone() };
+        let other_filters = Search {
+            topics: vec![],
+            keys: vec![],
+            headers: BTreeMap::new(),
+            text: None,
+            ..search.clone()
+        };
         if other_filters != Search::default() {
             return false;
         }
@@ -234,8 +260,11 @@ impl ErasePlan {
             return true;
         }
         // Otherwise compare the payload's topic, key and tenant. They can't show whether the
-        // message matches a filter by header, plugin or endpoint.
-        if !search.headers.is_empty() || self.recipients.narrows() {
+        // message matches any other filter.
+        if !search.headers.is_empty()
+            || search.text.is_some()
+            || self.conditions != Filter::default()
+        {
             return false;
         }
         let headers =
@@ -246,18 +275,6 @@ impl ErasePlan {
     /// Describes the erasure for the audit log. It names only the kinds of filters, because their
     /// values are what is being erased.
     fn description(&self) -> String {
-        let Erasure { search, tenant } = &self.filter;
-        let counts = [
-            ("topic", search.topics.len()),
-            ("key", search.keys.len()),
-            ("header", search.headers.len()),
-            ("tenant", tenant.iter().count()),
-            ("plugin", self.recipients.topics.len()),
-            ("endpoint", self.recipients.endpoints.len()),
-        ];
-        let names = Vec::from_iter(
-            counts.into_iter().filter_map(|(name, count)| (count > 0).then_some(name)),
-        );
-        format!("{DESCRIPTION_START}{}", names.join(", "))
+        format!("{DESCRIPTION_START}{}", self.names.join(", "))
     }
 }

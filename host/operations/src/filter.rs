@@ -15,7 +15,9 @@ use std::str::FromStr;
 
 use outboxd_base::times;
 use outboxd_core::endpoint_rules::TENANT_HEADER;
-use outboxd_core::{MessageId, Routing, State, TopicPattern, endpoint_topic, in_doubt};
+use outboxd_core::{
+    MessageId, Routing, State, TopicPattern, cause_matches, endpoint_topic, in_doubt,
+};
 use outboxd_store::{Copies, RecipientSearch, Search};
 use uuid::Uuid;
 
@@ -64,11 +66,16 @@ pub const FILTERS: [(&str, bool, &str); 11] = [
 /// More filters, in the format of [`FILTERS`]. That array cannot grow, because its length is part
 /// of a released type.
 #[doc(hidden)]
-pub const MORE_FILTERS: [(&str, bool, &str); 4] = [
+pub const MORE_FILTERS: [(&str, bool, &str); 5] = [
     (
         "in_doubt",
         false,
         "`true` matches dead letters that may have arrived. Without it, redrives and replays skip them.",
+    ),
+    (
+        "scheduled",
+        false,
+        "`true` matches messages that were published with a delay, and are not due yet.",
     ),
     ("plugin", true, "The name of the plugin that gets the message."),
     ("tenant", false, "The tenant whose endpoints get the message."),
@@ -142,9 +149,10 @@ impl Terms {
     pub fn query_at(&self, now_ms: i64) -> Result<Query, String> {
         // No plugins are passed, so the filter `plugin` already fails here, and only `endpoint` can
         // narrow the recipients.
-        let Filter { query, recipients, in_doubt } = self.filter_at(now_ms, &[])?;
-        if in_doubt {
-            return Err("the filter in_doubt is not supported here".into());
+        let Filter { query, recipients, in_doubt, scheduled } = self.filter_at(now_ms, &[])?;
+        if in_doubt || scheduled {
+            let name = if in_doubt { "in_doubt" } else { "scheduled" };
+            return Err(format!("the filter {name} is not supported here"));
         }
         if recipients.narrows() {
             Err("the filter endpoint is not supported here".into())
@@ -177,7 +185,7 @@ impl Terms {
             return Err(format!("a search can have at most {TERMS_MAX} filters"));
         }
         let mut query = Query::default();
-        let mut in_doubt = false;
+        let (mut in_doubt, mut scheduled) = (false, false);
         let checked_time = |name: &str, text: &str, parsed: Option<i64>| {
             let invalid = || {
                 format!(
@@ -230,7 +238,8 @@ impl Terms {
                 "id" => query.id = Some(value.parse()?),
                 "failed" if value == "true" => search.failed = true,
                 "in_doubt" if value == "true" => in_doubt = true,
-                "failed" | "in_doubt" => {
+                "scheduled" if value == "true" => scheduled = true,
+                "failed" | "in_doubt" | "scheduled" => {
                     return Err(format!(
                         "{name} {value:?} is not supported; use {name}=true or omit it"
                     ));
@@ -255,7 +264,7 @@ impl Terms {
                 [query.search.time_ms.start, query.search.time_ms.end].map(times::moment);
             return Err(format!("since must be before until, but they are {since} and {until}"));
         }
-        let mut filter = Filter { query, recipients, in_doubt };
+        let mut filter = Filter { query, recipients, in_doubt, scheduled };
         filter.add_implied_conditions();
         Ok(filter)
     }
@@ -350,6 +359,11 @@ pub struct Query {
 }
 
 impl Query {
+    #[doc(hidden)]
+    pub fn takes_cause(&self, cause: &str) -> bool {
+        self.causes.is_empty() || self.causes.iter().any(|wanted| cause_matches(wanted, cause))
+    }
+
     /// Narrows the query to `states`. Returns `None` if it matches none of them.
     pub fn within(mut self, states: &[State]) -> Option<Query> {
         self.search.states =
@@ -372,6 +386,8 @@ pub struct Filter {
     pub recipients: RecipientSearch,
     /// Matches only messages in doubt.
     pub in_doubt: bool,
+    /// Matches only messages that wait for the end of their delay.
+    pub scheduled: bool,
 }
 
 impl Filter {
@@ -391,6 +407,8 @@ impl Filter {
         }
         if self.in_doubt {
             search.states = vec![State::Dead];
+        } else if self.scheduled {
+            search.states = vec![State::Pending, State::Held];
         } else if search.failed || !search.reasons.is_empty() {
             // Only undelivered messages can have failed.
             search.states = UNDELIVERED.into();

@@ -258,7 +258,7 @@ pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<C
 /// `enough` matches.
 async fn scan_window(
     store: &dyn OutboxAdmin,
-    Filter { query, recipients, in_doubt }: &Filter,
+    Filter { query, recipients, in_doubt, scheduled }: &Filter,
     after: Option<MessageId>,
     enough: usize,
 ) -> Result<(Scanned, u32), StoreError> {
@@ -267,12 +267,13 @@ async fn scan_window(
         return Ok((Scanned::default(), size));
     };
     let mut search = Search { ids: overlap(&query.search.ids, &remaining), ..query.search.clone() };
+    search.not_due |= scheduled;
     if *in_doubt && search.reasons.is_empty() {
         search.reasons = vec![in_doubt::REASON];
     }
     // This is set for a text such as `payload.order=7`.
     let field_search = search.text.as_deref().and_then(FieldSearch::parse);
-    let filters_by_failure = !query.causes.is_empty() || query.redriven || *in_doubt;
+    let filters_by_failure = !query.causes.is_empty() || query.redriven || *in_doubt || *scheduled;
     if !filters_by_failure {
         let limit = enough.min(size as usize) as u32;
         return match field_search {
@@ -296,7 +297,10 @@ async fn scan_window(
     };
     listed.retain(|message| !in_doubt || is_in_doubt(&message.summary));
     listed.retain(|message| !query.redriven || message.is_redriven());
-    listed.retain(|message| query.causes.is_empty() || query.causes.contains(&message.cause()));
+    listed.retain(|message| query.takes_cause(&message.cause()));
+    listed.retain(|message| {
+        !scheduled || (message.summary.attempts == 0 && message.summary.reason.is_none())
+    });
     let matches: HashSet<Uuid> =
         listed.iter().filter_map(|message| message.summary.id.parse().ok()).collect();
     scanned.ids.retain(|id| matches.contains(&id.0));

@@ -154,7 +154,11 @@ pub fn cause_title(cause: &str) -> String {
             "endpoint disabled by a 410 or by lasting failures".into()
         }
         Some(_) if is_disabled_endpoint(cause) => "endpoint disabled".into(),
-        Some((reason, error)) => error_with_reason(Some(reason), &error.replace('#', "…")),
+        Some((reason, error)) => {
+            let mut words = Vec::from_iter(error.split(' '));
+            words.dedup_by(|a, b| a.starts_with('#') && a == b);
+            error_with_reason(Some(reason), &words.join(" ").replace('#', "…"))
+        }
         None => cause.into(),
     }
 }

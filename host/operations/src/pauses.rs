@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use outboxd_core::{Routing, TopicPattern};
+use outboxd_core::{Routing, TopicPattern, endpoint_topic};
 use outboxd_store::{Changed, OutboxAdmin, Paused, Period, PluginPause, StoreError};
 
 use super::OperationError;
@@ -38,6 +38,20 @@ pub async fn pause_topic(
         changed = Changed::Yes;
     }
     Ok(changed)
+}
+
+/// Returns the plugins that get copies of a topic, each with the topic from which it delivers them.
+/// A plugin with endpoints has one such topic for all of its events.
+pub fn recipients<'a>(topic: &str, plugins: &'a [Routing]) -> Vec<(&'a Routing, String)> {
+    let copies = |plugin: &Routing| match (plugin.tenant.is_some(), plugin.subscribes_to(topic)) {
+        (true, subscribes) if subscribes || plugin.owns(topic) => {
+            Some(endpoint_topic(&plugin.plugin))
+        }
+        (false, true) => Some(plugin.topic_of_copy(topic)),
+        _ => None,
+    };
+    let all = plugins.iter().filter_map(|plugin| Some((plugin, copies(plugin)?)));
+    all.filter(|(_, copies)| copies != topic).collect()
 }
 
 /// Resumes a topic. Fails if its plugin is paused, because the topic would stay paused.

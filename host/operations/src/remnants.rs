@@ -45,7 +45,7 @@ impl KeysAndEndpoints {
 /// messages are deleted.
 #[derive(Default)]
 pub(super) struct Remnants {
-    /// The erasure is about a person: it names a key, a tenant or a header, and not only a topic.
+    /// The erasure is about a person: it names a key, a tenant, a header, a text or an ID.
     /// Otherwise, keys and the audit log are left alone.
     is_personal: bool,
     keys: BTreeSet<String>,
@@ -61,13 +61,15 @@ impl Remnants {
     pub async fn new(
         store: &dyn OutboxAdmin,
         Erasure { search, tenant }: &Erasure,
+        is_by_id: bool,
     ) -> Result<Remnants, StoreError> {
         let mut keys = BTreeSet::from_iter(search.keys.iter().cloned());
         // A tenant's name may be the key of its messages.
         if let Some((tenant, _)) = tenant {
             keys.insert(tenant.clone());
         }
-        let is_impersonal = keys.is_empty() && search.headers.is_empty();
+        let is_impersonal =
+            keys.is_empty() && search.headers.is_empty() && search.text.is_none() && !is_by_id;
         if is_impersonal {
             return Ok(Remnants::default());
         }
@@ -77,7 +79,7 @@ impl Remnants {
             entries => entries?,
         };
         let mut audit_filters = AuditFilters::of(audit_log.iter().map(|entry| entry.what.as_str()));
-        audit_filters.add_names(keys.iter().chain(search.headers.values()));
+        audit_filters.add_names(keys.iter().chain(search.headers.values()).chain(&search.text));
         Ok(Remnants { is_personal: true, keys, audit_log, audit_filters, ..Remnants::default() })
     }
 

@@ -11,9 +11,6 @@ use super::plugin_host::PluginOptions;
 use super::reload::{ManifestRules, is_plugin, read_one};
 use super::runtime::{Pooling, SandboxOptions};
 
-/// The subfolder for plugins that are only used in dry runs.
-pub(crate) const FOLDER: &str = "candidates";
-
 /// The plugins in `candidates/` and in the plugin folder itself. The default has none.
 #[derive(Default)]
 pub struct Candidates {
@@ -32,7 +29,9 @@ impl Candidates {
         let Some(dir) = self.options.as_ref().map(|options| options.dir.clone()) else {
             return vec![];
         };
-        let list = move || [plugins_in(&dir, FOLDER), plugins_in(&dir, "")].concat();
+        let list = move || {
+            [plugins_in(&dir, crate::reload::CANDIDATES_FOLDER), plugins_in(&dir, "")].concat()
+        };
         tokio::task::spawn_blocking(list).await.unwrap_or_default()
     }
 

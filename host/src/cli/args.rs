@@ -6,8 +6,10 @@ use std::time::Duration;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::migrate::MigrateArgs;
-use super::options::{Global, content_type, name_and_value};
+use super::options::{Global, duration};
+use super::pause::TopicArgs;
 use super::plugin::PluginCommand;
+use super::publish::PublishArgs;
 use super::{help, suggest};
 
 /// Delivers the messages in your database's outbox table to webhooks, brokers or your own sandboxed
@@ -107,10 +109,11 @@ pub enum Command {
     /// List, add, update, disable or test your customers' webhook endpoints
     #[command(subcommand, alias = "endpoint")]
     Endpoints(super::endpoints::EndpointsCommand),
-    /// Delete old messages, or erase those of a topic, key or tenant
+    /// Delete old messages, or erase those that match a filter
     ///
-    /// Without a filter, a dead letter that blocks its key is kept. With one, delivered messages
-    /// and dead letters of any age are deleted together with their copies, and their keys continue
+    /// Without a filter, it deletes delivered messages, or with --state dead the dead letters that
+    /// block no key. With any other filter, delivered messages and dead letters of any age are
+    /// deleted together with their copies, and their keys continue
     Purge(PurgeArgs),
     /// Keep relays of other environments from delivering from a copy of the outbox
     #[command(subcommand)]
@@ -180,47 +183,6 @@ pub struct RunArgs {
     /// Validate the configuration and print the effective settings, then exit
     #[arg(long)]
     pub check: bool,
-}
-
-#[derive(Debug, Args)]
-pub struct PublishArgs {
-    /// Topic of the message, for example orders.created. It selects the plugin that delivers the
-    /// message
-    pub topic: String,
-    /// Payload as JSON, for example '{"order": 1}'
-    #[arg(long, value_name = "JSON", conflicts_with_all = ["file", "lines"])]
-    pub payload: Option<String>,
-    /// File with the payload; "-" reads standard input
-    #[arg(long, value_name = "FILE", conflicts_with = "lines")]
-    pub file: Option<PathBuf>,
-    /// Publish the payload as bytes of this type instead of JSON, for example
-    /// application/x-protobuf
-    #[arg(long, value_name = "TYPE", conflicts_with = "lines", value_parser = content_type)]
-    pub content_type: Option<String>,
-    /// Publish each line of standard input as a message, in one transaction
-    #[arg(long)]
-    pub lines: bool,
-    /// Value of the distribution column. Required on Citus
-    #[arg(long)]
-    pub tenant: Option<String>,
-    /// Key for ordering and per-key limits, for example a customer ID
-    #[arg(long)]
-    pub key: Option<String>,
-    /// Message header. Can be repeated
-    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = name_and_value)]
-    pub headers: Vec<(String, String)>,
-    /// Skip publishing if the outbox already has a message with this topic and dedup key
-    #[arg(long, value_name = "KEY")]
-    pub dedup_key: Option<String>,
-    /// Wait this long before the first attempt, for example 5s or 2h
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub delay: Option<Duration>,
-    /// Dead-letter the message if it is not delivered within this time, for example 10m
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub expires: Option<Duration>,
-    /// Print JSON
-    #[arg(long)]
-    pub json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -299,15 +261,12 @@ pub struct DoctorArgs {
 
 #[derive(Debug, Args)]
 pub struct PurgeArgs {
-    /// Delete messages in this state: delivered or dead [default: delivered, or both with a filter]
-    #[arg(long, conflicts_with = "include_waiting")]
-    pub state: Option<String>,
     /// Delete only messages that were delivered or dead-lettered longer ago than this, for example
     /// 12h [default: 7d, or any age with a filter]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub older_than: Option<Duration>,
     /// With a filter, also delete messages that wait or are in flight
-    #[arg(long, requires = "erase")]
+    #[arg(long, conflicts_with = "state")]
     pub include_waiting: bool,
     /// Skip the confirmation, which a filter needs. Scripts need this
     #[arg(long, short)]
@@ -316,23 +275,7 @@ pub struct PurgeArgs {
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]
-    pub filters: super::erase::EraseFilters,
-}
-
-#[derive(Debug, Args)]
-pub struct TopicArgs {
-    /// Exact topic names, as shown by "outboxd stats"
-    #[arg(required_unless_present = "plugin", value_name = "TOPIC")]
-    pub topics: Vec<String>,
-    /// All topics of this plugin, including those that first appear while it is paused. Repeat for
-    /// several
-    #[arg(long, value_name = "NAME")]
-    pub plugin: Vec<String>,
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
-        .map_err(|error| format!("{error}; write a time such as 5s, 10m or 7d"))
+    pub filters: super::filters::Filters,
 }
 
 #[cfg(test)]

@@ -1,73 +1,25 @@
-//! `outboxd purge` with a filter: erases a topic's, a key's or a tenant's messages.
+//! `outboxd purge` with a filter: erases the messages that match, and their copies.
+
+use std::ops::Range;
 
 use anyhow::bail;
-use clap::Args;
-use outboxd_admin::operations::erase::Erasure;
 use outboxd_admin::operations::erase_plan::ErasePlan;
 use outboxd_admin::operations::format::counted;
-use outboxd_store::{OutboxAdmin, Search, Verdict};
+use outboxd_store::{OutboxAdmin, Verdict};
 
 use super::args::PurgeArgs;
 use super::change::{self, Effect};
 use super::doctor::manifests::PluginFolder;
-use super::options::{Global, name_and_value};
+use super::options::Global;
 use super::progress::Progress;
 use super::{filters, output, settings, user};
 use crate::config::WrongSettings;
 
-const HEADING: &str = "Filters (a message must match all; its copies match too)";
-
-#[derive(Debug, Args)]
-#[group(id = "erase")]
-pub struct EraseFilters {
-    /// Only messages of this topic. Repeat to match any of several
-    #[arg(long, help_heading = HEADING)]
-    topic: Vec<String>,
-    /// Only messages with this key. Repeat to match any of several
-    #[arg(long, help_heading = HEADING)]
-    key: Vec<String>,
-    /// Only messages with this header. Repeat to require several
-    #[arg(long, value_name = "NAME=VALUE", value_parser = name_and_value, help_heading = HEADING)]
-    header: Vec<(String, String)>,
-    /// Only messages of this tenant, as the plugins with customer endpoints read it
-    #[arg(long, help_heading = HEADING)]
-    tenant: Option<String>,
-    /// Only the messages and copies that this plugin gets. Repeat to match any of several
-    #[arg(long, value_name = "NAME", help_heading = HEADING)]
-    plugin: Vec<String>,
-    /// Only the copies for the endpoint with this ID. Repeat to match any of several
-    #[arg(long, value_name = "ID", help_heading = HEADING)]
-    endpoint: Vec<String>,
-}
-
-impl EraseFilters {
-    pub fn is_empty(&self) -> bool {
-        [&self.topic, &self.key, &self.plugin, &self.endpoint]
-            .iter()
-            .all(|values| values.is_empty())
-            && self.header.is_empty()
-            && self.tenant.is_none()
-    }
-}
-
-/// Erases the messages that match the filters in `args`. `search` contains only the conditions from
-/// `--state` and `--older-than`.
-pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::Result<()> {
-    let EraseFilters { topic, key, header, tenant, plugin, endpoint } = &args.filters;
-    let search = Search {
-        topics: topic.clone(),
-        keys: key.clone(),
-        headers: header.iter().cloned().collect(),
-        ..search
-    };
-    // The search keeps one value for each header's name.
-    if search.headers.len() < header.len() {
-        return Err(WrongSettings::one(
-            "a header is named twice; run the command once for each value",
-        ));
-    }
-    let mut erasure = Erasure { search, tenant: None };
-    if let Some(tenant) = tenant {
+/// Erases the messages that match the filters in `args`. `old_enough` comes from `--older-than`.
+pub async fn run(global: &Global, args: &PurgeArgs, old_enough: Range<i64>) -> anyhow::Result<()> {
+    let terms = args.filters.terms();
+    let mut routing = filters::routing_for(global, &terms)?;
+    if !terms.values("tenant").is_empty() {
         // Only the manifests say where a message names its tenant, so none of them may be missing.
         let config = settings::load_for_command(global)?;
         let folder = PluginFolder::read(&config);
@@ -85,12 +37,12 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
                 config.plugins
             )));
         }
-        erasure.tenant = Some((tenant.clone(), plugins));
+        routing = plugins;
     }
-    let routing = if plugin.is_empty() { Vec::new() } else { filters::routing(global)? };
-    let recipients =
-        ErasePlan::recipients(plugin, endpoint, &routing).map_err(WrongSettings::one)?;
-    let plan = ErasePlan { filter: erasure, recipients, includes_waiting: args.include_waiting };
+    let mut plan =
+        ErasePlan::new(&terms, routing, args.include_waiting).map_err(WrongSettings::one)?;
+    let time_ms = &mut plan.filter.search.time_ms;
+    time_ms.end = time_ms.end.min(old_enough.end);
     change::for_each_outbox(
         global,
         Effect::destructive_unless(args.dry_run),

@@ -30,6 +30,11 @@ pub struct Global {
     pub outbox: Option<String>,
 }
 
+pub fn duration(text: &str) -> Result<std::time::Duration, String> {
+    humantime::parse_duration(text)
+        .map_err(|error| format!("{error}; write a time such as 5s, 10m or 7d"))
+}
+
 /// Parses an argument of the form `NAME=VALUE`.
 pub fn name_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {

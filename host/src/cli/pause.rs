@@ -1,17 +1,35 @@
 //! `outboxd pause` and `outboxd resume`: stop and restart the delivery of a topic or a plugin on
 //! all relays.
 
+use std::collections::BTreeSet;
+
+use clap::Args;
 use outboxd_admin::operations::filter::{check_pausable, find_plugin};
 use outboxd_admin::operations::pauses;
 use outboxd_base::toml_reader::nearest;
+use outboxd_core::Routing;
 use outboxd_store::{Changed, OutboxAdmin, TopicStats};
 
-use super::args::TopicArgs;
 use super::change::{self, Effect, command_error};
 use super::doctor::manifests::PluginFolder;
 use super::options::Global;
 use super::{filters, outbox, output, settings, user};
 use crate::config::WrongSettings;
+
+#[derive(Debug, Args)]
+pub struct TopicArgs {
+    /// Exact topic names, as shown by "outboxd stats"
+    #[arg(required_unless_present = "plugin", value_name = "TOPIC")]
+    pub topics: Vec<String>,
+    /// All topics of this plugin, including those that first appear while it is paused. Repeat for
+    /// several
+    #[arg(long, value_name = "NAME")]
+    pub plugin: Vec<String>,
+    /// Also the copies that subscribers and customer endpoints already have. For endpoints, that
+    /// includes the copies of their plugin's other topics
+    #[arg(long, requires = "topics")]
+    pub include_recipients: bool,
+}
 
 pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
     let folder = PluginFolder::read(&settings::load_for_command(global)?);
@@ -51,7 +69,7 @@ pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
             }
             pauses::check_is_topic(admin, topic, routing, "pause").await.map_err(command_error)?;
         }
-        for topic in &args.topics {
+        for topic in &topics(args, routing) {
             report(
                 format!("topic {topic:?}"),
                 pauses::pause_topic(admin, &user::operator(), topic, routing)
@@ -67,6 +85,12 @@ pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
                     .map_err(command_error)?,
             );
         }
+        let continuing = recipients(admin, args, routing, |is_paused| !is_paused).await;
+        if !continuing.is_empty() {
+            output::line(format!(
+                "these plugins still deliver the copies that they have: {continuing}; add --include-recipients to pause those too"
+            ));
+        }
         warn_if_unknown(admin, &args.topics).await;
         Ok(())
     };
@@ -78,6 +102,37 @@ pub async fn pause(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Returns the named topics, and those of their copies if the command includes them.
+fn topics(args: &TopicArgs, routing: &[Routing]) -> Vec<String> {
+    let included = args.topics.iter().filter(|_| args.include_recipients);
+    let copies = included.flat_map(|topic| pauses::recipients(topic, routing));
+    args.topics
+        .iter()
+        .cloned()
+        .chain(BTreeSet::from_iter(copies.map(|(_, copies)| copies)))
+        .collect()
+}
+
+/// Names the plugins that get copies of the named topics, selected by whether those are paused.
+async fn recipients(
+    admin: &dyn OutboxAdmin,
+    args: &TopicArgs,
+    routing: &[Routing],
+    select: fn(bool) -> bool,
+) -> String {
+    let mut all =
+        Vec::from_iter(args.topics.iter().flat_map(|topic| pauses::recipients(topic, routing)));
+    if all.is_empty() || args.include_recipients {
+        return String::new();
+    }
+    // A failure to count is ignored: the command itself is done.
+    let topics = admin.bounded_stats().await.unwrap_or_default();
+    all.retain(|(_, copies)| {
+        select(topics.iter().any(|stats| stats.paused && stats.topic == *copies))
+    });
+    Vec::from_iter(BTreeSet::from_iter(all.iter().map(|(plugin, _)| &*plugin.plugin))).join(", ")
 }
 
 /// Warns if a topic that was named on the command line has no message, since it may be misspelt.
@@ -117,13 +172,19 @@ pub async fn resume(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
                     .map_err(command_error)?,
             );
         }
-        for topic in &args.topics {
+        for topic in &topics(args, &routing) {
             report(
                 format!("topic {topic:?}"),
                 pauses::resume_topic(admin, &user::operator(), topic, &routing)
                     .await
                     .map_err(command_error)?,
             );
+        }
+        let paused = recipients(admin, args, &routing, |is_paused| is_paused).await;
+        if !paused.is_empty() {
+            output::line(format!(
+                "the copies for these plugins stay paused: {paused}; resume them with --include-recipients or --plugin"
+            ));
         }
         Ok(())
     };

@@ -3,16 +3,17 @@
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use clap::Args;
 use outboxd_admin::operations::format::counted;
 use outboxd_base::input::{self, without_bom};
 use outboxd_client::standalone::publish_batches;
 use outboxd_client::{Insertion, NewMessage, PublishError, Published};
 use outboxd_store::{StoreOptions, primary_url};
 
-use super::args::PublishArgs;
-use super::options::Global;
+use super::options::{Global, content_type, duration, name_and_value};
 use super::{outbox, output, settings};
 use crate::config::{Config, OutboxConfig, WrongSettings};
 
@@ -20,6 +21,47 @@ use crate::config::{Config, OutboxConfig, WrongSettings};
 const BATCH_LINES_MAX: usize = 1000;
 /// A batch ends early when it reaches this many bytes.
 const BATCH_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Debug, Args)]
+pub struct PublishArgs {
+    /// Topic of the message, for example orders.created. It selects the plugin that delivers the
+    /// message
+    pub topic: String,
+    /// Payload as JSON, for example '{"order": 1}'
+    #[arg(long, value_name = "JSON", conflicts_with_all = ["file", "lines"])]
+    pub payload: Option<String>,
+    /// File with the payload; "-" reads standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "lines")]
+    pub file: Option<PathBuf>,
+    /// Publish the payload as bytes of this type instead of JSON, for example
+    /// application/x-protobuf
+    #[arg(long, value_name = "TYPE", conflicts_with = "lines", value_parser = content_type)]
+    pub content_type: Option<String>,
+    /// Publish each line of standard input as a message, in one transaction
+    #[arg(long)]
+    pub lines: bool,
+    /// Value of the distribution column. Required on Citus
+    #[arg(long)]
+    pub tenant: Option<String>,
+    /// Key for ordering and per-key limits, for example a customer ID
+    #[arg(long)]
+    pub key: Option<String>,
+    /// Message header. Can be repeated
+    #[arg(long = "header", value_name = "NAME=VALUE", value_parser = name_and_value)]
+    pub headers: Vec<(String, String)>,
+    /// Skip publishing if the outbox already has a message with this topic and dedup key
+    #[arg(long, value_name = "KEY")]
+    pub dedup_key: Option<String>,
+    /// Wait this long before the first attempt, for example 5s or 2h
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub delay: Option<Duration>,
+    /// Dead-letter the message if it is not delivered within this time, for example 10m
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub expires: Option<Duration>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
 
 pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     let (config, outbox) = choose_outbox(global, &args).await?;

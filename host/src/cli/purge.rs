@@ -23,21 +23,25 @@ const BATCH: u32 = 1000;
 const OLDER_THAN_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
-    let (finished, state) = match args.state.as_deref() {
-        None | Some("delivered") => (Finished::Delivered, State::Delivered),
-        Some("dead") => (Finished::Dead, State::Dead),
-        Some(other) => {
+    let (finished, state) = match &*args.filters.common.state.join(",") {
+        "delivered" => (Finished::Delivered, State::Delivered),
+        _ if args.filters.common.state.is_empty() => (Finished::Delivered, State::Delivered),
+        "dead" => (Finished::Dead, State::Dead),
+        other => {
             return Err(WrongSettings::one(format!(
                 "--state {other:?} is not supported; use --state delivered or --state dead"
             )));
         }
     };
-    if !args.filters.is_empty() {
+    if !args.filters.terms().with("state", &[]).is_empty() {
         // With a filter, the state and the age have no defaults.
-        let states = if args.state.is_some() { vec![state] } else { vec![] };
-        let time_ms = args.older_than.map_or(Search::ALWAYS, time_range_before);
-        return super::erase::run(global, &args, Search { states, time_ms, ..Search::default() })
-            .await;
+        let old_enough = args.older_than.map_or(Search::ALWAYS, time_range_before);
+        return super::erase::run(global, &args, old_enough).await;
+    }
+    if args.include_waiting {
+        return Err(WrongSettings::one(
+            "--include-waiting needs a filter, such as --topic or --key",
+        ));
     }
     let older_than = args.older_than.unwrap_or(OLDER_THAN_DEFAULT);
     let purge_outbox = async |store: &dyn OutboxAdmin| {

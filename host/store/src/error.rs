@@ -57,6 +57,16 @@ impl StoreError {
         ["(57014)", "(1969)", "(3024)"].iter().any(|code| self.reason().ends_with(code))
     }
 
+    /// Returns what to do about a failure to connect, which is `otherwise` unless the server is
+    /// full.
+    pub(crate) fn connection_advice(&self, otherwise: &'static str) -> &'static str {
+        if self.is_too_many_connections() {
+            "close idle connections, shrink your pools, or raise the server's or the user's limit"
+        } else {
+            otherwise
+        }
+    }
+
     /// Whether the server has no free connection, by the codes of PostgreSQL and MySQL.
     pub(crate) fn is_too_many_connections(&self) -> bool {
         ["(53300)", "(1040)"].iter().any(|code| self.reason().ends_with(code))

@@ -2,7 +2,8 @@
 import { cancel, request, retry, setting } from 'outboxd';
 
 // Other errors with status 400, such as a closed index, are not the document's fault.
-const INVALID_DOCUMENT = /^(mapper_parsing|document_parsing|strict_dynamic_mapping)_exception$/;
+const INVALID_DOCUMENT =
+  /^(mapper_parsing|document_parsing|strict_dynamic_mapping)_exception:|immense term|cannot be changed from type/;
 
 /** @param {import('outboxd').Message} message */
 export const handle = (message) => handleBatch([message])[0];
@@ -22,12 +23,13 @@ export function handleBatch(messages) {
 function actionOf({ key, headers, payload }) {
   const version = new Map(headers).get('version') ?? '';
   if (!key) return cancel("the message needs a key, which becomes the document's ID");
+  if (new TextEncoder().encode(key).length > 512) return cancel('the key must have at most 512 bytes');
   if (!/^(0|[1-9]\d{0,17})$/.test(version)) return cancel('the header "version" must be a whole number of up to 18 digits');
-  const target = `{"_id":${JSON.stringify(key)},"version":${version},"version_type":"external"}`;
+  const target = `"_id":${JSON.stringify(key)},"version":${version}`;
   const document = new TextDecoder().decode(payload).trim();
-  if (document === 'null') return `{"delete":${target}}\n`;
+  if (document === 'null') return `{"delete":{${target},"version_type":"external_gte"}}\n`;
   if (!document.startsWith('{')) return cancel('the payload must be an object, or null to delete the document');
-  return `{"index":${target}}\n${document.replace(/[\r\n]/g, ' ')}\n`;
+  return `{"index":{${target},"version_type":"external"}}\n${document.replace(/[\r\n]/g, ' ')}\n`;
 }
 
 /** @param {string[]} actions */
@@ -49,5 +51,5 @@ function outcomeOf(item) {
   // The index already has this version, or a later one.
   if (!error || error.type === 'version_conflict_engine_exception') return undefined;
   const reason = `${error.type}: ${error.reason}`;
-  return INVALID_DOCUMENT.test(error.type) ? cancel(reason) : retry(reason);
+  return INVALID_DOCUMENT.test(reason) ? cancel(reason) : retry(reason);
 }

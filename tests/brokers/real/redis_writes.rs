@@ -95,10 +95,11 @@ fn on_a_cluster_a_write_needs_one_slot_but_the_keys_of_a_cache_do_not() {
     let port = nodes[0].port;
     let stage = stage(&format!("redis://127.0.0.1:{port}"), "");
     fs::write(stage.plugins().join("cache.toml"), block(GUIDE, "Invalidate a cache")).unwrap();
-    for key in ["product:7", "product:8", "category:hats"] {
+    for key in ["product:7", "product:8", "product:9", "category:hats"] {
         redis_cli(port, &format!("SET {key} old"));
     }
     stage.publish_lines_of_key("products", "7", &[json!({ "category": "hats" }).to_string()]);
+    stage.publish_lines_of_key("products", "9", &["null".into()]);
 
     stage.outboxd(&["run", "--once"]).ok();
 

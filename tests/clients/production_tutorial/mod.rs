@@ -168,9 +168,7 @@ fn run_two_relays(reader: &mut Reader) {
     reader.wait_for_series(r#"ALERTS{alertname="OutboxdDown"}"#);
 
     reader.run_through("--status 422");
-    reader.wait_for_series(
-        r#"ALERTS{alertname="OutboxdDeadLetters",alertstate="firing",topic="invoices.created"}"#,
-    );
+    reader.wait_for_series(r#"ALERTS{alertname="OutboxdTicket",kind="dead-letters",plugin!=""}"#);
     reader.run_through("kill $app");
 }
 

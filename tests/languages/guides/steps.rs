@@ -103,7 +103,7 @@ pub fn options_arrive_and_only_a_refusal_cancels(stage: &Stage, receiver: &Recei
     assert_eq!(said.matches("ok      steps-").count(), test_cases.len(), "{said}");
     // That handler also posts a random ID.
     assert!(
-        said.contains("WARNING steps-2.json: the body of POST")
+        said.contains("WARNING steps-2.json: the idempotency key of POST")
             && said.matches("WARNING").count() == 1,
         "{said}"
     );

@@ -1,20 +1,18 @@
-//! The API route that erases the messages of a topic, a key or a tenant.
-
-use std::collections::BTreeMap;
+//! The API route that erases the messages that match a filter.
 
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::{Extension, Json};
 use outboxd_core::Routing;
-use outboxd_store::{Search, StoreError};
+use outboxd_store::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::Admin;
 use crate::error::RequestError;
 use crate::operations::actor::Person;
-use crate::operations::erase::Erasure;
 use crate::operations::erase_plan::ErasePlan;
+use crate::operations::filter::Terms;
 
 /// The messages to erase. Pass at least one filter. A message must match all of them, and its
 /// copies match too.
@@ -44,6 +42,46 @@ pub struct EraseRequest {
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
     endpoint: Option<String>,
+    /// Text in the payload, key, headers or last error, as in a search.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    text: Option<String>,
+    /// An ID, or at least 8 of its first or last digits.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    id: Option<String>,
+    /// The state of the messages.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    state: Option<String>,
+    /// The reason of the last failure.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    reason: Option<String>,
+    /// The cause of the last failure.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    cause: Option<String>,
+    /// The earliest time, as in a search.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    since: Option<String>,
+    /// The end of the range that `since` starts.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    until: Option<String>,
+    /// Only dead letters and messages that wait for a retry. It can only be `true`.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    failed: Option<bool>,
+    /// Only dead letters that may have arrived. It can only be `true`.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    in_doubt: Option<bool>,
+    /// Only messages that wait for the end of their delay. It can only be `true`.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
+    scheduled: Option<bool>,
     /// Also deletes messages that wait or are in flight.
     #[serde(default)]
     include_waiting: bool,
@@ -54,8 +92,10 @@ pub struct EraseRequest {
 
 /// Rejects `null`, which usually comes from an unset variable in a script. Ignoring that filter
 /// would erase too much.
-fn not_null<'de, D: serde::Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {
-    String::deserialize(field).map(Some)
+fn not_null<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(
+    field: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
 }
 
 /// The result of an erasure.
@@ -111,46 +151,42 @@ pub async fn erase_messages(
 
 impl EraseRequest {
     fn plan(&self, admin: &Admin) -> Result<ErasePlan, String> {
-        let filters = Vec::from_iter(
-            [&self.topic, &self.key, &self.header, &self.tenant, &self.plugin, &self.endpoint]
-                .into_iter()
-                .flatten(),
-        );
-        if filters.is_empty() {
+        let flag = |flag: Option<bool>| flag.map(|flag| flag.to_string());
+        // The length makes the compiler check that every filter of a search is here.
+        let filters: [_; Terms::ALL_NAMES.len()] = [
+            ("topic", &self.topic),
+            ("key", &self.key),
+            ("header", &self.header),
+            ("tenant", &self.tenant),
+            ("plugin", &self.plugin),
+            ("endpoint", &self.endpoint),
+            ("text", &self.text),
+            ("id", &self.id),
+            ("state", &self.state),
+            ("reason", &self.reason),
+            ("cause", &self.cause),
+            ("since", &self.since),
+            ("until", &self.until),
+            ("failed", &flag(self.failed)),
+            ("in_doubt", &flag(self.in_doubt)),
+            ("scheduled", &flag(self.scheduled)),
+        ];
+        let terms: Terms =
+            filters.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?))).collect();
+        if terms.with("state", &[]).is_empty() {
             return Err(
-                "no messages are selected; pass topic, key, header, tenant, plugin or endpoint"
+                "no messages are selected; pass a filter, such as topic, key, tenant or text"
                     .into(),
             );
         }
-        if filters.iter().any(|value| value.is_empty() || value.contains('\0')) {
+        if terms.pairs().any(|(_, value)| value.is_empty() || value.contains('\0')) {
             return Err("a filter is empty or contains a NUL".into());
         }
-        let mut headers = BTreeMap::new();
-        if let Some(header) = &self.header {
-            let (name, value) =
-                header.split_once('=').ok_or(format!("header {header:?} is not NAME=VALUE"))?;
-            headers.insert(name.into(), value.into());
-        }
-        let search = Search {
-            topics: Vec::from_iter(self.topic.clone()),
-            keys: Vec::from_iter(self.key.clone()),
-            headers,
-            ..Search::default()
+        let routing = match self.tenant {
+            Some(_) => routing_for_tenant_filter(admin)?,
+            None => admin.handlers.routing(),
         };
-        let tenant = match &self.tenant {
-            Some(tenant) => Some((tenant.clone(), routing_for_tenant_filter(admin)?)),
-            None => None,
-        };
-        let recipients = ErasePlan::recipients(
-            self.plugin.as_slice(),
-            self.endpoint.as_slice(),
-            &admin.handlers.routing(),
-        )?;
-        Ok(ErasePlan {
-            filter: Erasure { search, tenant },
-            recipients,
-            includes_waiting: self.include_waiting,
-        })
+        ErasePlan::new(&terms, routing, self.include_waiting)
     }
 }
 

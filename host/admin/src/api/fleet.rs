@@ -99,7 +99,11 @@ async fn list_outboxes(
     Ok(Json(OutboxList {
         outboxes: remaining.iter().take(limit).map(|outbox| outbox.status()).collect(),
         next: has_next_page.then(|| remaining[limit - 1].name.clone()),
-        discovery_errors: selection.discovery_errors.clone(),
+        discovery_errors: selection
+            .discovery_errors
+            .iter()
+            .map(|(error, _)| error.clone())
+            .collect(),
     }))
 }
 

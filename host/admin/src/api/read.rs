@@ -154,10 +154,13 @@ pub async fn list_messages(
 
 /// Converts a filter that has at most one state and no other condition. The store can list such
 /// messages directly, which reads fewer rows than a search.
-fn as_list_filter(Filter { query, recipients, in_doubt }: &Filter) -> Option<MessageFilter> {
+fn as_list_filter(
+    Filter { query, recipients, in_doubt, scheduled }: &Filter,
+) -> Option<MessageFilter> {
     let state = query.search.states.first().copied();
     let only_state = Search { states: Vec::from_iter(state), ..Search::default() };
-    let has_other_conditions = *query != only_state.into() || recipients.narrows() || *in_doubt;
+    let has_other_conditions =
+        *query != only_state.into() || recipients.narrows() || *in_doubt || *scheduled;
     if has_other_conditions {
         return None;
     }

@@ -35,10 +35,10 @@ pub struct FleetAdmin {
 impl FleetAdmin {
     /// Lists the problems of the selected outboxes, and those of the relay.
     pub(crate) fn problems(&self, selection: &SelectedOutboxes) -> Vec<RelayProblem> {
-        let discovery = selection
-            .discovery_errors
-            .iter()
-            .map(|line| RelayProblem::new("discovery", sentence(line) + "."));
+        let discovery = selection.discovery_errors.iter().map(|(line, severity)| RelayProblem {
+            severity: *severity,
+            ..RelayProblem::new("discovery", sentence(line) + ".")
+        });
         let mut problems = Vec::from_iter(discovery);
         if selection.outboxes.is_empty() {
             problems.push(RelayProblem::new("discovery", "No outbox has been discovered yet."));

@@ -18,7 +18,7 @@ use crate::error::RequestError;
 use crate::operations::across::{Across, Target, Unavailable};
 use crate::operations::filter::IdPart;
 use crate::operations::merged::HasStore;
-use crate::problems::{self, RelayProblem};
+use crate::problems::{self, RelayProblem, Severity};
 use crate::topics;
 
 /// How long a request that covers several outboxes waits for each of them.
@@ -45,7 +45,7 @@ pub struct Outboxes(Arc<Mutex<Registry>>);
 struct Registry {
     outboxes: BTreeMap<String, Arc<Outbox>>,
     /// By the name of the entry.
-    discovery_errors: BTreeMap<String, Vec<String>>,
+    discovery_errors: BTreeMap<String, Vec<(String, Severity)>>,
 }
 
 impl Outboxes {
@@ -60,7 +60,15 @@ impl Outboxes {
 
     /// Replaces the errors of an entry's discovery.
     pub fn set_problems(&self, entry: &str, problems: Vec<String>) {
-        self.0.lock().discovery_errors.insert(entry.into(), problems);
+        self.report_discovery(entry, &problems, Severity::Page);
+    }
+
+    #[doc(hidden)]
+    pub fn report_discovery(&self, entry: &str, errors: &[String], severity: Severity) {
+        self.0
+            .lock()
+            .discovery_errors
+            .insert(entry.into(), errors.iter().map(|error| (error.clone(), severity)).collect());
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Outbox>> {
@@ -94,7 +102,7 @@ impl Outboxes {
 pub(crate) struct SelectedOutboxes {
     pub outboxes: Vec<Arc<Outbox>>,
     /// The discovery errors of the selected entries.
-    pub discovery_errors: Vec<String>,
+    pub discovery_errors: Vec<(String, Severity)>,
 }
 
 impl SelectedOutboxes {

@@ -67,7 +67,7 @@ pub async fn show(
     // The search that is shown after the action. It drops the filters that a message stops matching
     // once it is delivered, so that the operator sees the deliveries.
     let mut result_terms = terms.clone();
-    for name in ["state", "cause", "reason", "failed", "in_doubt"] {
+    for name in ["state", "cause", "reason", "failed", "in_doubt", "scheduled"] {
         result_terms = result_terms.with(name, &[]);
     }
     let spares_dead_letters = action == Action::Discard && !search.takes(MessageState::Dead);

@@ -6,6 +6,7 @@ use outboxd_core::safe_text;
 use outboxd_store::{MessageSummary, Period};
 
 use super::context::url;
+pub use crate::link::link;
 use crate::operations::filter::Terms;
 use crate::operations::format::error_with_reason;
 
@@ -44,28 +45,6 @@ pub fn period_switch(current: Period, link_to: impl Fn(&str) -> String) -> Marku
 pub fn link_with(path: &str, terms: &Terms, more: &[(&str, Option<&str>)]) -> String {
     let terms = terms.pairs().map(|(name, value)| (name, Some(value)));
     link(path, &terms.chain(more.iter().copied()).collect::<Vec<_>>())
-}
-
-/// Builds a URL from a path and parameters. It escapes the values, and leaves out those that are
-/// `None`.
-pub fn link(path: &str, query: &[(&str, Option<&str>)]) -> String {
-    let pairs: Vec<(&str, &str)> =
-        query.iter().filter_map(|(name, value)| Some((*name, (*value)?))).collect();
-    let mut link = path.to_owned();
-    for (index, (name, value)) in pairs.into_iter().enumerate() {
-        link.push(if index == 0 { '?' } else { '&' });
-        link.push_str(name);
-        link.push('=');
-        for byte in value.bytes() {
-            match byte {
-                b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => {
-                    link.push(char::from(byte))
-                }
-                _ => link.push_str(&format!("%{byte:02X}")),
-            }
-        }
-    }
-    link
 }
 
 /// Escapes a name or an ID for a path.

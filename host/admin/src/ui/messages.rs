@@ -251,6 +251,7 @@ pub fn filter_form<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) 
                     (select("reason", Reason::ALL.iter().map(|reason| reason.as_str()).collect()))
                     (select("failed", vec!["true"]))
                     (select("in_doubt", vec!["true"]))
+                    (select("scheduled", vec!["true"]))
                 }
             }
             datalist #known { @for topic in topics.take(200) { option value=(topic) {} } }

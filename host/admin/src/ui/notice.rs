@@ -129,7 +129,7 @@ impl Notice {
                 "The test event is published. It will appear among the deliveries.".to_owned()
             }
             (DoneAction::Pause, 0) => "The topic was already paused.".to_owned(),
-            (DoneAction::Pause, _) => "The topic is paused on every relay.".to_owned(),
+            (DoneAction::Pause, _) => "The topic is paused on every relay. If subscribers or endpoints already have copies, pause their plugins to stop those too.".to_owned(),
             (DoneAction::Resume, 0) => "The topic was not paused.".to_owned(),
             (DoneAction::Resume, _) => "The topic is resumed.".to_owned(),
             (DoneAction::ResumeKey, 0) => "The key was neither paused nor waiting.".to_owned(),

@@ -190,6 +190,7 @@ impl Table<'_> {
     fn plugin_rows(&self, PluginGroup { plugin, is_paused, topics }: PluginGroup<'_>) -> Markup {
         let cells = self.cells("plugin", &plugin.name, &topics);
         let error = plugin.error.clone().or_else(|| topics.iter().find_map(last_error).cloned());
+        let scheduled = topics.iter().map(|topic| topic.stats.scheduled).sum();
         let topics = self.visible_topics(topics);
         let has_blocked_keys = topics.iter().any(|topic| topic.stats.blocked_keys > 0);
         // A paused plugin pauses all of its topics, and its own row already says so.
@@ -203,6 +204,7 @@ impl Table<'_> {
                             " " details id={ "topics-of-" (plugin.name) } open[has_blocked_keys || has_paused_topic] { summary { (counted(topics.len() as u64, "topic")) } }
                         }
                         @if plugin.state == "parked" { (parked_notice()) }
+                        (scheduled_link("plugin", &plugin.name, scheduled))
                         @if let Some(error) = error { p.hint.clip { (text(&error, 200)) } }
                     }
                     (cells)
@@ -247,7 +249,7 @@ impl Table<'_> {
                     @for (count, state) in [(stats.blocked_keys, "blocked"), (stats.resting_keys, "paused")] {
                         @if count > 0 { p { a href=(page_link("/keys", state)) { (counted(count, &format!("{state} key"))) } } }
                     }
-                    @if stats.scheduled > 0 { p { a href=(page_link("/messages", "pending")) { (number(stats.scheduled)) " scheduled for later" } } }
+                    (scheduled_link("topic", &stats.topic, stats.scheduled))
                     @if let Some(error) = error { p.hint.clip { "Last error: " (text(error, 200)) } }
                 }
                 (self.cells("topic", &stats.topic, std::slice::from_ref(topic)))
@@ -310,4 +312,10 @@ pub fn pause_button(kind: &str, name: &str, is_paused: bool, back: &str) -> Mark
             button formaction=(url(format!("/do/{kind}s/{action}"))) { (word) span.unseen { " " (text(name, 200)) } }
         }
     }
+}
+
+/// `kind` is `topic` or `plugin`.
+fn scheduled_link(kind: &str, name: &str, count: u64) -> Markup {
+    let page = link("/messages", &[(kind, Some(name)), ("scheduled", Some("true"))]);
+    html! { @if count > 0 { p { a href=(url(page)) { (number(count)) " scheduled for later" } } } }
 }

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::context::url;
 use super::layout::text;
-use crate::problems::RelayProblem;
+use crate::problems::{RelayProblem, Severity};
 
 /// The most problems that are listed, not counting those of topics.
 const PROBLEMS_MAX: usize = 50;
@@ -14,25 +14,37 @@ const PROBLEMS_MAX: usize = 50;
 const TOPIC_PROBLEMS_MAX: usize = 8;
 
 pub fn panel(problems: &[RelayProblem], hint: Markup) -> Markup {
-    let problems = &merge_pauses(problems);
+    let mut problems = merge_pauses(problems);
+    problems.sort_by_key(|problem| problem.severity);
     let (of_topics, others): (Vec<_>, Vec<_>) =
         problems.iter().partition(|problem| problem.topic.is_some());
-    let shown = Vec::from_iter(
+    let mut shown = Vec::from_iter(
         others.into_iter().take(PROBLEMS_MAX).chain(of_topics.into_iter().take(TOPIC_PROBLEMS_MAX)),
     );
+    shown.sort_by_key(|problem| problem.severity);
+    let colour = match problems.first().map(|problem| problem.severity) {
+        Some(Severity::Page) => "ill",
+        Some(Severity::Ticket) => "degraded",
+        Some(Severity::Info) | None => "well",
+    };
     html! {
-        div.verdict.panel.pad.well[problems.is_empty()].ill[!problems.is_empty()] {
+        div.verdict.panel.pad.(colour) {
             h1 {
-                @match problems.len() {
-                    0 => "No problems",
+                @match problems.iter().filter(|problem| problem.severity != Severity::Info).count() {
+                    0 if problems.is_empty() => "No problems",
+                    0 => "Nothing needs attention",
                     1 => "1 problem needs attention",
                     count => { (count) " problems need attention" },
                 }
             }
             @if !problems.is_empty() {
                 ul {
-                    @for RelayProblem { message, page, .. } in &shown {
-                        li { @if let Some(page) = page { a href=(url(page)) { (text(message, 600)) } } @else { (text(message, 600)) } }
+                    @for RelayProblem { message, page, severity, next_step, .. } in &shown {
+                        li {
+                            @if *severity == Severity::Page { strong { "Urgent: " } }
+                            @if let Some(page) = page { a href=(url(page)) { (text(message, 600)) } } @else { (text(message, 600)) }
+                            " " span.hint { (next_step) }
+                        }
                     }
                     @if problems.len() > shown.len() { li { (problems.len() - shown.len()) " more are marked below." } }
                 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use outboxd_admin::Outboxes;
+use outboxd_admin::problems::Severity;
 use outboxd_base::schedule::Schedule;
 use outboxd_relay::delivery::Stopped;
 use outboxd_relay::scheduler::{self, StoppedSchedules};
@@ -160,7 +161,11 @@ impl Supervisor {
         // have changed. Then it discovers the outboxes, applies the changes, and waits.
         while stop.run_until_cancelled(self.runner.shared.protect_server(&source)).await.is_some() {
             let Some(changes) = stop.run_until_cancelled(watcher.refresh()).await else { break };
-            self.runner.outboxes.set_problems(entry, watcher.problems().to_vec());
+            // A row with an invalid name was never an outbox, unlike a shard that is skipped.
+            let has_only_bad_rows =
+                matches!(source, OutboxSource::Discovered(_)) && !watcher.has_failed();
+            let severity = if has_only_bad_rows { Severity::Ticket } else { Severity::Page };
+            self.runner.outboxes.report_discovery(entry, watcher.problems(), severity);
             gauge.update(&watcher);
             // An outbox that isn't stamped with an environment inherits that of the entry's other
             // outboxes. Register all of them before any opens, so that it knows which to wait for.

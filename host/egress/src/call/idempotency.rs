@@ -147,7 +147,7 @@ impl SentKeys {
         if let Some(line) = find_changed_key(&current, earlier).map(line) {
             return Some(format!(
                 "the idempotency key of {line} changes on a retry, so the target may act twice; send the SDK's \
-                 idempotencyKey(\"NAME\") as the key (idempotency_key in Python, Rust and C)"
+                 idempotencyKey(\"NAME\") as the key (idempotency_key in Python, Rust and C), with another name for each write"
             ));
         }
         if let Some(line) = self.find_reused_key().map(line) {

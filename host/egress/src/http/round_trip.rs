@@ -135,9 +135,12 @@ impl CallEgress {
         };
         match &sent {
             Ok(response) => tracked_send.end_with_response(response),
-            Err(EgressError::Denied { .. } | EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => {
-                tracked_send.end(|| Arrival::No)
-            }
+            Err(
+                EgressError::Denied { .. }
+                | EgressError::Dns(_)
+                | EgressError::Connect(_)
+                | EgressError::Tls(_),
+            ) => tracked_send.end(|| Arrival::No),
             Err(error) => tracked_send.end(|| arrival_without_response(error)),
         }
         sent

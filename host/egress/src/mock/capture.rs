@@ -3,34 +3,26 @@
 //! A request or a message is admitted as usual, so grants and budgets apply. It is captured before
 //! any lookup, login or connection.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
-use outboxd_brokers::{Outgoing, Protocol, SendError};
+use outboxd_brokers::{Outgoing, SendError};
 use outboxd_core::one_line;
 use tracing::info;
 
+use super::capture_settings::Capture;
 use super::http::{RequestLine, WrittenUrl};
 use super::plain_success::plain_success;
 use crate::broker_target::BrokerTarget;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::state::CallEgress;
-use crate::guard::destination::{Destination, Host, HostPattern};
+use crate::guard::destination::{Destination, Host};
 use crate::guard::tcp_peer::TcpPeer;
 use crate::http::body::{IncomingBody, RequestBody};
 use crate::http::endpoint::ToEndpoint;
-
-#[derive(Clone, Default)]
-pub struct Capture {
-    pub passed_hosts: Vec<HostPattern>,
-    pub passed_peers: Vec<TcpPeer>,
-    /// The protocols of the captured brokers. The relay has clients only for the passed ones.
-    pub protocols: BTreeMap<String, Protocol>,
-}
 
 impl CallEgress {
     /// Returns `None` in a test case or a dry run, which have their own mocks.

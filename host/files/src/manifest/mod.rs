@@ -30,7 +30,6 @@ use outboxd_core::{
 
 pub use self::compat::{dead_letter_topic, endpoint_options, read_secrets};
 pub use self::credentials::credential_allowlist;
-pub use self::extras::inserting_key;
 #[doc(hidden)]
 pub use self::extras::{ManifestExtras, SilencedWarnings};
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
@@ -83,6 +82,25 @@ pub struct Manifest {
     pub batch: Option<BatchLimits>,
     /// The values that `wasi:config/store` returns.
     pub settings: BTreeMap<String, String>,
+}
+
+/// Returns the manifest key that requires the insert privilege, if there is one. `text` is the
+/// manifest's TOML, which has the keys that `manifest` lacks.
+pub fn inserting_key(manifest: &Manifest, text: &str) -> Option<&'static str> {
+    manifest
+        .inserts_by()
+        .or(ManifestExtras::of(text).dead_letter_topic.map(|_| "[retry] dead_letter_topic"))
+}
+
+impl ManifestExtras {
+    /// Returns whether calls may go to more than one origin, broker or customer endpoint. The
+    /// built-in webhook has only one if no message can change its URL's origin.
+    pub fn has_several_servers(&self, manifest: &Manifest) -> bool {
+        let url = manifest.settings.get("url").filter(|_| manifest.endpoints.is_none());
+        let server = url.and_then(|url| url.split_once("://")?.1.split('/').next());
+        let is_fixed = self.is_webhook && server.is_some_and(|server| !server.contains('{'));
+        !is_fixed && manifest.grants.has_several_servers()
+    }
 }
 
 impl Manifest {

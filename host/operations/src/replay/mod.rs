@@ -78,8 +78,11 @@ impl Replay {
         let invalid = |why: &str| Err(OperationError::Invalid(why.into()));
         request.ids.sort();
         request.ids.dedup();
-        let Filter { query, recipients: mut copy_filter, in_doubt } =
+        let Filter { query, recipients: mut copy_filter, in_doubt, scheduled } =
             request.terms.filter_at(at_ms, &plugins).map_err(OperationError::Invalid)?;
+        if scheduled {
+            return invalid("a scheduled message has not been sent yet, so it cannot be replayed");
+        }
         // The copies of a fanned-out message match only if there is a filter on plugin, tenant or
         // endpoint. Otherwise, commands that were written for a released version would send more
         // than they did. Such a filter can't be combined with a `Recipient`.

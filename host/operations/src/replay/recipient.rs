@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, TENANT_HEADER};
 use outboxd_core::{
-    EndpointCopy, Lineage, MessageId, Original, Routing, TenantSource, endpoint_wants,
+    EndpointCopy, Lineage, MessageId, Original, Routing, TenantSource, endpoint_wants_event,
 };
 use outboxd_store::{Endpoint, EndpointState, NewCopy, Search};
 use sha2::{Digest as _, Sha256};
@@ -95,7 +95,7 @@ impl Recipient {
     pub fn still_wants(&self, copy: &Candidate, types: &PluginTypes) -> bool {
         let Recipient::Endpoint(endpoint, _) = self else { return true };
         let Some(original) = copy.lineage().original() else { return false };
-        let wants = |name: &str| endpoint_wants(&endpoint.topics, name);
+        let wants = |name: &str| endpoint_wants_event(&endpoint.topics, original.topic, name);
         match types.owner(&copy.topic) {
             Some(plugin) => {
                 let type_or_topic = types.name_for_endpoints(plugin, original.topic, &copy.headers);
@@ -142,7 +142,8 @@ impl Recipient {
                     tenant == Some(endpoint.tenant.as_str())
                         && (plugin.subscribes_to(topic) || plugin.owns(topic))
                         && !types.filters_out(plugin, topic, &message.headers)
-                        && type_or_topic.is_some_and(|name| endpoint_wants(&endpoint.topics, name))
+                        && type_or_topic
+                            .is_some_and(|name| endpoint_wants_event(&endpoint.topics, topic, name))
                 };
                 let copy_for = |plugin: &Routing| {
                     let original = Original { id: &id, topic, key };

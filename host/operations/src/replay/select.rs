@@ -300,6 +300,7 @@ impl Replay {
         // The searches ignore `in_doubt`, because a copy in doubt can also be found through its
         // original, which is not in doubt. `requeue` applies that filter.
         let filter = Filter {
+            scheduled: false,
             query: self.query.clone(),
             recipients: self.copy_filter.clone(),
             in_doubt: false,

@@ -9,6 +9,7 @@ use futures::FutureExt as _;
 use outboxd_core::safe_text;
 use outboxd_egress::{Asked, CallEgress, EgressError, KeyUse};
 
+use super::DEFAULT_KEY;
 use crate::runtime::bindings::outboxd::plugin::context::Host as _;
 use crate::runtime::bindings::outboxd::plugin::http as wit;
 use crate::runtime::call_state::CallState;
@@ -18,9 +19,6 @@ const HEADER_BYTES_MIN: usize = size_of::<(String, String)>();
 /// A request that exceeds these is refused before it is parsed. Lower limits apply afterwards.
 const URL_BYTES_MAX: usize = 16 << 10;
 const HEADERS_MAX: usize = 1000;
-
-/// An SDK sends this as `idempotency-key`, and the host replaces it.
-pub(super) const DEFAULT_KEY: &str = "outboxd:default-key";
 
 type HttpResult = Result<wit::Response, wit::HttpError>;
 

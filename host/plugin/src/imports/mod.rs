@@ -22,3 +22,6 @@ pub(crate) mod secrets;
 pub(crate) mod settings;
 pub(crate) mod sockets;
 pub(crate) mod wasi_http;
+
+/// An SDK sends this as `idempotency-key`, and the host replaces it.
+const DEFAULT_KEY: &str = "outboxd:default-key";

@@ -7,7 +7,7 @@ use outboxd_base::toml_reader::plain_table;
 use toml::Value;
 
 use self::bindings::wasi::config::store::{Error, Host};
-use super::http::DEFAULT_KEY;
+use super::DEFAULT_KEY;
 use crate::runtime::call_state::CallState;
 
 pub(super) mod bindings {

@@ -28,6 +28,7 @@ pub(crate) use loader::{Loader, ScanScope};
 pub use manifests::{Flaw, ManifestFile, ManifestRules};
 pub use outboxd_files::{MinisignKey, Trust, is_plugin, read_one};
 pub(crate) use problems::Problem;
+pub(crate) use scan::CANDIDATES_FOLDER;
 pub use validator::MissingInsert;
 pub(crate) use validator::{Validator, prepare};
 pub use watch::{Watch, try_watching};

@@ -17,6 +17,9 @@ use outboxd_files::{
 use super::manifests::{FileIdentity, Flaw, ManifestFile, ManifestRules, identity_of};
 use crate::test_cases::test_case_paths;
 
+/// The subfolder for plugins that are only used in dry runs.
+pub(crate) const CANDIDATES_FOLDER: &str = "candidates";
+
 /// The most plugins that are loaded.
 const PLUGINS_MAX: usize = 1000;
 
@@ -197,7 +200,7 @@ fn why_unused(path: &Path) -> Option<String> {
     let is_built = |folder: &Path| {
         is_plugin(&folder.with_extension("wasm")) && folder.with_extension("wasm").exists()
     };
-    if name == crate::candidates::FOLDER || name.ends_with(".tests") || is_built(path) {
+    if name == CANDIDATES_FOLDER || name.ends_with(".tests") || is_built(path) {
         return None;
     }
     let plugin = fs::read_dir(path)

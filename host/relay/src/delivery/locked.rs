@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use outboxd_base::problems::{Report, Reports};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -21,6 +22,7 @@ pub struct LockedBacklog {
     /// For each topic, the number of results and the bytes of their follow-ups.
     topics: Mutex<HashMap<Arc<str>, (usize, usize)>>,
     total: watch::Sender<usize>,
+    report: Report,
 }
 
 /// Counts one result in the backlog, until it is dropped.
@@ -36,6 +38,7 @@ impl LockedBacklog {
             result_buffer_size,
             topics: Mutex::default(),
             total: watch::Sender::new(0),
+            report: Reports::of_process().add("row-locks"),
         })
     }
 
@@ -47,6 +50,7 @@ impl LockedBacklog {
             return None;
         }
         let (count, topic_bytes) = topics.entry(topic.clone()).or_default();
+        self.report.set(Some("results wait for a row lock before they can be saved".into()));
         *count += 1;
         *topic_bytes += bytes;
         self.total.send_modify(|total| *total += 1);
@@ -77,6 +81,9 @@ impl Drop for BacklogEntry {
         let mut topics = self.backlog.topics.lock();
         if let Some((count, bytes)) = topics.remove(&self.topic).filter(|(count, _)| *count > 1) {
             topics.insert(self.topic.clone(), (count - 1, bytes - self.bytes));
+        }
+        if topics.is_empty() {
+            self.backlog.report.set(None);
         }
         self.backlog.total.send_modify(|total| *total -= 1);
         metrics::gauge!("outboxd_locked_results").decrement(1);

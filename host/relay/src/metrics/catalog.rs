@@ -26,6 +26,9 @@ impl Metric {
 const GROUPS: &[(&str, &[Metric])] = &[
     ("Outbox", &[
         Metric(Gauge, "outboxd_problems{kind}", "The relay's current problems, as `/api/problems` lists them. A kind without any has no series"),
+        Metric(Gauge, "outboxd_problems_by_severity{severity,kind,outbox,plugin,topic}",
+            "The same problems, as the alert rules read them. `topic` is set only for one that has no plugin"),
+        Metric(Gauge, "outboxd_uptime_seconds", "How long this relay has been running"),
         Metric(Gauge, "outboxd_database_up", "1 while the database responds. Only without `[outboxes]`"),
         Metric(Gauge, "outboxd_delivery_stopped",
             "1 while the outbox belongs to another environment, is incomplete or can't be written. Only without `[outboxes]`"),

@@ -21,6 +21,7 @@ use outboxd_store::{DueTopic, Listening, OutboxAdmin, OutboxStore, SnapshotHolde
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
+use super::flow_readings::FlowReader;
 use super::waits::{LatestWaits, Waits, export_endpoints};
 use crate::maintenance::Cadence;
 
@@ -136,6 +137,7 @@ pub async fn count_until(
         waits_outage: cadence.outage("counts", "reading the waiting messages and the endpoints"),
         holder_outage: cadence.outage("counts", "looking for old transactions"),
     };
+    let mut flow = FlowReader::default();
     let mut next_count_at = Instant::now();
     loop {
         // Outages are not logged here, because the delivery loop already reports them.
@@ -161,6 +163,8 @@ pub async fn count_until(
                 next_count_at = Instant::now() + delay;
             }
             is_up_to_date = count == Count::Current;
+            let topics = &poller.latest.load_full().topics;
+            flow.read(&*poller.store, &*poller.handlers, topics, &poller.waits).await;
         }
         if gauges == Gauges::Own {
             gauge!("outboxd_counts_stale").set(u8::from(poller.latest.load().is_stale()));

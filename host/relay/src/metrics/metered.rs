@@ -115,6 +115,9 @@ impl Metered {
             }
         }
         for (topic, totals) in topics {
+            if totals.delivery_times.is_some() {
+                self.recent.waits.flow().delivered(topic);
+            }
             if totals.routed > 0 {
                 self.recent.routed(topic, totals.routed);
                 counter!("outboxd_routed_total", self.labels(&totals.label, None))
@@ -173,6 +176,8 @@ impl Metered {
         let stored_error = outboxd_core::safe_text(error, STORED_ERROR_BYTES_MAX);
         let cause = outboxd_core::cause(reason.as_str(), &stored_error, status, &clues);
         self.recent.failed(cause, failure);
+        let new_message = (settlement.record.attempt.0 <= 1).then_some(settlement.id);
+        self.recent.waits.flow().failed(&settlement.topic, new_message);
         counter!("outboxd_failures_total", self.labels(topic, Some(("reason", reason.as_str()))))
             .increment(1);
         if reason == Reason::Interrupted {

@@ -8,6 +8,8 @@
 
 mod catalog;
 mod fleet;
+mod flow;
+mod flow_readings;
 mod gauges;
 mod handlers;
 mod labels;
@@ -34,6 +36,8 @@ pub use outboxd_core::TOPIC_LABELS_MAX as TOPICS_MAX;
 pub use recent::{Failure, Recent};
 pub use rollups::{SHARE_EVERY, Tallying};
 pub use waits::LatestWaits;
+#[doc(hidden)]
+pub use waits::{FailingTenants, TopicProgress};
 pub use writes::Writes;
 
 /// How often [`upkeep_until`] aggregates the histograms.
@@ -48,8 +52,11 @@ const BUCKETS_SECONDS: &[f64] = &[
 /// Aggregates the histograms' samples every few seconds, until `end` is cancelled. They would
 /// otherwise pile up forever if nobody reads the metrics.
 pub async fn upkeep_until(metrics: PrometheusHandle, end: CancellationToken) {
+    let started = tokio::time::Instant::now();
+    let uptime = metrics::gauge!("outboxd_uptime_seconds");
     while end.run_until_cancelled(tokio::time::sleep(UPKEEP_EVERY)).await.is_some() {
         metrics.run_upkeep();
+        uptime.set(started.elapsed());
     }
 }
 

@@ -1,6 +1,7 @@
 //! Gauges for messages that wait without being due, because they have failed or are held for their
 //! key, and for failing customer endpoints. The age of the oldest due message shows none of these.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::{Label, gauge};
@@ -8,6 +9,8 @@ use outboxd_core::CopyTopic;
 use outboxd_store::{EndpointCounts, OutboxAdmin, StoreError, TopicStats, TopicWaits};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
+
+use super::flow::Flow;
 
 /// An endpoint counts as newly failing for this long. Some customers' endpoints are always broken,
 /// so only new failures can show a common cause.
@@ -19,17 +22,64 @@ const HELD_BACK_MS_MIN: u64 = 1000;
 /// An outbox's latest reading. It is passed from the task that polls the outbox to the task that
 /// exports the gauges of several outboxes.
 #[derive(Default)]
-pub struct LatestWaits(Mutex<Waits>);
+pub struct LatestWaits {
+    waits: Mutex<Waits>,
+    flow: Mutex<Flow>,
+}
+
+/// How a topic's messages are getting on.
+#[derive(Clone, Copy, Default)]
+pub struct TopicProgress {
+    /// How long the oldest unfinished message that has failed has been failing.
+    pub failing_for: Option<Duration>,
+    /// How long the oldest message that is held for its key has waited.
+    pub held_for: Duration,
+    /// Every attempt has failed for minutes.
+    pub has_stopped: bool,
+    /// Set if the messages are getting ever later.
+    pub growing_lag: Option<Duration>,
+    /// Some are held back for their destination, while others are delivered.
+    pub is_partly_held_back: bool,
+}
+
+/// The customers whose endpoints fail.
+#[derive(Clone, Default)]
+pub struct FailingTenants {
+    /// Up to ten, the latest first.
+    pub names: Vec<String>,
+    /// How many of those have only lately started to fail.
+    pub new: usize,
+    /// No endpoint is healthy.
+    pub are_all: bool,
+}
 
 impl LatestWaits {
-    /// Whether an unfinished message of the topic has failed.
     #[doc(hidden)]
-    pub fn has_failed(&self, topic: &str) -> bool {
-        self.lock().topics.iter().any(|waits| waits.topic == topic && waits.failed.is_some())
+    pub fn progress(&self, topic: &str, plugin: Option<&Arc<str>>) -> TopicProgress {
+        let ages = self.lock().ages(topic);
+        let has_failed =
+            self.lock().topics.iter().any(|waits| waits.topic == topic && waits.failed.is_some());
+        let flow = self.flow();
+        TopicProgress {
+            failing_for: has_failed.then_some(ages.failed),
+            held_for: ages.held,
+            has_stopped: plugin.is_some_and(|plugin| flow.has_stopped(topic, plugin)),
+            growing_lag: flow.growing_lag(topic),
+            is_partly_held_back: !ages.held_back.is_zero() && flow.delivers_despite_lag(topic),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn failing_tenants(&self) -> FailingTenants {
+        self.lock().tenants.clone()
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Waits> {
-        self.0.lock()
+        self.waits.lock()
+    }
+
+    pub(super) fn flow(&self) -> MutexGuard<'_, Flow> {
+        self.flow.lock()
     }
 }
 
@@ -40,13 +90,14 @@ pub(super) struct Waits {
     read_at: Option<Instant>,
     /// `None` until the outbox has had a message for an endpoint.
     pub(super) endpoints: Option<EndpointCounts>,
+    tenants: FailingTenants,
 }
 
 /// The ages of a topic's oldest waiting messages.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Ages {
-    failed: Duration,
-    held: Duration,
+    pub(super) failed: Duration,
+    pub(super) held: Duration,
     pub(super) held_back: Duration,
 }
 
@@ -68,7 +119,17 @@ impl Waits {
         if self.endpoints.is_some()
             || counts.iter().any(|stats| CopyTopic::is_for_endpoints(&stats.topic))
         {
-            self.endpoints = Some(store.endpoint_counts(NEWLY_FAILING_FOR).await?);
+            let counts = store.endpoint_counts(NEWLY_FAILING_FOR).await?;
+            self.endpoints = Some(counts);
+            let tenants = match counts.newly_failing + counts.failing {
+                0 => Vec::new(),
+                _ => store.failing_tenants(NEWLY_FAILING_FOR).await?,
+            };
+            self.tenants = FailingTenants {
+                new: tenants.iter().filter(|(_, is_new)| *is_new).count(),
+                names: tenants.into_iter().map(|(name, _)| name).collect(),
+                are_all: counts.healthy == 0,
+            };
         }
         Ok(())
     }

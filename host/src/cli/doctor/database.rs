@@ -5,6 +5,7 @@ use std::time::Duration;
 use outboxd_admin::operations::environment;
 use outboxd_admin::problems::{self, TopicFacts};
 use outboxd_core::DatabaseKind;
+use outboxd_relay::metrics::TopicProgress;
 use outboxd_store::{
     Feature, Finding, Notify, OutboxAdmin, Store, StoreError, StoreOptions, Verdict,
 };
@@ -117,11 +118,21 @@ async fn check_messages(
     let topics = store.bounded_stats().await?;
     let waits = store.waits().await?;
     let facts = |topic: &str| TopicFacts {
-        // Only a running relay knows these two.
-        is_parked: false,
-        has_copies: false,
+        plugin: folder
+            .routing
+            .iter()
+            .find(|plugin| plugin.owns(topic))
+            .map(|plugin| plugin.plugin.clone()),
         is_unrouted: !folder.handles_topic(topic),
-        has_failed: waits.iter().any(|waits| waits.topic == topic && waits.failed.is_some()),
+        progress: TopicProgress {
+            failing_for: waits
+                .iter()
+                .find(|waits| waits.topic == topic)
+                .and_then(|waits| waits.failed),
+            ..TopicProgress::default()
+        },
+        // Only a running relay knows the rest.
+        ..TopicFacts::default()
     };
     let problems = Vec::from_iter(
         problems::of_topics(&topics, facts).into_iter().map(|problem| problem.message),

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use outboxd_base::platform::WATCH_ADVICE;
 use outboxd_egress::RootsBase;
-use outboxd_plugin::{ENGINE_NAME, ENGINE_VERSION, ENGINE_VERSION_MIN, Watch};
+use outboxd_plugin::{ENGINE_NAME, ENGINE_VERSION, Watch};
 use outboxd_store::Finding;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
@@ -24,7 +24,7 @@ pub fn examine(config: &Config, plugins: &PluginFolder) -> Vec<Finding> {
         plugins.check_manifests(),
         check_watching(config),
         check_certificate_authorities(config),
-        check_sandbox_version(ENGINE_VERSION),
+        Finding::ok("sandbox", format!("{ENGINE_NAME} {ENGINE_VERSION}")),
     ]
 }
 
@@ -149,20 +149,6 @@ fn check_certificate_authorities(config: &Config) -> Finding {
     }
 }
 
-fn check_sandbox_version(version: &str) -> Finding {
-    const CHECK: &str = "sandbox";
-    let numbers = |version: &str| {
-        version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>()
-    };
-    if numbers(version) < numbers(ENGINE_VERSION_MIN) {
-        let found = format!(
-            "{ENGINE_NAME} {version} has known security holes, which {ENGINE_VERSION_MIN} closes"
-        );
-        return Finding::fail(CHECK, found, "install a newer outboxd");
-    }
-    Finding::ok(CHECK, format!("{ENGINE_NAME} {version}, without a known security hole"))
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
@@ -211,10 +197,11 @@ mod tests {
     }
 
     #[test]
-    fn a_vulnerable_sandbox_version_fails_and_the_built_in_one_passes() {
-        assert_eq!(check_sandbox_version("48.0.7").verdict, Verdict::Fail);
-        assert_eq!(check_sandbox_version("unknown").verdict, Verdict::Fail);
-        assert_eq!(check_sandbox_version("48.0.12").verdict, Verdict::Ok);
-        assert_eq!(check_sandbox_version(ENGINE_VERSION).verdict, Verdict::Ok);
+    fn the_sandbox_is_no_older_than_its_last_security_fix() {
+        let numbers = |version: &str| {
+            Vec::from_iter(version.split('.').map(|part| part.parse::<u32>().unwrap()))
+        };
+
+        assert!(numbers(ENGINE_VERSION) >= numbers(outboxd_plugin::ENGINE_VERSION_MIN));
     }
 }

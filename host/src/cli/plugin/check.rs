@@ -32,6 +32,8 @@ struct Report {
     publish: Vec<String>,
     schedules: Vec<ScheduleReport>,
     hosts: Vec<String>,
+    /// Where customers' endpoints may be.
+    endpoint_hosts: Vec<String>,
     private_networks: Vec<String>,
     tcp: Vec<String>,
     /// The peers of `tcp` that a relay denies despite the grant: its database and its admin
@@ -124,6 +126,7 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
         publish: manifest.publish.iter().map(ToString::to_string).collect(),
         schedules: manifest.schedules.iter().map(ScheduleReport::of).collect(),
         hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
+        endpoint_hosts: manifest.grants.endpoint_hosts.iter().map(ToString::to_string).collect(),
         private_networks: manifest
             .grants
             .private_networks
@@ -179,7 +182,9 @@ fn print(report: &Report, plugin: &OnePlugin) {
         .filter(|peer| !report.tcp_denied.contains(peer))
         .map(|peer| format!("tcp://{peer}"));
     let brokers = report.brokers.iter().map(|grant| format!("broker:{grant}"));
-    let reaches: Vec<String> = report.hosts.iter().cloned().chain(tcp).chain(brokers).collect();
+    let endpoints = report.endpoint_hosts.iter().map(|host| format!("endpoints:{host}"));
+    let reaches: Vec<String> =
+        report.hosts.iter().cloned().chain(endpoints).chain(tcp).chain(brokers).collect();
     output::line(format!("reaches   {}", or_nothing(&reaches)));
     for peer in &report.tcp_denied {
         output::line(format!(

@@ -86,6 +86,13 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Ok(crate::EndpointCounts::default())
     }
 
+    /// Returns up to ten tenants that have a failing endpoint, the latest first, and whether their
+    /// failures started `within` this time. It reads all endpoints, and needs schema 7.
+    #[doc(hidden)]
+    async fn failing_tenants(&self, _within: Duration) -> Result<Vec<(String, bool)>, StoreError> {
+        Ok(Vec::new())
+    }
+
     /// Makes at most `limit` of the selected dead letters pending again, in the order in which they
     /// were dead-lettered, and returns how many.
     ///

@@ -85,6 +85,11 @@ impl<D: Database> OutboxAdmin for D {
         self.rows(query!(self.sql().endpoint_counts, within)).await.map(EndpointCounts::from_rows)
     }
 
+    async fn failing_tenants(&self, within: Duration) -> Result<Vec<(String, bool)>, StoreError> {
+        let rows: Vec<(Text, i64)> = self.rows(query!(self.sql().failing_tenants, within)).await?;
+        Ok(Vec::from_iter(rows.into_iter().map(|(tenant, new)| (tenant.0, new > 0))))
+    }
+
     async fn redrive(
         &self,
         selection: &Selection,

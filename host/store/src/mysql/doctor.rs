@@ -47,7 +47,7 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
         let advice = if has_connected {
             "the remaining checks were skipped"
         } else {
-            "check the server, the URL, and its user and password"
+            error.connection_advice("check the server, the URL, and its user and password")
         };
         findings.push(Finding::fail("database", error.to_string(), advice));
     }

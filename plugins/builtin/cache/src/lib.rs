@@ -15,11 +15,17 @@ fn deliver(message: &Message) -> Result<(), Failure> {
     let templates = templates(&setting("keys")?).map_err(|why| retry(why, None))?;
     // Each key has its own write, since they may be on different nodes of a cluster.
     let mut writes = vec![];
+    // A key that can't be filled in must not leave the others stale.
+    let mut filled_in = Ok(());
     for (index, template) in templates.iter().enumerate() {
-        let key = template.text(message).map_err(cancel)?;
-        writes.push(Write::new(format!("{}-{index}", message.id)).command(["UNLINK", &key]));
+        match template.text(message) {
+            Ok(key) => {
+                writes.push(Write::new(format!("{}-{index}", message.id)).command(["UNLINK", &key]))
+            }
+            Err(why) => filled_in = Err(cancel(why)),
+        }
     }
-    redis::send_all(&broker, writes).into_iter().collect()
+    redis::send_all(&broker, writes).into_iter().chain([filled_in]).collect()
 }
 
 fn templates(keys: &str) -> Result<Vec<Template>, String> {

@@ -8,22 +8,27 @@ use crate::job::Job;
 /// These are the options that only the worker reads. Others change how a job is enqueued.
 pub fn is_option(name: &str, value: &Value) -> bool {
     match (name, value) {
-        ("attempts" | "backoff" | "removeOnComplete" | "removeOnFail", Value::Number(count)) => {
-            count.is_u64()
+        ("attempts" | "backoff" | "removeOnComplete" | "removeOnFail", Value::Number(_)) => {
+            is_count(value)
         }
         ("removeOnComplete" | "removeOnFail", Value::Bool(_)) => true,
         ("removeOnComplete" | "removeOnFail", Value::Object(fields)) => {
-            fields.iter().all(|(name, value)| matches!(&**name, "age" | "count") && value.is_u64())
+            fields.iter().all(|(name, value)| matches!(&**name, "age" | "count") && is_count(value))
         }
         ("backoff", Value::Object(fields)) => {
             let has_jitter =
                 value["jitter"].as_f64().is_some_and(|jitter| (0.0..=1.0).contains(&jitter));
             matches!(value["type"].as_str(), Some("fixed" | "exponential"))
-                && value["delay"].is_u64()
+                && is_count(&value["delay"])
                 && fields.len() == 2 + usize::from(has_jitter)
         }
         _ => false,
     }
+}
+
+/// Lua, in the worker's scripts, writes much larger numbers with an exponent.
+fn is_count(value: &Value) -> bool {
+    value.as_u64().is_some_and(|count| count < 1 << 36)
 }
 
 pub fn write(
@@ -50,9 +55,13 @@ pub fn write(
     Write::new(*id)
         // To resume a queue, version 5 overwrites `wait` with another list.
         .unless(&key("meta"), "paused")
-        .command(["HSET", &key(id)].into_iter().chain(fields.concat()))
         // Workers trim the events to the queue's own limit.
         .command(["XADD", &key("events"), "*", "event", "added", "jobId", id, "name", task])
+        // A replayed job has the ID of a finished one, and must not inherit its attempts.
+        .command(["UNLINK", &key(id)])
+        .command(["ZREM", &key("completed"), id])
+        .command(["ZREM", &key("failed"), id])
+        .command(["HSET", &key(id)].into_iter().chain(fields.concat()))
         .command(["XADD", &key("events"), "*", "event", "waiting", "jobId", id])
         .command(["ZADD", &key("marker"), "0", "0"])
         .command(["LPUSH", &key("wait"), id])

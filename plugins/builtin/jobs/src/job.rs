@@ -84,6 +84,9 @@ impl<'a> Job<'a> {
                     "an argument has the keys __type__ and __value__, which Celery reserves".into(),
                 );
             }
+            if let (Format::ActiveJob, Some(key)) = (format, sidekiq::misused_key(&value)) {
+                return Err(format!("an argument has the key {key}, which Active Job reserves"));
+            }
         }
         Ok(Job { id, task, queue, args, kwargs, options })
     }
@@ -143,6 +146,7 @@ mod tests {
             ("sidekiq", r#""args": ["\ud800"]"#, "can't be read"),
             ("sidekiq", &deep, "nested"),
             ("active_job", r#""options": {"retry": "5"}"#, "retry"),
+            ("active_job", r#""args": [{"_aj_symbol_keys": 5}]"#, "reserves"),
             ("bullmq", r#""options": {"priority": 1}"#, "priority"),
             ("bullmq", r#""options": {"backoff": {"delay": 1}}"#, "backoff"),
         ] {

@@ -13,6 +13,22 @@ pub fn is_option(name: &str, value: &Value) -> bool {
     name == "retry" && (value.is_boolean() || value.is_u64())
 }
 
+/// Returns a key that Active Job reserves, if its value would fail in the worker.
+pub fn misused_key(arguments: &Value) -> Option<&str> {
+    match arguments {
+        Value::Array(items) => items.iter().find_map(misused_key),
+        Value::Object(fields) => fields.iter().find_map(|(name, value)| {
+            let is_valid = match &**name {
+                "_aj_globalid" | "_aj_serialized" => value.is_string(),
+                "_aj_symbol_keys" | "_aj_ruby2_keywords" => value.is_array(),
+                _ => true,
+            };
+            if is_valid { misused_key(value) } else { Some(name) }
+        }),
+        _ => None,
+    }
+}
+
 pub fn plain(job: &Job<'_>, prefix: &str, now_ms: u64) -> Write {
     enqueue(job, json!({ "class": job.task }), job.args, prefix, now_ms)
 }

@@ -116,8 +116,9 @@ fn is_late(outbox: &OutboxStatus) -> bool {
 /// many outboxes.
 fn merge_by_kind(mut problems: Vec<RelayProblem>) -> Vec<RelayProblem> {
     // The relay's own problems come first, then those of outboxes, and then those of topics.
-    problems
-        .sort_by_key(|problem| (problem.topic.is_some(), problem.outbox.is_some(), problem.kind));
+    problems.sort_by_key(|problem| {
+        (problem.topic.is_some(), problem.outbox.is_some(), problem.kind, problem.severity)
+    });
     let groups =
         problems.chunk_by(|a, b| a.kind == b.kind && a.outbox.is_some() && b.outbox.is_some());
     let merge = |same_kind: &[RelayProblem]| {

@@ -243,7 +243,7 @@ mod tests {
         let login = || async {
             logins.fetch_add(1, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_secs(1)).await;
-            require_success(Ok(Reply { code: 535, lines: vec![] }), "the login").map(drop)
+            Err(BrokerError::LoginRejected("535".into()))
         };
 
         let (first, second) = tokio::join!(last.run(login()), last.run(login()));

@@ -13,7 +13,7 @@ use outboxd_core::endpoint_rules::{
 use outboxd_core::failure::{Previous, is_dead_letter_event};
 use outboxd_core::{
     Claim, EndpointCopy, FollowUp, Lineage, Original, Outcome, Reason, TenantSource,
-    endpoint_wants, one_line,
+    endpoint_wants_event, one_line,
 };
 
 use super::{NO_OUTBOX, dead_letter};
@@ -121,7 +121,7 @@ impl EndpointFanOut {
             .filter(|endpoint| {
                 only_endpoint.is_none_or(|only_endpoint| only_endpoint == endpoint.id)
             })
-            .filter(|endpoint| is_test || endpoint_wants(&endpoint.topics, event_type))
+            .filter(|endpoint| is_test || endpoint_wants_event(&endpoint.topics, topic, event_type))
             .map(|endpoint| copy_for(&endpoint.id))
             .collect();
         let mut response_excerpt = None;

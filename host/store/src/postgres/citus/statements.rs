@@ -167,6 +167,7 @@ pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
         &mut common.enable_endpoint,
         &mut common.delete_endpoint,
         &mut common.endpoint_counts,
+        &mut common.failing_tenants,
         &mut common.pause_key,
     ] {
         statement.replace("select {unsupported}('customer endpoints')");

@@ -90,7 +90,9 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_age_max: Duration) 
         match crate::error::with_timeout(options.client_timeout(), opening).await {
             Ok(opened) => opened,
             Err(error) => {
-                let advice = "start it, or correct the URL, its user and password, and pg_hba.conf";
+                let advice = error.connection_advice(
+                    "start it, or correct the URL, its user and password, and pg_hba.conf",
+                );
                 return vec![Finding::fail("database", error.to_string(), advice)];
             }
         };

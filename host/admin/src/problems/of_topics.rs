@@ -1,0 +1,244 @@
+//! Decides which problems a topic has, and how urgent each is.
+
+use std::time::Duration;
+
+use outboxd_base::times::span;
+use outboxd_core::{CopyTopic, one_line};
+use outboxd_relay::metrics::{FailingTenants, TopicProgress};
+use outboxd_store::TopicStats;
+
+use super::problem::RelayProblem;
+use super::problem::Severity::{self, Info, Page, Ticket};
+use crate::link::link;
+use crate::operations::format::counted;
+
+/// A topic is late if a due message has waited this long.
+pub(crate) const LATE_MS: u64 = 300_000;
+/// A message that fails or is held for its key for this long needs a look.
+const LONG_WAIT: Duration = Duration::from_secs(15 * 60);
+/// The copies for a subscriber that was removed are discarded before they are this old.
+const ORPHANED_COPIES_MS_MAX: u64 = 11 * 60_000;
+/// If this many customers have started to fail, and nothing arrives, the cause is on our side.
+const NEWLY_FAILING_TENANTS_MIN: usize = 5;
+
+/// What the relay knows about a topic in addition to its counts.
+#[derive(Clone, Default)]
+pub struct TopicFacts {
+    pub plugin: Option<String>,
+    pub is_parked: bool,
+    pub is_unrouted: bool,
+    pub is_ordered: bool,
+    /// It gets events from outboxd itself, which nobody has to handle.
+    pub is_optional: bool,
+    /// Its plugin's calls may go to different servers, such as one for each customer.
+    pub has_several_servers: bool,
+    pub progress: TopicProgress,
+    /// Set if it holds the copies for customers' endpoints.
+    pub tenants: Option<FailingTenants>,
+}
+
+/// Lists the problems that follow from the topics' counts.
+pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<RelayProblem> {
+    let is_of_interest = |stats: &&TopicStats| {
+        stats.paused
+            || stats.live() + stats.dead + stats.blocked_keys > 0
+            || stats.oldest_due_ms.is_some()
+    };
+    let mut problems = Vec::from_iter(
+        all.iter().filter(is_of_interest).flat_map(|stats| of_topic(stats, &facts(&stats.topic))),
+    );
+    // Discarded messages are dead too. With very many dead messages, their counts are estimates.
+    if TopicStats::are_dead_estimated(all) && all.iter().all(|stats| stats.dead_letters() == 0) {
+        let message = "So many messages are discarded that the count may miss dead letters.";
+        problems.push(RelayProblem {
+            next_step: "Purge the discarded ones.",
+            ..RelayProblem::new("counts", message)
+        });
+    }
+    problems
+}
+
+/// A problem's kind, its severity, and the words that follow the topic's name.
+type Found = Option<(&'static str, Severity, String)>;
+
+fn of_topic(stats: &TopicStats, facts: &TopicFacts) -> Vec<RelayProblem> {
+    let topic = &stats.topic;
+    let subject = match (&facts.plugin, CopyTopic::parse(topic)) {
+        // A producer's topic can look like a fan-out topic, so the name alone doesn't decide.
+        (Some(plugin), Some(CopyTopic::Subscriber { name, original })) if name == plugin => {
+            format!("Plugin {name} ({original})")
+        }
+        (Some(plugin), Some(CopyTopic::Endpoints { plugin: name })) if name == plugin => {
+            format!("Plugin {plugin}")
+        }
+        (Some(plugin), _) if plugin != topic => format!("Plugin {plugin}: {topic}"),
+        _ => topic.clone(),
+    };
+    let page_link = |path, state| link(path, &[("topic", Some(topic)), ("state", state)]);
+    let problem = |(kind, severity, what)| {
+        let mut message = format!("{subject} {what}.");
+        if let Some(tenants) = facts.tenants.as_ref().filter(|tenants| !tenants.names.is_empty())
+            && matches!(kind, "failing" | "blocked-keys")
+        {
+            let names = Vec::from_iter(tenants.names.iter().map(|name| one_line(name, 40)));
+            message +=
+                &format!(" The latest customers with a failing endpoint: {}.", names.join(", "));
+        }
+        let page = match kind {
+            "late" => page_link("/messages", Some("pending,held")),
+            "blocked-keys" => page_link("/keys", Some("blocked")),
+            "dead-letters" | "failing" => page_link("/failures", None),
+            _ => "/#plugins".into(),
+        };
+        RelayProblem {
+            severity,
+            plugin: facts.plugin.clone(),
+            topic: Some(topic.clone()),
+            ..RelayProblem::new(kind, message).with_page(page)
+        }
+    };
+    let found = [waiting(stats, facts), blocked(stats), dead(stats, facts), failing(stats, facts)];
+    found.into_iter().flatten().map(problem).collect()
+}
+
+/// Returns why messages wait that haven't failed.
+fn waiting(stats: &TopicStats, facts: &TopicFacts) -> Found {
+    let TopicProgress { growing_lag, held_for, is_partly_held_back, failing_for, .. } =
+        facts.progress;
+    let lag_ms =
+        stats.oldest_due_ms.max(growing_lag.map(|lag| lag.as_millis() as u64)).unwrap_or(0);
+    let may_be_one_customer = facts.has_several_servers && is_partly_held_back;
+    let by_lag = match lag_ms {
+        ..LATE_MS => Info,
+        _ if growing_lag.is_some() && !may_be_one_customer => Page,
+        _ => Ticket,
+    };
+    if stats.paused {
+        Some(("paused", Info, "is paused".into()))
+    } else if facts.is_parked {
+        let severity = if stats.live() > 0 { Page } else { Ticket };
+        Some(("parked", severity, "is parked because its plugin keeps failing".into()))
+    } else if facts.is_unrouted && stats.live() > 0 {
+        // Until it is late, another relay may handle it.
+        let may_be_discarded =
+            CopyTopic::original_of(&stats.topic).is_some() && lag_ms < ORPHANED_COPIES_MS_MAX;
+        let severity = if facts.is_optional || may_be_discarded { Info } else { by_lag };
+        Some((
+            "unrouted",
+            severity,
+            format!("has {} and no plugin on this relay", counted(stats.live(), "message")),
+        ))
+    } else if by_lag != Info {
+        let trend = if growing_lag.is_some() { ", and getting later" } else { "" };
+        Some(("late", by_lag, format!("is {} late{trend}", span(lag_ms))))
+    } else if held_for >= LONG_WAIT && stats.blocked_keys == 0 && failing_for.is_none() {
+        let severity = if facts.tenants.is_some() { Info } else { Ticket };
+        Some((
+            "late",
+            severity,
+            format!(
+                "has a message that has waited {} for its key",
+                span(held_for.as_millis() as u64)
+            ),
+        ))
+    } else {
+        None
+    }
+}
+
+fn blocked(stats: &TopicStats) -> Found {
+    let what = format!("has {} blocked by a dead letter", counted(stats.blocked_keys, "key"));
+    (stats.blocked_keys > 0).then_some(("blocked-keys", Ticket, what))
+}
+
+fn dead(stats: &TopicStats, facts: &TopicFacts) -> Found {
+    // Some customer's endpoint is always gone.
+    let severity = if facts.tenants.is_some() { Info } else { Ticket };
+    let what = format!("has {}", counted(stats.dead_letters(), "dead letter"));
+    (stats.dead_letters() > 0).then_some(("dead-letters", severity, what))
+}
+
+fn failing(stats: &TopicStats, facts: &TopicFacts) -> Found {
+    let TopicProgress { failing_for, has_stopped, .. } = facts.progress;
+    let is_on_our_side = facts.tenants.as_ref().is_none_or(|tenants| {
+        tenants.new >= NEWLY_FAILING_TENANTS_MIN || (tenants.are_all && tenants.names.len() > 1)
+    });
+    if has_stopped && is_on_our_side && !stats.paused {
+        return Some(("failing", Page, "delivers nothing, because every attempt fails".into()));
+    }
+    // `last_error` may come from a dead message. It is from an unfinished one if such a message is
+    // known to have failed, or if the topic has no dead messages.
+    let has_unfinished_failure =
+        stats.last_error.is_some() && (failing_for.is_some() || stats.dead == 0);
+    // One event that an ordered endpoint rejects holds all of that customer's webhooks.
+    let needs_operator = facts.tenants.is_none() || (facts.is_ordered && stats.held > 0);
+    let severity = if needs_operator && !stats.paused && failing_for >= Some(LONG_WAIT) {
+        Ticket
+    } else {
+        Info
+    };
+    let what = "has failed messages that are waiting for a retry".into();
+    (stats.live() > 0 && has_unfinished_failure).then_some(("failing", severity, what))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    fn found(stats: &TopicStats, facts: TopicFacts) -> Vec<(&'static str, Severity)> {
+        of_topic(stats, &facts).iter().map(|problem| (problem.kind, problem.severity)).collect()
+    }
+
+    #[test]
+    fn a_growing_lag_pages_unless_an_operator_or_one_customer_causes_it() {
+        let late = TopicStats { pending: 9, oldest_due_ms: Some(LATE_MS), ..TopicStats::default() };
+        let progress = TopicProgress {
+            growing_lag: Some(HOUR),
+            is_partly_held_back: true,
+            ..TopicProgress::default()
+        };
+        let growing = || TopicFacts { progress, ..TopicFacts::default() };
+        let unrouted = || TopicFacts { is_unrouted: true, ..growing() };
+
+        assert_eq!(found(&late, growing()), [("late", Page)]);
+        assert_eq!(found(&late, TopicFacts::default()), [("late", Ticket)]);
+        assert_eq!(
+            found(&late, TopicFacts { has_several_servers: true, ..growing() }),
+            [("late", Ticket)]
+        );
+        assert_eq!(found(&late, unrouted()), [("unrouted", Page)]);
+        assert_eq!(
+            found(&late, TopicFacts { is_optional: true, ..unrouted() }),
+            [("unrouted", Info)]
+        );
+        assert_eq!(found(&TopicStats { paused: true, ..late }, growing()), [("paused", Info)]);
+    }
+
+    #[test]
+    fn a_stop_pages_beside_a_dead_letter_but_not_for_a_single_customer() {
+        let stats = TopicStats {
+            held: 9,
+            dead: 1,
+            last_error: Some("500".into()),
+            ..TopicStats::default()
+        };
+        let progress = TopicProgress {
+            has_stopped: true,
+            failing_for: Some(HOUR),
+            ..TopicProgress::default()
+        };
+        let stopped = || TopicFacts { progress, ..TopicFacts::default() };
+        let customers = |new| TopicFacts {
+            tenants: Some(FailingTenants { names: vec!["acme".into(); new], new, are_all: true }),
+            ..stopped()
+        };
+
+        assert_eq!(found(&stats, stopped()), [("dead-letters", Ticket), ("failing", Page)]);
+        assert_eq!(found(&stats, customers(1)), [("dead-letters", Info), ("failing", Info)]);
+        assert_eq!(found(&stats, TopicFacts { is_ordered: true, ..customers(1) })[1].1, Ticket);
+        assert_eq!(found(&stats, customers(2))[1].1, Page);
+        assert!(of_topic(&stats, &customers(1))[1].message.ends_with("endpoint: acme."));
+    }
+}

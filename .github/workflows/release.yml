@@ -14,6 +14,9 @@ permissions:
 concurrency: release-${{ github.ref }}
 
 jobs:
+  tests:
+    uses: ./.github/workflows/tests.yml
+
   clients:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -79,7 +82,7 @@ jobs:
           overwrite: true
 
   attach:
-    needs: [clients, build]
+    needs: [tests, clients, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -1,4 +1,5 @@
 # The parts of tests/all as parallel jobs, a plain `cargo test` without servers, and a scan for security advisories.
+# The weekly run has the parts of tests/long instead.
 name: tests
 
 on:
@@ -8,6 +9,7 @@ on:
   # An advisory can appear without a commit.
   schedule:
     - cron: '17 5 * * 1'
+  workflow_call:
 
 permissions:
   contents: read
@@ -16,15 +18,30 @@ concurrency:
   group: tests-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
+env:
+  SCRIPT: ${{ github.event_name == 'schedule' && 'tests/long' || 'tests/all' }}
+
 jobs:
+  plan:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "parts=$("$SCRIPT" --list | jq -Rnc '[inputs]')" >>"$GITHUB_OUTPUT"
+
   part:
-    if: github.event_name != 'schedule'
+    needs: plan
     strategy:
       fail-fast: false
       matrix:
-        part: [core, brokers, languages, clients, browser, packages, lints]
+        part: ${{ fromJSON(needs.plan.outputs.parts) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: ${{ github.event_name == 'schedule' && 240 || 60 }}
     # Root on Debian, where a part installs what it needs. Some tests create namespaces and mounts, and an init reaps orphans.
     container:
       image: rust:1.95-bookworm
@@ -35,6 +52,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          # Some long tests build earlier releases.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup toolchain install --no-self-update
       - uses: actions/setup-node@v6
@@ -45,13 +64,16 @@ jobs:
         with:
           init-shell: none
       - uses: actions/cache@v4
+        if: github.event_name != 'schedule'
         with:
           path: |
             /usr/local/cargo/registry
             ~/.cache/outboxd/target
           key: ${{ matrix.part }}-${{ hashFiles('rust-toolchain.toml', 'Cargo.toml', '**/Cargo.lock') }}
           restore-keys: ${{ matrix.part }}-
-      - run: tests/all ${{ matrix.part }}
+      - run: tests/all tools
+        if: github.event_name == 'schedule'
+      - run: '"$SCRIPT" ${{ matrix.part }}'
       # The next run compiles our own crates again anyway, and they would fill most of the cache.
       - run: cargo clean --workspace --target-dir ~/.cache/outboxd/target
 

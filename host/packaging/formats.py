@@ -18,6 +18,7 @@ VERSION: str = tomllib.loads((REPOSITORY / "Cargo.toml").read_text())["workspace
 SUMMARY = "A relay for the transactional outbox, whose delivery logic is a sandboxed WebAssembly component"
 LICENSE = "MIT OR Apache-2.0"
 LICENSES = {name: (REPOSITORY / name).read_bytes() for name in ["LICENSE-APACHE", "LICENSE-MIT"]}
+NOTICES = "THIRD-PARTY-NOTICES"
 ABOUT = (HERE / "about.md").read_bytes()
 NPM_PACKAGE = f"outboxd-{VERSION}.tgz"
 # Yarn runs a script with any other ending as JavaScript.
@@ -47,17 +48,18 @@ def write_tar(path: Path, top: str, files: Files) -> Path:
     return path
 
 
-def write_wheel(folder: Path, tags: list[str], binary: bytes, bill: Files) -> Path:
+def write_wheel(folder: Path, tags: list[str], binary: bytes, bill: Files, notices: bytes) -> Path:
     """The binary itself is the command that pip installs, so no Python runs when it starts."""
     info = f"outboxd-{VERSION}.dist-info"
+    licenses = LICENSES | {NOTICES: notices}
     wheel = ["Wheel-Version: 1.0", "Generator: outboxd", "Root-Is-Purelib: false"]
     wheel += [f"Tag: py3-none-{tag}" for tag in tags]
     metadata = ["Metadata-Version: 2.4", "Name: outboxd", f"Version: {VERSION}", f"Summary: {SUMMARY}"]
-    metadata += [f"License-Expression: {LICENSE}", *(f"License-File: {name}" for name in LICENSES)]
+    metadata += [f"License-Expression: {LICENSE}", *(f"License-File: {name}" for name in licenses)]
     metadata += ["Description-Content-Type: text/markdown", "", ABOUT.decode()]
     files = {
         f"outboxd-{VERSION}.data/scripts/outboxd": binary,
-        **{f"{info}/licenses/{name}": content for name, content in LICENSES.items()},
+        **{f"{info}/licenses/{name}": content for name, content in licenses.items()},
         **{f"{info}/sboms/{name}": content for name, content in bill.items()},
         f"{info}/METADATA": "\n".join(metadata).encode(),
         f"{info}/WHEEL": "\n".join([*wheel, ""]).encode(),

@@ -90,7 +90,7 @@ async fn topics_that_need_an_operator_come_first() {
     let sorted = get(&admin, &get(&admin, "/").await.link(".topics thead th:nth-child(6) a")).await;
     assert_eq!(sorted.texts("#live-plugins .title")[..3], ["late", "parked", "unrouted"]);
     assert_eq!(sorted.texts("[aria-sort]"), ["Longest wait"]);
-    assert_eq!(sorted.texts("h1"), ["6 problems need attention"]);
+    assert_eq!(sorted.texts("h1"), ["4 problems need attention"]);
     let stats: Value = serde_json::from_str(&get(&admin, "/api/stats").await.text).expect("JSON");
     let parked: Vec<&Value> =
         stats.as_array().expect("a list").iter().filter(|stats| stats["parked"] == true).collect();

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use outboxd_client::{NewMessage, standalone};
 use outboxd_store::{NewEndpoint, Notify, Store, StoreOptions, new_endpoint_secret};
-use outboxd_test_support::receiver::{Answer, Receiver};
+use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::{sql, wait_for};
 use serde_json::json;
@@ -121,6 +121,7 @@ fn subscribers_and_endpoints_get_their_types_in_order() {
         ("/lake", &with_retry[..]),
         ("/crm", &LIFE[1..]),
         ("/all", &with_retry),
+        ("/topic", &with_retry),
         ("/paid", &LIFE[1..2]),
     ] {
         assert_eq!(
@@ -129,10 +130,11 @@ fn subscribers_and_endpoints_get_their_types_in_order() {
             "{path}"
         );
     }
-    let tests = receiver.received().into_iter().filter(|request| request.path == "/topic");
+    let is_test =
+        |request: &_| Received::json(request)["type"] == outboxd_core::endpoint_rules::TEST_TOPIC;
     assert_eq!(
-        Vec::from_iter(tests.map(|request| request.json()["type"].clone())),
-        [outboxd_core::endpoint_rules::TEST_TOPIC]
+        Vec::from_iter(receiver.received().into_iter().filter(is_test).map(|request| request.path)),
+        ["/topic"]
     );
     assert_eq!(rows_of(&stage, "crm/orders"), 4);
     assert!(!relay.log().contains("order holds only within a topic"));

@@ -74,7 +74,7 @@ fn a_new_outbox_gives_browsers_nothing_and_the_guides_trigger_publishes_for_a_si
     );
     assert!(
         stage
-            .outboxd(&["migrate", "--table", "adopted"])
+            .outboxd(&["migrate", "--adopt", "--table", "adopted"])
             .stderr
             .contains("revoke all on table public.adopted from")
     );

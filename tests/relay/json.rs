@@ -103,7 +103,7 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
     );
     assert_eq!(
         json("plugin check", &[component]),
-        "brokers bytes compile_ms credentials digest exports file goldens hosts imports memory_bytes memory_bytes_at_start private_networks \
+        "brokers bytes compile_ms credentials digest endpoint_hosts exports file goldens hosts imports memory_bytes memory_bytes_at_start private_networks \
          publish schedules secrets start_ms subscribe tcp tcp_denied topics untrusted"
     );
     assert_eq!(

@@ -119,7 +119,7 @@ fn a_relay_exits_with_an_error_for_a_missing_or_foreign_database() {
 
     for (url, said) in [
         (format!("sqlite:{}", text.display()), "not a database"),
-        (foreign, "cannot be adopted"),
+        (foreign, "outboxd did not create it"),
         (nowhere, "does not exist"),
     ] {
         for command in [&["run"][..], &["run", "--once"], &["migrate"]] {

@@ -143,7 +143,7 @@ fn schemas_keep_their_case_and_one_that_fails_stops_no_other() {
 
     assert!(
         errors.contains("t/legacy: ")
-            && errors.contains("never adopts")
+            && errors.contains("did not create it")
             && errors.contains("t/missing: "),
         "{errors}"
     );

@@ -68,7 +68,13 @@ fn rejection(error: &str, status: u16) -> String {
     let words = Vec::from_iter(
         words.split_whitespace().filter(|word| !body.starts_with('{') || !is_field_name(word)),
     );
-    if words.is_empty() { "no details".into() } else { words.join(" ") }
+    let details = words.join(" ");
+    let is_only_status = body == error && error.ends_with(&format!(" with {status}"));
+    if details.contains(char::is_alphabetic) && !is_only_status {
+        details
+    } else {
+        "no details".into()
+    }
 }
 
 /// Masks the values in an error, but keeps status codes, as in `status 503` and SMTP's `550 5.1.1`.

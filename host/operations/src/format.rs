@@ -154,6 +154,7 @@ pub fn cause_title(cause: &str) -> String {
             "endpoint disabled by a 410 or by lasting failures".into()
         }
         Some(_) if is_disabled_endpoint(cause) => "endpoint disabled".into(),
+        Some((status_and_host, "no details")) => status_and_host.into(),
         Some((reason, error)) => {
             let mut words = Vec::from_iter(error.split(' '));
             words.dedup_by(|a, b| a.starts_with('#') && a == b);

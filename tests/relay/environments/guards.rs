@@ -70,11 +70,9 @@ fn adopt_refuses_a_database_that_its_file_does_not_name_or_that_a_relay_delivers
     run_in(&production, "production", "environment stamp").ok();
     let adopt = "environment adopt --discard-waiting --yes";
     let variables = [("OUTBOXD_ENVIRONMENT", "staging"), ("DATABASE_URL", &production.database)];
-    assert!(
-        run_with(&Stage::sqlite(), &variables, adopt)
-            .fails(1)
-            .contains("again without DATABASE_URL")
-    );
+    let staging = Stage::sqlite();
+    staging.replace_setting("defaults = \"0.6\"", "");
+    assert!(run_with(&staging, &variables, adopt).fails(1).contains("again without DATABASE_URL"));
 
     let relay = production.relay_in(&[("OUTBOXD_ENVIRONMENT", "production")]);
     production.wait_until(&production.publish("orders", "1"), "delivered");

@@ -28,7 +28,7 @@ fn a_wrong_follow_up_or_checkpoint_ends_the_call_and_names_the_fix() {
             "\"other\": it is not granted; add it to [grants] publish",
         ),
         (json!({ "do": "publish", "payload": "{" }), "the payload is not JSON"),
-        (json!({ "do": "publish", "times": 101 }), "at most 100 messages (limits.publishes)"),
+        (json!({ "do": "publish", "times": 1001 }), "at most 1000 messages (limits.publishes)"),
         (json!({ "do": "publish", "bytes": 1 << 20 }), "more than the 1048576 of payload_max"),
         (json!({ "do": "publish", "bytes": 900_000, "times": 5 }), "at most 4 times payload_max"),
         (json!({ "do": "publish", "then": "save" }), "publish after the last save"),

@@ -81,9 +81,8 @@ fn a_replay_matches_an_endpoints_patterns_against_the_type() {
     assert!(
         run(&stage, &format!("replay --endpoint {by_type} --missed")).contains("(1 never sent)")
     );
-    assert_eq!(
-        run(&stage, &format!("replay --endpoint {by_topic} --missed")),
-        "no messages to replay\n"
+    assert!(
+        run(&stage, &format!("replay --endpoint {by_topic} --missed")).contains("(2 never sent)")
     );
     run(&stage, &format!("replay --endpoint {by_type} --state delivered"));
 

@@ -171,12 +171,11 @@ fn failing(stats: &TopicStats, facts: &TopicFacts) -> Found {
     let has_unfinished_failure =
         stats.last_error.is_some() && (failing_for.is_some() || stats.dead == 0);
     // One event that an ordered endpoint rejects holds all of that customer's webhooks.
-    let needs_operator = facts.tenants.is_none() || (facts.is_ordered && stats.held > 0);
-    let severity = if needs_operator && !stats.paused && failing_for >= Some(LONG_WAIT) {
-        Ticket
-    } else {
-        Info
+    let needs_operator = match facts.tenants {
+        Some(_) => facts.is_ordered && stats.held > 0,
+        None => failing_for >= Some(LONG_WAIT),
     };
+    let severity = if needs_operator && !stats.paused { Ticket } else { Info };
     let what = "has failed messages that are waiting for a retry".into();
     (stats.live() > 0 && has_unfinished_failure).then_some(("failing", severity, what))
 }

@@ -79,7 +79,9 @@ impl ScheduleReport {
 }
 
 pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<()> {
-    let config = settings::load_without_database(global)?;
+    // The database's address only shows which grants a relay would deny.
+    let config =
+        settings::load_for_command(global).or_else(|_| settings::load_without_database(global))?;
     let test_cases = super::test_cases(file)?;
     let (name, content) = super::read(file)?;
     // An untrusted component is not an error here, because this command shows the digest to trust.

@@ -1,0 +1,143 @@
+"""Lists the outside code in the binary, and writes its bill of materials and its third-party notices.
+
+Tools for cargo see only one workspace's crates. The binary also has C libraries, the JavaScript engine and built-in plugins.
+"""
+
+import json
+import re
+import subprocess
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from formats import HERE, LICENSE, REPOSITORY, VERSION
+from program import PackagingError
+
+Crate = dict[str, Any]
+
+LICENSE_FILE = re.compile(r"((un)?licen[cs]e|copying|notice|copyright)(?!.*\.(rs|pm|py|c|h)$)", re.IGNORECASE)
+# Folders of crates with code that is not compiled.
+UNUSED = {"contrib", "debian", "external", "packaging", "sqlcipher", "test", "tests", "zlib-ng"}
+# The crates that contain a C library: its name, its license, and a file and a pattern for the parts of its version.
+C_LIBRARIES = {
+    "libsqlite3-sys": ("sqlite", "blessing", "sqlite3/sqlite3.h", r'#define SQLITE_VERSION +"(.+)"'),
+    "libz-sys": ("zlib", "Zlib", "src/zlib/zlib.h", r'#define ZLIB_VERSION "(.+)"'),
+    "openssl-src": ("openssl", "Apache-2.0", "Cargo.toml", r'(?m)^version = ".+\+(.+)"'),
+    "rdkafka-sys": ("librdkafka", "BSD-2-Clause", "Cargo.toml", r'(?m)^version = ".+\+(.+)"'),
+    "rquickjs-sys": ("quickjs-ng", "MIT", "quickjs/quickjs.h", r"#define QJS_VERSION_[A-Z]+ (\d+)"),
+    "tikv-jemalloc-sys": ("jemalloc", "BSD-2-Clause", "Cargo.toml", r'(?m)^version = ".+\+([\d.]+)'),
+}
+
+
+@dataclass(frozen=True, order=True)
+class Component:
+    name: str
+    version: str
+    registry: str
+    license: str
+    texts: tuple[str, ...]
+
+
+@cache
+def output(*command: str) -> str:
+    return subprocess.run(command, cwd=REPOSITORY, check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout.strip()
+
+
+def crates(workspace: str, roots: list[str], target: str) -> list[Crate]:
+    """Returns the outside crates that `roots` are built from. Proc macros are among them, but not build tools."""
+    options = ["--format-version=1", "--locked", f"--manifest-path={workspace}/Cargo.toml", f"--filter-platform={target}"]
+    graph = json.loads(output("cargo", "metadata", *options))
+    by_id: dict[str, Crate] = {crate["id"]: crate for crate in graph["packages"]}
+    nodes = {node["id"]: node for node in graph["resolve"]["nodes"]}
+    found: set[str] = set()
+    waiting = [key for key, crate in by_id.items() if crate["name"] in roots]
+    while waiting:
+        key = waiting.pop()
+        if key not in found:
+            found.add(key)
+            for needed in nodes[key]["deps"]:
+                # OpenSSL is linked in, although its crate is a build dependency.
+                if any(kind["kind"] is None for kind in needed["dep_kinds"]) or by_id[needed["pkg"]]["name"] in C_LIBRARIES:
+                    waiting.append(needed["pkg"])
+    return [by_id[key] for key in found if by_id[key]["source"]]
+
+
+def standard_texts(expression: str, authors: str) -> tuple[str, ...]:
+    """For code that comes without its license's text. Rust's toolchain has the common ones."""
+    folder = Path(output("rustc", "--print", "sysroot")) / "share/doc/rust/licenses"
+    files = [folder / f"{name}.txt" for name in re.findall(r"[\w.-]+", expression)]
+    texts = [file.read_text(encoding="utf-8") for file in files if file.exists()]
+    if not texts:
+        raise PackagingError(f"{folder} has no text for the license {expression}, which code by {authors} needs")
+    return (f"Copyright {authors}", *texts)
+
+
+def of_crate(crate: Crate) -> list[Component]:
+    folder, expression = Path(crate["manifest_path"]).parent, crate["license"].replace("/", " OR ")
+    files = sorted(file for file in folder.rglob("*") if LICENSE_FILE.match(file.name) and file.is_file())
+    used = [file for file in files if UNUSED.isdisjoint(file.relative_to(folder).parts)]
+    texts = tuple(file.read_text(encoding="utf-8", errors="replace") for file in used)
+    if all(file.parent != folder for file in used):
+        texts += standard_texts(expression, ", ".join(crate["authors"]) or f"the authors of {crate['name']}")
+    found = [Component(crate["name"], crate["version"], "cargo", expression, texts)]
+    if crate["name"] in C_LIBRARIES:
+        name, expression, file, pattern = C_LIBRARIES[crate["name"]]
+        version = ".".join(re.findall(pattern, (folder / file).read_text(encoding="utf-8")))
+        found.append(Component(name, version, "generic", expression, (f"It is part of {crate['name']}, which has its notices.",)))
+    return found
+
+
+def of_toolchain() -> list[Component]:
+    rust = output("rustc", "--version").split()[1]
+    return [
+        Component(name, version, "generic", expression, standard_texts(expression, authors))
+        for name, version, expression, authors in [
+            ("rust-std", rust, LICENSE, "The Rust Project Developers"),
+            ("wasi-libc", f"rust-{rust}", "MIT AND BSD-2-Clause AND CC0-1.0", "the authors of wasi-libc, musl and cloudlibc"),
+        ]
+    ]
+
+
+def of_npm() -> list[Component]:
+    """Returns the npm packages that are bundled into the committed engine."""
+    file = HERE / "engine-npm-packages.json"
+    listed = json.loads(file.read_text())
+    found = [Component(one["name"], one["version"], "npm", one["license"], (one["text"],)) for one in listed]
+    [version] = [package.version for package in found if package.name == "sucrase"]
+    if f"'sucrase@{version}'" not in (REPOSITORY / "tests/scripts/install-tools").read_text():
+        raise PackagingError(f"the engine no longer has Sucrase {version}: update {file}")
+    return found
+
+
+def find(target: str) -> list[Component]:
+    builtin = [f"outboxd-{file.stem}" for file in (REPOSITORY / "plugins/builtin").glob("*.wasm")]
+    used = crates(".", ["outboxd"], target)
+    used += crates("plugins", builtin, "wasm32-wasip2") + crates("plugins/engine", ["outboxd-engine"], "wasm32-wasip2")
+    return sorted({*(component for crate in used for component in of_crate(crate)), *of_toolchain(), *of_npm()})
+
+
+def bill_of_materials(components: list[Component]) -> bytes:
+    def entry(kind: str, one: Component) -> dict[str, Any]:
+        purl = f"pkg:{one.registry}/{one.name.replace('@', '%40')}@{one.version.replace('+', '%2B')}"
+        licenses = [{"expression": one.license}]
+        return {"type": kind, "bom-ref": purl, "name": one.name, "version": one.version, "licenses": licenses, "purl": purl}
+
+    bill = {
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "version": 1,
+        "metadata": {"component": entry("application", Component("outboxd", VERSION, "cargo", LICENSE, ()))},
+        "components": [entry("library", component) for component in components],
+    }
+    return json.dumps(bill, indent=2).encode() + b"\n"
+
+
+def notices(components: list[Component]) -> bytes:
+    """Each distinct text appears once, below the components that it belongs to."""
+    sections: dict[tuple[str, ...], tuple[str, set[str]]] = {}
+    for one in components:
+        for text in one.texts:
+            sections.setdefault(tuple(text.split()), (text, set()))[1].add(f"{one.name} {one.version} ({one.license})")
+    parts = ["\n".join(["=" * 80, *sorted(names), "-" * 80, text.strip("\n"), ""]) for text, names in sections.values()]
+    return "\n".join(["outboxd contains the following third-party software.\n", *parts]).encode()

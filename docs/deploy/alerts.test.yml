@@ -13,7 +13,7 @@ tests:
     alert_rule_test:
       - { alertname: OutboxdPage, eval_time: 1m, exp_alerts: [] }
       - alertname: OutboxdPage
-        eval_time: 2m
+        eval_time: 3m
         exp_alerts:
           - exp_labels: { severity: page, plugin: crm }
             exp_annotations:
@@ -56,7 +56,7 @@ tests:
     input_series:
       - { series: 'outboxd_uptime_seconds{job="crashing"}', values: '0+60x2 0+60x2 0+60x2 0+60x2' }
       - { series: 'outboxd_uptime_seconds{job="deploying"}', values: '0+60x2 0+60x2 0+60x2 0+60x2' }
-      - { series: 'outboxd_problems{job="crashing", kind="late"}', values: '_x5 1x6' }
+      - { series: 'outboxd_problems_by_severity{job="crashing", severity="ticket", kind="late"}', values: '_x5 1x6' }
     alert_rule_test:
       - alertname: OutboxdRestarting
         eval_time: 10m

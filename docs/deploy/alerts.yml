@@ -7,9 +7,9 @@ groups:
   - name: outboxd
     rules:
       - alert: OutboxdPage
-        # One stop can have several kinds of problems, and every relay reports it.
-        expr: max by (job, outbox, plugin, topic) (outboxd_problems_by_severity{severity="page"})
-        for: 2m
+        # One stop can have several kinds of problems, and every relay reports it. The window bridges a failed scrape.
+        expr: max by (job, outbox, plugin, topic) (max_over_time(outboxd_problems_by_severity{severity="page"}[1m]))
+        for: 3m
         labels: { severity: page }
         annotations:
           summary: "messages have stopped or are getting ever later{{ with $labels.outbox }} in outbox {{ . }}{{ end }}{{ with $labels.plugin }} for plugin {{ . }}{{ end }}{{ with $labels.topic }} for topic {{ . }}{{ end }}; see: outboxd doctor"
@@ -35,7 +35,10 @@ groups:
         expr: >-
           absent(outboxd_settles_fenced_total)
           or
-          count by (job) (last_over_time(outboxd_settles_fenced_total[1h])) and on () outboxd_settles_fenced_total
+          count by (job) (
+            last_over_time(outboxd_settles_fenced_total[1h])
+            or up == 0 and on (job, instance) last_over_time(outboxd_settles_fenced_total[1d])
+          ) and on () outboxd_settles_fenced_total
           unless count by (job) (outboxd_settles_fenced_total)
         for: 2m
         labels: { severity: page }
@@ -46,7 +49,7 @@ groups:
         # A relay needs a few minutes to tell a stop from a backlog.
         expr: >-
           min by (job) (resets(outboxd_uptime_seconds[15m])) >= 2
-          and max by (job) (max_over_time(outboxd_problems{kind="late"}[5m]))
+          and max by (job) (max_over_time(outboxd_problems_by_severity{severity="ticket",kind=~"late|unrouted"}[5m]))
         for: 2m
         labels: { severity: page }
         annotations:

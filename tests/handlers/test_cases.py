@@ -124,7 +124,7 @@ def test_the_sandbox_agrees(results: Results, case: Case) -> None:
     assert all(verdict.startswith("ok") for verdict in verdicts), "\n".join(verdicts)
     log = [line for line in results.sandbox().splitlines() if case.id in line]
     warnings = [line for line in log if " WARN " in line]
-    # `plugin test` runs the case twice, and the relay warns once.
+    # `plugin test` runs each file twice, and the relay warns once.
     expected = case.warns or case.relay_warns
-    assert len(warnings) == bool(expected) and expected in "".join(warnings), warnings
+    assert len(warnings) == bool(expected) * len(verdicts) and expected in "".join(warnings), warnings
     assert case.logs in "".join(log)

@@ -18,7 +18,7 @@ fn run(stage: &Stage, command: &str) -> String {
 
 fn install_endpoints(stage: &Stage, more: &str) {
     let manifest = format!(
-        "component = 'builtin:webhook'\nsubscribe = ['orders']\nendpoints.tenant = '{{key}}'\ngrants.endpoints.hosts = ['http://127.0.0.1:*']\n{more}"
+        "component = 'builtin:webhook'\nsubscribe = ['orders', 'refunds']\nendpoints.tenant = '{{key}}'\ngrants.endpoints.hosts = ['http://127.0.0.1:*']\n{more}"
     );
     std::fs::write(stage.plugins().join("hooks.toml"), manifest).unwrap();
 }
@@ -47,6 +47,10 @@ fn what_a_search_finds_can_be_erased_with_its_copies(stage: Stage) {
         .map(|to| stage.publish("orders", &format!(r#"{{"to": "{to}@a.example"}}"#)));
     run(&stage, "run --once");
 
+    let ambiguous = ids.windows(2).find(|pair| pair[0][..8] == pair[1][..8]).unwrap();
+    assert!(
+        stage.outboxd(&["purge", "--yes", "--id", &ambiguous[0][..8]]).stderr.contains("several")
+    );
     for filter in [
         "--topic orders --text ann@",
         &format!("--id {}", ids[1]),
@@ -91,6 +95,7 @@ fn a_pause_names_the_recipients_that_continue_or_includes_them() {
 
     assert!(run(&stage, "pause orders").contains("the copies that they have: crm, hooks;"));
     run(&stage, "pause orders --include-recipients");
+    run(&stage, "resume refunds --include-recipients");
     assert!(run(&stage, "resume orders").contains("stay paused: crm, hooks;"));
     run(&stage, "run --once");
     assert_eq!(receiver.count(), 0);

@@ -112,6 +112,12 @@ impl ErasePlan {
                 return Err(OperationError::Invalid(why));
             }
         }
+        // The messages of a whole minute share their first eight digits.
+        if let Some(part) = self.conditions.query.id.as_ref().filter(|id| id.whole().is_none()) {
+            find::one(store, part)
+                .await?
+                .map_err(|why| OperationError::Invalid(why.to_string()))?;
+        }
         Ok(self.find(store, progress).await?)
     }
 

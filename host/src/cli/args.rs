@@ -113,7 +113,8 @@ pub enum Command {
     ///
     /// Without a filter, it deletes delivered messages, or with --state dead the dead letters that
     /// block no key. With any other filter, delivered messages and dead letters of any age are
-    /// deleted together with their copies, and their keys continue
+    /// deleted together with their copies, and their keys continue.
+    /// Here, --state is delivered or dead, and --tenant matches every message that names the tenant
     Purge(PurgeArgs),
     /// Keep relays of other environments from delivering from a copy of the outbox
     #[command(subcommand)]

@@ -172,7 +172,24 @@ pub async fn resume(global: &Global, args: &TopicArgs) -> anyhow::Result<()> {
                     .map_err(command_error)?,
             );
         }
+        let counts =
+            if args.include_recipients { admin.bounded_stats().await? } else { Vec::new() };
         for topic in &topics(args, &routing) {
+            // A plugin's endpoints get the copies of all its topics from one queue.
+            let shares_queue = |other: &&TopicStats| {
+                other.paused
+                    && !args.topics.contains(&other.topic)
+                    && pauses::recipients(&other.topic, &routing)
+                        .iter()
+                        .any(|(_, copies)| copies == topic)
+            };
+            if let Some(other) = counts.iter().find(shares_queue) {
+                output::line(format!(
+                    "topic {topic:?} is not resumed, because it also has copies of the paused topic {:?}",
+                    other.topic
+                ));
+                continue;
+            }
             report(
                 format!("topic {topic:?}"),
                 pauses::resume_topic(admin, &user::operator(), topic, &routing)

@@ -5,6 +5,8 @@ import { headerOf } from '../runtime/sdk/requests.ts';
 
 export const DEFAULT_KEY = 'outboxd:default-key';
 
+type Send = Host['sendRequest'];
+
 interface IssuedKey {
   key: string;
   action: Buffer;
@@ -14,10 +16,14 @@ interface IssuedKey {
 }
 
 /** Wraps a function that sends a request, so that it gets a key in place of `DEFAULT_KEY`. */
-export function withDefaultKeys(stepKey: () => string, send: Host['sendRequest']): Host['sendRequest'] {
+export function withDefaultKeys(
+  stepKey: () => string,
+  send: Send,
+): (request: Parameters<Send>[0], isAsync?: boolean) => ReturnType<Send> {
   let step = '';
   let issued: IssuedKey[] = [];
-  return (request) => {
+  const inFlight = new Set<IssuedKey>();
+  return (request, isAsync) => {
     const isFirst = step !== stepKey();
     if (isFirst) [step, issued] = [stepKey(), []];
     // A library may have escaped a placeholder's braces.
@@ -26,14 +32,17 @@ export function withDefaultKeys(stepKey: () => string, send: Host['sendRequest']
 
     const action = hashAction(request.method, request.body);
     const similar = issued.filter((each) => each.action.equals(action));
-    let own = similar.find((each) =>
-      each.redirect.length > 1 ? url.endsWith(each.redirect) : each.hasFailed && each.url === url,
-    );
+    const ended = similar.filter((each) => !inFlight.has(each));
+    let own = ended.find((each) => (each.redirect.length > 1 ? url.endsWith(each.redirect) : each.hasFailed && each.url === url));
     if (!own) {
       const content = createHash('sha256').update(action).update(url).digest('hex').slice(0, 16);
       const number = similar.filter((each) => each.url === url).length + 1;
       own = { key: isFirst ? step : `${step}-${content}-${number}`, action, url, hasFailed: true, redirect: '' };
       issued.push(own);
+    }
+    if (isAsync) {
+      inFlight.add(own);
+      setImmediate((key: IssuedKey) => inFlight.delete(key), own);
     }
     Object.assign(own, { hasFailed: true, redirect: '' });
     const response = send({ ...request, url, headers: [...request.headers, ['idempotency-key', own.key]] });

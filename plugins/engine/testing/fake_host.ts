@@ -193,10 +193,10 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     return { status: reply.status ?? 200, headers: lowercase(Object.entries(reply.headers ?? {})), body: encoded(reply.body) };
   });
 
-  function exchange(method: string, url: string, own: Pairs, body: Uint8Array | string): Exchanged {
+  function exchange(method: string, url: string, own: Pairs, body: Uint8Array | string, isAsync = false): Exchanged {
     const defaults = Object.entries({ 'idempotency-key': DEFAULT_KEY, ...(traceparent && { traceparent }) });
     const missing = defaults.filter(([name]) => headerOf(own, name) === undefined);
-    const response = sendRequest({ method, url, headers: [...missing, ...own], body: encoded(body) });
+    const response = sendRequest({ method, url, headers: [...missing, ...own], body: encoded(body) }, isAsync);
     return [response.status, JSON.stringify(response.headers), response.body, undefined];
   }
 
@@ -238,7 +238,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     exchange,
     nextKey: () => DEFAULT_KEY,
     startRequest(method, url, headers, body) {
-      const result = caught(() => exchange(method, url, headers as Pairs, body));
+      const result = caught(() => exchange(method, url, headers as Pairs, body, true));
       const requestId = ++lastRequestId;
       call.requestsInFlight += 1;
       setImmediate(() => {

@@ -175,7 +175,7 @@ fn durable_redis() -> Daemon {
 }
 
 #[test]
-fn celery_runs_and_retries_the_valid_jobs_of_a_batch() {
+fn the_valid_jobs_of_a_batch_are_run_and_retried_by_celery() {
     let redis = durable_redis();
     let shop = Shop::new("Celery", "celery", "redis://", redis.port);
     shop.compare_with_its_client();

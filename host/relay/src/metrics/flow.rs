@@ -31,6 +31,8 @@ pub struct Reading {
     pub plugin: Option<Arc<str>>,
     /// The unfinished messages, without scheduled ones.
     pub waiting: u64,
+    /// Those that are held behind the head of an ordered key, unless a dead letter blocks a key.
+    pub held: u64,
     pub is_estimate: bool,
     /// How long the oldest message has waited for nothing but its turn.
     pub lag: Duration,
@@ -102,14 +104,15 @@ impl Flow {
     pub fn observe(&mut self, readings: Vec<Reading>, now: Instant) {
         let mut results = std::mem::take(&mut self.results);
         let mut backlogs = std::mem::take(&mut self.backlogs);
-        let mut scopes: HashMap<Scope, (u64, Results)> = HashMap::new();
+        let mut scopes: HashMap<Scope, (u64, u64, Results)> = HashMap::new();
         for reading in readings {
             let topic = reading.topic.clone();
             let results = results.remove(&topic).unwrap_or_default();
             let plugin = reading.plugin.clone().map(Scope::Plugin);
             for scope in plugin.into_iter().chain([Scope::Topic(topic.clone())]) {
-                let (waiting, total) = scopes.entry(scope).or_default();
+                let (waiting, held, total) = scopes.entry(scope).or_default();
                 *waiting += reading.waiting;
+                *held += reading.held;
                 total.has_delivered |= results.has_delivered;
                 total.has_failed |= results.has_failed;
                 total.newly_failed.extend(&results.newly_failed);
@@ -121,11 +124,11 @@ impl Flow {
             }
         }
         let mut streaks = std::mem::take(&mut self.streaks);
-        for (scope, (waiting, results)) in scopes {
+        for (scope, (waiting, held, results)) in scopes {
             let continued = streaks.remove(&scope).filter(|_| !results.has_delivered);
             let started = results.has_failed.then(|| Streak::new(waiting, now));
             if let Some(mut streak) = continued.or(started) {
-                streak.add(waiting, results.newly_failed, now);
+                streak.add(waiting, held, results.newly_failed, now);
                 self.streaks.insert(scope, streak);
             }
         }
@@ -197,14 +200,15 @@ impl Streak {
         }
     }
 
-    fn add(&mut self, waiting: u64, newly_failed: BTreeSet<MessageId>, now: Instant) {
+    fn add(&mut self, waiting: u64, held: u64, newly_failed: BTreeSet<MessageId>, now: Instant) {
         if !newly_failed.is_empty() {
             self.last_new_failure = now;
         }
         add_until_enough(&mut self.newly_failed, newly_failed);
         self.waiting_min = self.waiting_min.min(waiting);
         // Messages also pile up untried, as behind the failing head of an ordered key.
-        let piles_up = waiting >= self.waiting_min + MESSAGES_MIN;
+        let piles_up = waiting >= self.waiting_min + MESSAGES_MIN
+            || (held >= MESSAGES_MIN && !self.newly_failed.is_empty());
         let keeps_failing = self.newly_failed.len() as u64 >= MESSAGES_MIN
             && (waiting >= MESSAGES_MIN || now < self.last_new_failure + FAILURE_GAP_MAX);
         self.widespread_since =
@@ -229,6 +233,7 @@ mod tests {
         new_failures: u64,
         retry_fails: bool,
         waiting: u64,
+        held: u64,
         lag_s: u64,
     }
 
@@ -238,7 +243,7 @@ mod tests {
         let topics = Vec::from_iter((0..topics).map(|n| Arc::<str>::from(n.to_string())));
         let mut ids = (0..).map(|n| format!("{n:032}").parse().ok().map(MessageId));
         (0..60).find(|minute| {
-            let Minute { delivers, new_failures, retry_fails, waiting, lag_s } = day(*minute);
+            let Minute { delivers, new_failures, retry_fails, waiting, held, lag_s } = day(*minute);
             let mut readings = Vec::new();
             for topic in &topics {
                 if delivers {
@@ -252,6 +257,7 @@ mod tests {
                     topic: topic.clone(),
                     plugin: Some(Arc::clone(&plugin)),
                     waiting,
+                    held,
                     is_estimate: waiting > 100_000,
                     lag: Duration::from_secs(lag_s),
                 });
@@ -284,6 +290,10 @@ mod tests {
         assert_eq!(first_problem(1, |n| failing(1, n + 1)), Some(9));
         assert_eq!(first_problem(1, |_| failing(9, 0)), Some(5), "all become dead letters");
         assert_eq!(first_problem(1, |n| failing(0, 9 * n + 1)), Some(6), "an ordered key");
+        assert_eq!(
+            first_problem(1, |n| Minute { held: 99, ..failing((n == 0).into(), 100) }),
+            Some(5)
+        );
         assert_eq!(first_problem(9, |n| failing((n == 0).into(), 1)), Some(5), "many topics");
         assert_eq!(first_problem(1, |_| failing(0, 50)), None, "old bad messages at night");
         assert_eq!(first_problem(1, |n| failing(if n == 0 { 99 } else { 0 }, 0)), None);

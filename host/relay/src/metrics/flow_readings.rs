@@ -55,6 +55,11 @@ impl FlowReader {
                 topic: Arc::from(&*stats.topic),
                 plugin: route.map(|route| route.plugin),
                 waiting: stats.live().saturating_sub(stats.scheduled),
+                held: if matches!(order, Order::ByKey { .. }) && stats.blocked_keys == 0 {
+                    stats.held
+                } else {
+                    0
+                },
                 is_estimate: are_estimated || stats.is_estimate(),
                 lag: lag(stats, order, waits.lock().ages(&stats.topic)),
             }

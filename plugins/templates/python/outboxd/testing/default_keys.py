@@ -1,6 +1,7 @@
 """Assigns default idempotency keys as a relay does."""
 
 import hashlib
+from collections.abc import Container
 from dataclasses import dataclass, field
 
 from wit_world.imports import http
@@ -15,6 +16,8 @@ class IssuedKey:
     url: str
     has_failed: bool = True
     redirect: str = ""
+    # Set if the request is asynchronous.
+    request_id: int | None = None
 
     def end(self, response: http.Response) -> None:
         self.has_failed = response.status >= 400
@@ -26,7 +29,7 @@ class DefaultKeys:
     step: str = ""
     issued: list[IssuedKey] = field(default_factory=list)
 
-    def assign(self, step: str, url: str, request: http.Request) -> IssuedKey | None:
+    def assign(self, step: str, url: str, request: http.Request, in_flight: Container[int | None]) -> IssuedKey | None:
         """Returns None if the request has a key of its own."""
         is_first = step != self.step
         if is_first:
@@ -40,7 +43,8 @@ class DefaultKeys:
         action = hashlib.sha256(f"{request.method}\n".encode() + body).digest()
         number = 1
         for each in (each for each in self.issued if each.action == action):
-            if (each.has_failed and each.url == url) or (len(each.redirect) > 1 and url.endswith(each.redirect)):
+            is_repeat = (each.has_failed and each.url == url) or (len(each.redirect) > 1 and url.endswith(each.redirect))
+            if is_repeat and each.request_id not in in_flight:
                 each.has_failed, each.redirect = True, ""
                 return each
             number += each.url == url

@@ -235,14 +235,15 @@ class FakeHost:
             raise Err(f'unknown algorithm "{algorithm}"')
         return self.sign(name, data)
 
-    def request(self, request: http.Request) -> http.Response:
+    def request(self, request: http.Request, id: int | None = None) -> http.Response:
         # A library may have escaped a placeholder's braces.
         url = re.sub(r"%7B%7Bsecret(?::|%3A)(.+?)%7D%7D", r"{{secret:\1}}", request.url)
-        issued = self.keys.assign(self.step_key(), url, request)
+        issued = self.keys.assign(self.step_key(), url, request, self.finished)
         check_request(request.method, url, request.headers)
         headers = {name.lower(): value for name, value in request.headers}
         if issued:
             headers["idempotency-key"] = issued.key
+            issued.request_id = id
         self.check_secrets(url, headers, request.body)
         self.delivery.requests.append(Request(request.method, url, headers, decoded(request.body)))
         reply = next(self.replies, Reply(error="connect"))
@@ -256,7 +257,7 @@ class FakeHost:
 
     def start(self, request: http.Request) -> int:
         id = next(self.request_ids)
-        self.finished[id] = result_of(self.request, request)
+        self.finished[id] = result_of(self.request, request, id)
         return id
 
     def wait(self, _timeout_ms: int | None) -> tuple[int, Result[Any, Any]] | None:

@@ -17,7 +17,7 @@ fn an_error_about_the_database_names_it_and_the_setting_it_came_from() {
 
     let (code, stderr) = with_variable("oracle://shop:canary@db/shop", &["stats"]);
     assert!(
-        code == Some(2) && stderr.starts_with("DATABASE_URL: ") && stderr.contains("\"oracle\""),
+        code == Some(2) && stderr.contains("\nDATABASE_URL: ") && stderr.contains("\"oracle\""),
         "{stderr}"
     );
     assert!(!stderr.contains("canary"), "{stderr}");

@@ -179,6 +179,11 @@ async fn adopted(rng: &mut Rng) -> Fixture {
     for _ in 0..20 {
         let _ = store.execute(&odd_row("by_hand", POSTGRES, rng)).await;
     }
+    // A table with such rows is refused.
+    let unfit = "delete from by_hand where topic = '' or attempts < 0 or lapses < 0
+        or coalesce(state, '') not in ('pending', 'processing', 'held', 'delivered', 'dead')
+        or jsonb_typeof(headers) <> 'object' or jsonb_typeof(history) <> 'array'";
+    store.execute(unfit).await.unwrap();
     let table = TableName::parse("shop.by_hand").unwrap();
     let on_delivered = kept_or_deleted(rng);
     let options =

@@ -139,7 +139,7 @@ fn accept_most(receiver: &Receiver) -> Arc<Mutex<Vec<String>>> {
     let requests = AtomicUsize::new(1);
     receiver.answer(move |request| {
         if requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(10) {
-            return Answer::status(408);
+            return Answer::status(409);
         }
         shared.lock().unwrap().push(request.id().into());
         Answer::status(200).after(Duration::from_millis(60))

@@ -140,7 +140,8 @@ impl Pace {
             self.score = self.score.min(0.0);
             self.test_excess = None;
         }
-        let count = 1 + self.uncounted.min(1);
+        // Counting double would let a few chance refusals fail a test.
+        let count = if self.test_excess.is_some() { 1 } else { 1 + self.uncounted.min(1) };
         self.uncounted = self.uncounted.saturating_sub(1);
         let weight = f64::from(count) * self.weight(now);
         self.in_flight += 1;

@@ -30,7 +30,8 @@ fn drain(manifest: &str, heading: &str) -> (f64, f64) {
         std::thread::sleep(Duration::from_millis(100));
     }
     let rate = COUNT as f64 / started.elapsed().as_secs_f64();
-    stage.wait_until_delivered(COUNT + 1);
+    let others = "select count(*) from outbox where state <> 'delivered'";
+    assert_eq!(session.number(others).unwrap(), 0);
     (rate, memory)
 }
 

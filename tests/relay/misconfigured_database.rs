@@ -119,7 +119,7 @@ fn a_relay_exits_with_an_error_for_a_missing_or_foreign_database() {
 
     for (url, said) in [
         (format!("sqlite:{}", text.display()), "not a database"),
-        (foreign, "outboxd did not create it"),
+        (foreign.clone(), "outboxd did not create it"),
         (nowhere, "does not exist"),
     ] {
         for command in [&["run"][..], &["run", "--once"], &["migrate"]] {
@@ -129,4 +129,6 @@ fn a_relay_exits_with_an_error_for_a_missing_or_foreign_database() {
             assert!(told.lines().last().is_some_and(|last| last.contains(said)), "{told}");
         }
     }
+    let error = stage.outboxd(&["migrate", "--adopt", "--database", &foreign]).fails(1);
+    assert!(error.contains("cannot be adopted"), "{error}");
 }

@@ -185,7 +185,8 @@ impl Terms {
             return Err(format!("a search can have at most {TERMS_MAX} filters"));
         }
         let mut query = Query::default();
-        let (mut in_doubt, mut scheduled) = (false, false);
+        let mut in_doubt = false;
+        let mut scheduled = false;
         let checked_time = |name: &str, text: &str, parsed: Option<i64>| {
             let invalid = || {
                 format!(

@@ -297,7 +297,9 @@ async fn scan_window(
     };
     listed.retain(|message| !in_doubt || is_in_doubt(&message.summary));
     listed.retain(|message| !query.redriven || message.is_redriven());
-    listed.retain(|message| query.takes_cause(&message.cause()));
+    if !query.causes.is_empty() {
+        listed.retain(|message| query.takes_cause(&message.cause()));
+    }
     listed.retain(|message| {
         !scheduled || (message.summary.attempts == 0 && message.summary.reason.is_none())
     });

@@ -37,6 +37,11 @@ fn the_index_has_the_latest_version_of_each_key() {
         ("deleted", "2", "{}", "delivered"),
         ("unknown", "1", "null", "delivered"),
         ("unmapped", "1", r#"{"price": "free"}"#, "dead"),
+        ("unmapped", "2", "null", "delivered"),
+        ("deleted at its last version", "1", "{}", "delivered"),
+        ("deleted at its last version", "1", "null", "delivered"),
+        ("mixed types", "1", r#"{"sizes": [1, 1.5]}"#, "dead"),
+        (&"long".repeat(130), "1", "{}", "dead"),
         ("unversioned", "1.5", "{}", "dead"),
     ]
     .map(|(key, version, payload, state)| {

@@ -55,6 +55,8 @@ pub struct Faults {
     pub bad_deploy: Range<Instant>,
     /// From the pause of the topic with the quota, until the quota has had time for its backlog.
     pub backlog: Range<Instant>,
+    /// How many of that topic's messages were due when the pause ended.
+    pub backlog_size: usize,
     pub kill: Instant,
 }
 

@@ -65,7 +65,7 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
     problems
         .extend(checker::check_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
     let throttled = project.metered.throttled();
-    let backlog = PAUSE.div_duration_f64(PUBLISH_EVERY) as usize;
+    let backlog = faults.backlog_size;
     let summary = format!("{throttled} requests were throttled, with a backlog of {backlog}");
     println!("{samples}{summary}");
     problems.extend((!(1..2 * backlog).contains(&throttled)).then_some(summary));
@@ -132,6 +132,12 @@ fn inject_faults(
     let paused = at_percent(65);
     project.stage.outboxd(&["pause", Stream::Quota.topic()]).ok();
     sleep_until(paused + PAUSE);
+    // Retries of bad messages have become due too, and the longer the run, the more.
+    let due = format!(
+        "select count(*) from outbox where topic = '{}' and state = 'pending' and available_at <= now()",
+        Stream::Quota.topic()
+    );
+    let backlog_size = number(&project.stage.database, &due) as usize;
     project.stage.outboxd(&["resume", Stream::Quota.topic()]).ok();
     let backlog = paused..Instant::now() + PAUSE / 2;
 
@@ -143,7 +149,7 @@ fn inject_faults(
         at_percent(percent);
         project.deploy(&format!("{HANDLER}// Version {percent}.\n"));
     }
-    (Faults { outage, bad_deploy, backlog, kill }, replacement)
+    (Faults { outage, bad_deploy, backlog, backlog_size, kill }, replacement)
 }
 
 fn sleep_until(time: Instant) {

@@ -37,8 +37,6 @@ struct Run {
     messages: Vec<MessageId>,
     leases: Vec<Lease>,
     orders: [Order; TOPICS.len()],
-    /// The topics in which a message of a limited key was settled.
-    settled_limited_topics: BTreeSet<&'static str>,
 }
 
 /// A lease, with the order of the lane that it was claimed for.
@@ -55,13 +53,7 @@ fn minutes(minutes: u32) -> Duration {
 
 impl Run {
     fn new(store: TestStore) -> Self {
-        Run {
-            store,
-            messages: Vec::new(),
-            leases: Vec::new(),
-            orders: ORDERS,
-            settled_limited_topics: BTreeSet::new(),
-        }
+        Run { store, messages: Vec::new(), leases: Vec::new(), orders: ORDERS }
     }
 
     async fn begin(&mut self) {
@@ -69,7 +61,6 @@ impl Run {
         self.messages.clear();
         self.leases.clear();
         self.orders = ORDERS;
-        self.settled_limited_topics.clear();
         // A busy relay arranges keys only in every 17th claim. Without this head start, few
         // sequences would get there.
         for _ in 0..12 {
@@ -183,9 +174,6 @@ impl Run {
                     .into_iter()
                     .zip(results)
                     .map(|(lease, (result, rest, failures))| {
-                        if matches!(lease.order, Order::Limited { .. }) {
-                            self.settled_limited_topics.insert(lease.topic);
-                        }
                         let cause = (*rest > 0).then_some(KeyPauseCause::Plugin);
                         let rest = KeyPause { time: minutes(*rest), cause, failures: *failures };
                         let settled = settlement(
@@ -329,16 +317,8 @@ impl Run {
 
     async fn inspect(&mut self, state: Option<State>, topic: Option<usize>, limit: u32) -> String {
         let due = self.store.outbox.due_topics().await.expect("due topics").topics;
+        let due: Vec<_> = due.into_iter().map(|due| due.topic).collect();
         let stats = self.store.admin.stats().await.expect("stats");
-        let has_pending = |topic: &str| stats.iter().any(|of| of.topic == topic && of.pending > 0);
-        // PostgreSQL removes an empty limited key in its settle. The other stores leave that to a
-        // later claim, and until then list the key and count its topic as due.
-        let may_have_empty_key = |topic: &str| self.settled_limited_topics.contains(topic);
-        let due: Vec<_> = due
-            .into_iter()
-            .map(|due| due.topic)
-            .filter(|topic| has_pending(topic) || !may_have_empty_key(topic))
-            .collect();
         let stats: Vec<_> = stats
             .into_iter()
             .map(|mut topic| {
@@ -353,12 +333,7 @@ impl Run {
             .iter()
             .map(|message| self.number(MessageId(message.id.parse().expect("an id"))))
             .collect();
-        let mut keys = self.store.admin.keys(&KeyFilter::default(), 100).await.expect("keys");
-        keys.retain(|key| {
-            key.state != "ready"
-                || key.depth > 0
-                || !self.settled_limited_topics.contains(&*key.topic)
-        });
+        let keys = self.store.admin.keys(&KeyFilter::default(), 100).await.expect("keys");
         let mut keys: Vec<_> = keys
             .into_iter()
             .map(|key| {
@@ -430,6 +405,11 @@ impl Run {
             .filter(|one| !keys.contains(&(one.topic.clone(), one.key.clone())))
             .map(|one| one.id)
             .collect()
+    }
+
+    async fn key_count(&self, topic: &str) -> usize {
+        let keys = self.store.admin.keys(&KeyFilter::default(), 100).await.expect("keys");
+        keys.iter().filter(|key| key.topic == topic).count()
     }
 
     fn selection(&self, chosen: &Chosen) -> Selection {
@@ -539,6 +519,9 @@ fn memory_sqlite_mysql_and_postgres_return_the_same_results() {
                     compare(&names, &answers, &format!("step {step}, {operation:?}"))?;
                     let lost = answers[0].contains(&format!("{:?}", LeaseStatus::Lost));
                     fenced.set(fenced.get() + u32::from(lost));
+                    if let Operation::Settle { leases, .. } = operation {
+                        remove_empty_limited_keys(runs, leases).await;
+                    }
                 }
                 let mut tables = Vec::new();
                 for (name, run) in names.iter().zip(runs.iter_mut()) {
@@ -559,6 +542,25 @@ fn memory_sqlite_mysql_and_postgres_return_the_same_results() {
         fenced.get()
     );
     assert!(fenced.get() > 0, "the generator never made a lost lease");
+}
+
+/// Removes the one intended difference between the stores, after a settle of these leases.
+///
+/// PostgreSQL deletes an empty limited key in its settle, and the others leave that to a later
+/// claim. If that happened, this deletes the topic's keys in all stores.
+async fn remove_empty_limited_keys(runs: &mut [Run; 4], leases: &[usize]) {
+    for (topic, name) in TOPICS.into_iter().enumerate() {
+        let [memory, .., postgres] = &*runs;
+        let is_limited =
+            |lease: &Lease| lease.topic == name && matches!(lease.order, Order::Limited { .. });
+        if memory.held(leases).iter().any(is_limited)
+            && memory.key_count(name).await > postgres.key_count(name).await
+        {
+            for run in runs.iter_mut() {
+                run.perform(&Operation::Unorder { topic }).await;
+            }
+        }
+    }
 }
 
 fn compare(names: &[&str], answers: &[String], at: &str) -> Result<(), TestCaseError> {

@@ -12,7 +12,7 @@ use outboxd_core::{
     AttemptRecord, Held, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order,
     Reason, Settlement, State, Transition,
 };
-use outboxd_store::{KeyFilter, MessageFilter, Selection};
+use outboxd_store::{KeyFilter, KeySummary, MessageFilter, Selection};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
@@ -333,7 +333,7 @@ impl Run {
             .iter()
             .map(|message| self.number(MessageId(message.id.parse().expect("an id"))))
             .collect();
-        let keys = self.store.admin.keys(&KeyFilter::default(), 100).await.expect("keys");
+        let keys = self.keys().await;
         let mut keys: Vec<_> = keys
             .into_iter()
             .map(|key| {
@@ -397,7 +397,7 @@ impl Run {
 
     /// The held messages whose key is missing: nothing would ever release them.
     async fn held_without_a_key(&self) -> Vec<String> {
-        let keys = self.store.admin.keys(&KeyFilter::default(), 100).await.expect("keys");
+        let keys = self.keys().await;
         let keys: BTreeSet<_> = keys.into_iter().map(|key| (key.topic, Some(key.key))).collect();
         let filter = MessageFilter { state: Some(State::Held), ..MessageFilter::default() };
         let held = self.store.admin.list(&filter, None, 1000).await.expect("list");
@@ -407,9 +407,8 @@ impl Run {
             .collect()
     }
 
-    async fn key_count(&self, topic: &str) -> usize {
-        let keys = self.store.admin.keys(&KeyFilter::default(), 100).await.expect("keys");
-        keys.iter().filter(|key| key.topic == topic).count()
+    async fn keys(&self) -> Vec<KeySummary> {
+        self.store.admin.keys(&KeyFilter::default(), 100).await.expect("keys")
     }
 
     fn selection(&self, chosen: &Chosen) -> Selection {
@@ -520,7 +519,7 @@ fn memory_sqlite_mysql_and_postgres_return_the_same_results() {
                     let lost = answers[0].contains(&format!("{:?}", LeaseStatus::Lost));
                     fenced.set(fenced.get() + u32::from(lost));
                     if let Operation::Settle { leases, .. } = operation {
-                        remove_empty_limited_keys(runs, leases).await;
+                        remove_idle_limited_keys(runs, leases).await?;
                     }
                 }
                 let mut tables = Vec::new();
@@ -546,21 +545,37 @@ fn memory_sqlite_mysql_and_postgres_return_the_same_results() {
 
 /// Removes the one intended difference between the stores, after a settle of these leases.
 ///
-/// PostgreSQL deletes an empty limited key in its settle, and the others leave that to a later
-/// claim. If that happened, this deletes the topic's keys in all stores.
-async fn remove_empty_limited_keys(runs: &mut [Run; 4], leases: &[usize]) {
+/// A settle on PostgreSQL deletes a limited key that has no other message, no pause and no
+/// failures. If the settled message is retried, it gets a new key, as a new message does. The other
+/// stores keep the key at least until the next claim. This deletes the topic's keys in all stores.
+async fn remove_idle_limited_keys(
+    runs: &mut [Run; 4],
+    leases: &[usize],
+) -> Result<(), TestCaseError> {
     for (topic, name) in TOPICS.into_iter().enumerate() {
         let [memory, .., postgres] = &*runs;
         let is_limited =
             |lease: &Lease| lease.topic == name && matches!(lease.order, Order::Limited { .. });
-        if memory.held(leases).iter().any(is_limited)
-            && memory.key_count(name).await > postgres.key_count(name).await
-        {
+        if !memory.held(leases).iter().any(is_limited) {
+            continue;
+        }
+        let kept = postgres.keys().await;
+        let is_kept = |key: &str| kept.iter().any(|kept| kept.topic == name && kept.key == key);
+        let mut deleted = memory.keys().await;
+        deleted.retain(|key| key.topic == name && !is_kept(&key.key));
+        prop_assert!(
+            deleted.iter().all(|key| matches!(&*key.state, "ready" | "waiting")),
+            "PostgreSQL deleted a key that is still in use: {deleted:?}"
+        );
+        if !deleted.is_empty() {
+            let forgotten = postgres.held_without_a_key().await;
+            prop_assert!(forgotten.is_empty(), "PostgreSQL holds {forgotten:?} for no key");
             for run in runs.iter_mut() {
                 run.perform(&Operation::Unorder { topic }).await;
             }
         }
     }
+    Ok(())
 }
 
 fn compare(names: &[&str], answers: &[String], at: &str) -> Result<(), TestCaseError> {

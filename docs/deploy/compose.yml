@@ -31,7 +31,6 @@ services:
 configs:
   outboxd.toml:
     content: |
-      defaults = "0.7"
       admin = "0.0.0.0:8787"
       admin_token = { env = "OUTBOXD_ADMIN_TOKEN" }
 

@@ -8,7 +8,6 @@ metadata:
   name: outboxd
 data:
   outboxd.toml: |
-    defaults = "0.7"
     database = { env = "OUTBOXD_DATABASE_URL" }
     plugins = "/plugins"
     admin = "0.0.0.0:8787"

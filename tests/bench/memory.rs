@@ -51,8 +51,7 @@ pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, idle_time: 
     for sender in senders(folder.path()) {
         let target = Target::start();
         let outbox = stage.postgres(OnDelivered::Keep).await;
-        let project =
-            Project::new(&sender, &format!("{}?takes=200", target.url), "defaults = '0.7'", "");
+        let project = Project::new(&sender, &format!("{}?takes=200", target.url), "", "");
         let mut relay = project.relay("", &outbox.url).spawn().expect("outboxd starts");
         outbox.fill(1, 1).await;
         while target.take_received() == 0 {

@@ -178,13 +178,10 @@ impl Stage {
             LeaseExpiryLimit::Default => "",
             LeaseExpiryLimit::High => "max_lapses = 1000",
         };
-        let (defaults, concurrency) = if is_automatic() {
-            ("defaults = '0.7'", String::new())
-        } else {
-            ("", format!("concurrency = {CONCURRENCY}"))
-        };
+        let concurrency =
+            if is_automatic() { String::new() } else { format!("concurrency = {CONCURRENCY}") };
         let config = format!(
-            "database = {database:?}\nplugins = \"plugins\"\nadmin = \"off\"\n{defaults}\n\
+            "database = {database:?}\nplugins = \"plugins\"\nadmin = \"off\"\n\
              [relay]\nlease = \"{}ms\"\npoll_interval = \"{}ms\"\ngrace = \"{}s\"\n{concurrency}\n{lease_expiry_limit}\n\
              [retry]\nmax_attempts = 1000\nbase = \"50ms\"\nmax = \"500ms\"\n\
              [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n[secrets]\nSENDER = {{ env = \"SENDER\" }}\n",

@@ -12,19 +12,20 @@ fn never() -> Answer {
     Answer::status(200).after(Duration::from_secs(3600))
 }
 
-/// With the defaults of 0.6, a key starts with the message's ID, and the first request has no more.
-fn source_with_readable_keys() -> Source {
-    let source = Source::new();
-    source.stage.replace_setting("defaults = \"0.7\"", "defaults = \"0.6\"");
-    source
+/// Runs a handler on a message that stays the same, and returns the idempotency key of each path.
+fn keys_of_attempt(source: &Source, id: &str, handler: &str) -> BTreeMap<String, String> {
+    let before = source.target.count();
+    source.write(&format!("{handler} throw o.cancel('done');"));
+    source.stage.outboxd(&["run", "--once"]).ok();
+    source.stage.outboxd(&["redrive", id]).ok();
+    keys(source, before)
 }
 
-/// Returns each path's idempotency key without the message's ID.
 fn keys(source: &Source, from: usize) -> BTreeMap<String, String> {
     let received = source.target.received().into_iter().skip(from);
     received
         .map(|request| {
-            (request.path.clone(), request.header("idempotency-key").unwrap()[36..].to_owned())
+            (request.path.clone(), request.header("idempotency-key").unwrap().to_owned())
         })
         .collect()
 }
@@ -67,19 +68,14 @@ fn an_uncaught_abort_is_a_retry_and_a_forgotten_request_is_still_sent() {
 }
 
 #[test]
-fn idempotency_keys_and_test_cases_follow_the_order_in_which_requests_start() {
+fn test_cases_follow_the_order_in_which_requests_start() {
     let source = Source::new();
-    source.stage.replace_setting("defaults = \"0.7\"", "");
     let body = "const all = Promise.all([1, 2, 3, 4, 5].map((n) => send(`/${n}`)));
         const last = o.post(`${api}/6`, {});
         throw o.cancel([...await all, last, await send('/7')].map(({ status }) => status));";
 
-    source.call(body, "{}");
+    source.write(body);
 
-    assert_eq!(
-        Vec::from_iter(keys(&source, 0).into_values()),
-        ["", "-2", "-3", "-4", "-5", "-6", "-7"]
-    );
     let requests = Vec::from_iter(
         (1..=7).map(|n| json!({ "method": "POST", "url": source.target.url(&format!("/{n}")) })),
     );
@@ -94,15 +90,14 @@ fn idempotency_keys_and_test_cases_follow_the_order_in_which_requests_start() {
 
 #[test]
 fn a_request_keeps_its_idempotency_key_whichever_response_comes_first() {
-    let source = source_with_readable_keys();
+    let source = Source::new();
+    let id = source.stage.publish("orders", "{}");
     let chains = "await Promise.all(['a', 'b'].map(async (name) => { await send(`/${name}`); await send(`/${name}-next`); }));";
 
     let attempts = ["/a", "/b"].map(|slow| {
         let delay = move |path: &str| Duration::from_millis(if path == slow { 200 } else { 0 });
         source.target.answer(move |request| Answer::status(200).after(delay(&request.path)));
-        let before = source.target.count();
-        assert_eq!(source.call(chains, "{}"), "success: ");
-        keys(&source, before)
+        keys_of_attempt(&source, &id, chains)
     });
 
     assert_eq!(attempts[0], attempts[1]);
@@ -111,7 +106,7 @@ fn a_request_keeps_its_idempotency_key_whichever_response_comes_first() {
 
 #[test]
 fn a_redirect_keeps_credentials_only_within_its_origin() {
-    let source = source_with_readable_keys();
+    let source = Source::new();
     let other = Receiver::start();
     let redirect = |status, to: &str| Answer::status(status).header("location", to);
     source.target.script([redirect(308, "/moved"), redirect(307, &other.url("/away"))]);
@@ -133,10 +128,8 @@ fn a_redirect_keeps_credentials_only_within_its_origin() {
         (None, None, &b"7"[..])
     );
     assert_eq!((&*seen.method, seen.body.len()), ("GET", 0));
-    assert_eq!(
-        Vec::from_iter(keys(&source, 0).values().map(String::is_empty)),
-        [true, true, false]
-    );
+    let keys = keys(&source, 0);
+    assert!(keys["/"] == keys["/moved"] && keys["/"] != keys["/next"], "{keys:?}");
 
     source.manifest("read_secrets = ['KEY']");
     source
@@ -213,16 +206,15 @@ fn an_error_names_its_cause() {
 
 #[test]
 fn a_request_from_a_timer_never_takes_the_key_of_one_that_follows_a_response() {
-    let source = source_with_readable_keys();
+    let source = Source::new();
+    let id = source.stage.publish("orders", "{}");
     let races = "const form = new FormData(); form.append('a', 'b');
         const later = new Promise((done) => setTimeout(done, 100)).then(() => send('/timer', { body: form }));
         await Promise.all([send('/first').then(() => send('/second')), later]);";
 
     let attempts = [0, 300].map(|delay_ms| {
         source.target.script([Answer::status(200).after(Duration::from_millis(delay_ms))]);
-        let before = source.target.count();
-        assert_eq!(source.call(races, "{}"), "success: ");
-        keys(&source, before)
+        keys_of_attempt(&source, &id, races)
     });
 
     assert_eq!(attempts[0]["/timer"], attempts[1]["/timer"]);

@@ -8,8 +8,7 @@ use outboxd_test_support::stage::Stage;
 #[test]
 fn an_error_about_the_database_names_it_and_the_setting_it_came_from() {
     let stage = Stage::sqlite();
-    // DATABASE_URL often belongs to an application. Without `defaults`, it wins over outboxd.toml.
-    stage.replace_setting("defaults = \"0.7\"", "");
+    stage.replace_setting(&format!("database = {:?}", stage.database), "");
     let with_variable = |url: &str, args: &[&str]| {
         let output = stage.command(args).env("DATABASE_URL", url).output().expect("outboxd starts");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
@@ -17,7 +16,7 @@ fn an_error_about_the_database_names_it_and_the_setting_it_came_from() {
 
     let (code, stderr) = with_variable("oracle://shop:canary@db/shop", &["stats"]);
     assert!(
-        code == Some(2) && stderr.contains("\nDATABASE_URL: ") && stderr.contains("\"oracle\""),
+        code == Some(2) && stderr.contains("DATABASE_URL: ") && stderr.contains("\"oracle\""),
         "{stderr}"
     );
     assert!(!stderr.contains("canary"), "{stderr}");

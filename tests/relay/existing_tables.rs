@@ -4,7 +4,7 @@ use outboxd_test_support::sql::{Session, execute, number};
 use outboxd_test_support::stage::{Finished, Stage};
 
 crate::on_every_database! {
-    an_applications_table_is_refused_with_any_settings,
+    an_applications_table_is_refused,
     a_full_removal_leaves_the_catalog_as_it_was,
     a_table_that_is_kept_accepts_inserts_and_can_be_an_outbox_again,
     a_removal_stops_while_a_trigger_writes_to_the_outbox,
@@ -51,15 +51,13 @@ fn assert_refused(stage: &Stage, case: &str) {
     assert_eq!(count_objects(stage), before, "{case}");
 }
 
-fn an_applications_table_is_refused_with_any_settings(stage: Stage) {
+fn an_applications_table_is_refused(stage: Stage) {
     execute(
         &stage.database,
         "create table events (id integer primary key, topic text, payload text)",
     );
 
-    assert_refused(&stage, "the current defaults");
-    stage.replace_setting("defaults = \"0.7\"", "");
-    assert_refused(&stage, "the earlier defaults");
+    assert_refused(&stage, "an integer ID");
 }
 
 #[test]

@@ -70,16 +70,6 @@ pub struct RelayInfo {
 #[derive(Clone)]
 pub struct Capturing;
 
-/// An extension of each request, if a null is an error in a field that narrows a change.
-#[doc(hidden)]
-#[derive(Clone)]
-pub struct RejectsNullFilters;
-
-/// An extension of each request, if a replay to an endpoint may read only that endpoint's copies.
-#[doc(hidden)]
-#[derive(Clone)]
-pub struct TrustsCopies;
-
 /// The state that the request handlers of one outbox share.
 #[derive(Clone)]
 pub struct Admin {

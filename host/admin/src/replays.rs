@@ -44,8 +44,8 @@ pub struct ReplayRequest {
     pub subscriber: Option<String>,
     /// The ID of the one endpoint that gets the messages.
     pub endpoint: Option<String>,
-    /// Responds with 404 unless the endpoint belongs to this tenant. With `defaults = "0.7"`, null
-    /// is an error here and in `topic`, `subscriber` and `endpoint`.
+    /// Responds with 404 unless the endpoint belongs to this tenant. Null is an error here and in
+    /// `topic`, `subscriber` and `endpoint`.
     pub tenant: Option<String>,
     /// Sends only what the subscriber or endpoint has not received.
     #[serde(default)]
@@ -86,11 +86,7 @@ pub struct PreparedReplay {
 
 impl ReplayRequest {
     /// Validates the request and selects its messages. It changes nothing.
-    pub async fn prepare(
-        self,
-        admin: &Admin,
-        trusts_copies: bool,
-    ) -> Result<PreparedReplay, RequestError> {
+    pub async fn prepare(self, admin: &Admin) -> Result<PreparedReplay, RequestError> {
         let previewed: Option<Selected> = self
             .selection
             .as_deref()
@@ -106,8 +102,7 @@ impl ReplayRequest {
         request.ids = row_ids(&*admin.store, &request.ids).await?;
         let mut replay = Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms)
             .await?
-            .with_types(admin.event_types())
-            .trusting_copies(trusts_copies);
+            .with_types(admin.event_types());
         if includes_recipients {
             replay = replay.with_recipients(&*admin.store).await?;
         }

@@ -131,6 +131,8 @@ pub struct RedisOptions {
     /// The deduplication window: a message whose ID was already added within this time is skipped.
     /// Default 1 day. Zero turns deduplication off.
     pub remember: Duration,
+    /// The same for jobs and other writes. Default 1 hour.
+    pub remember_writes: Duration,
     /// The name of the primary, if the servers are sentinels.
     pub sentinel: Option<String>,
 }
@@ -151,7 +153,6 @@ pub struct SmtpOptions {
 
 impl BrokerOptions {
     pub(crate) fn new(protocol: Protocol, servers: Vec<Server>, login: Login) -> BrokerOptions {
-        let remember = Duration::from_secs(86_400);
         BrokerOptions {
             protocol,
             servers,
@@ -171,7 +172,13 @@ impl BrokerOptions {
                 properties: BTreeMap::new(),
             },
             nats: NatsOptions { inbox_prefix: "_INBOX".into(), tls_first: false },
-            redis: RedisOptions { database: 0, length: 1_000_000, remember, sentinel: None },
+            redis: RedisOptions {
+                database: 0,
+                length: 1_000_000,
+                remember: Duration::from_secs(86_400),
+                remember_writes: Duration::from_secs(3600),
+                sentinel: None,
+            },
             smtp: SmtpOptions {
                 tls_first: false,
                 connections: 4,

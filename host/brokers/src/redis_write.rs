@@ -4,7 +4,6 @@
 //! the keys' types before its first write.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use outboxd_core::one_line;
 use serde::Deserialize;
@@ -42,14 +41,9 @@ impl RedisWrite {
         message.headers.iter().any(|(name, _)| name == MARKER)
     }
 
-    /// Makes the message's body count as commands. `remember` replaces the broker's option.
-    pub fn mark(message: &mut Outgoing, remember: Option<Duration>) {
-        let remember_ms = remember.map(|time| time.as_millis().to_string());
-        message.headers = vec![(MARKER.into(), remember_ms.unwrap_or_default())];
-    }
-
-    pub fn remember_ms(marked: &Outgoing) -> Option<u64> {
-        marked.headers.first()?.1.parse().ok()
+    /// Makes the message's body count as commands.
+    pub fn mark(message: &mut Outgoing) {
+        message.headers = vec![(MARKER.into(), String::new())];
     }
 
     pub fn parse(body: &[u8]) -> Result<RedisWrite, SendError> {

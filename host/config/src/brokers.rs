@@ -60,15 +60,6 @@ pub(super) fn brokers(reader: &Reader, context: &Context<'_>) -> BTreeMap<String
     reader.keys().into_iter().filter_map(entry).collect()
 }
 
-/// Gives the default to each broker that doesn't set `remember`.
-pub(super) fn remember_writes(
-    reader: &Reader,
-    default: Option<std::time::Duration>,
-) -> BTreeMap<String, std::time::Duration> {
-    let is_unset = |name: &String| reader.is_table(name) && !reader.section(name).has("remember");
-    reader.keys().into_iter().filter(is_unset).filter_map(|name| Some((name, default?))).collect()
-}
-
 fn read_broker(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
     let Some(mut options) = read_url(reader, context) else {
         // Without a URL there is no protocol, so no other key can be reported as unknown.
@@ -103,7 +94,10 @@ fn read_broker(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> 
         Protocol::Redis => {
             let redis = &mut options.redis;
             redis.length = reader.integer("length", 1..=i64::MAX as u64).unwrap_or(redis.length);
-            redis.remember = reader.duration("remember").unwrap_or(redis.remember);
+            if let Some(remember) = reader.duration("remember") {
+                redis.remember = remember;
+                redis.remember_writes = remember;
+            }
             redis.sentinel = reader.string("sentinel");
         }
         Protocol::Smtp => read_smtp(reader, &mut options.smtp),

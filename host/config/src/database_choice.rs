@@ -4,14 +4,12 @@
 //! development, that file's mocks would get the application's messages. Even the same server and
 //! database may be another one, because a pooler can choose by the user's name.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::DatabaseKind;
 
 use super::database_name::{canonical_name, path_of, without_password};
-use super::defaults::Defaults;
 use super::environment::Environment;
 use super::secret::{ReadSecret, file_path, read_url_with, rereadable_file_path};
 use super::{DATABASE_DEFAULT, Source};
@@ -21,7 +19,6 @@ pub(super) struct ChosenDatabase {
     pub(super) source: Source,
     /// The file that the URL was read from.
     pub(super) file: Option<PathBuf>,
-    pub(super) warning: Option<String>,
 }
 
 /// `given` is the value of `--database` or `OUTBOXD_DATABASE`, which always wins.
@@ -30,52 +27,33 @@ pub(super) fn choose(
     given: Option<String>,
     environment: &Environment,
     read: ReadSecret,
-    defaults: &Defaults,
 ) -> ChosenDatabase {
     let configured = read_url_with(read, reader, "database", environment);
     let source = Source::of("database", given.as_deref(), reader, environment);
     if let Some(url) = given {
-        return ChosenDatabase { url, source, file: None, warning: None };
+        return ChosenDatabase { url, source, file: None };
     }
     let names_variable = reader.is_table("database") && file_path(reader, "database").is_none();
-    let may_replace = |url: &String| {
-        !url.is_empty()
-            && (defaults.replaces_other_database
-                || !names_variable
-                || configured.as_ref() == Some(url))
-    };
+    let may_replace =
+        |url: &String| !url.is_empty() && (!names_variable || configured.as_ref() == Some(url));
     let Some(url) = environment.get("DATABASE_URL").filter(may_replace) else {
         let url = configured.unwrap_or_else(|| DATABASE_DEFAULT.into());
         let file = rereadable_file_path(reader, "database");
-        return ChosenDatabase { url, source, file, warning: None };
-    };
-    let from_variable = |warning| {
-        let source = Source::variable("DATABASE_URL");
-        ChosenDatabase { url: url.clone(), source, file: None, warning }
+        return ChosenDatabase { url, source, file };
     };
     let Some(configured) = configured.filter(|configured| *configured != url) else {
-        return from_variable(None);
+        return ChosenDatabase { url, source: Source::variable("DATABASE_URL"), file: None };
     };
-    let [shown_configured, shown] = [&configured, &url].map(|url| without_password(url));
-    let warning = format!(
-        "DATABASE_URL ({shown}) replaces the database of {source} ({shown_configured}); unset it to use that one"
-    );
     if location(&configured) != location(&url) {
-        if !defaults.replaces_other_database {
-            reader.error("database", format!("is {shown_configured}, but DATABASE_URL names {shown}; unset DATABASE_URL, pass --database, or write database = {{ env = \"DATABASE_URL\" }}"));
-        }
-        return from_variable(Some(warning));
-    }
-    if defaults.replaces_same_database {
-        let differs = user(&configured) != user(&url) || tls(&configured) != tls(&url);
-        return from_variable(differs.then_some(warning));
+        let [shown_configured, shown] = [&configured, &url].map(|url| without_password(url));
+        reader.error("database", format!("is {shown_configured}, but DATABASE_URL names {shown}; unset DATABASE_URL, pass --database, or write database = {{ env = \"DATABASE_URL\" }}"));
     }
     // A URL that is read from its file again would lose the variable's password.
     let (url, file) = match with_password_of(&url, &configured) {
         Some(completed) => (completed, None),
         None => (configured, rereadable_file_path(reader, "database")),
     };
-    ChosenDatabase { url, source, file, warning: None }
+    ChosenDatabase { url, source, file }
 }
 
 /// Adds the password of `other` to `url`, if that has none and names the same user.
@@ -110,10 +88,6 @@ fn user(url: &str) -> Option<&str> {
 fn password(url: &str) -> Option<&str> {
     let login = || Some(authority(url)?.rsplit_once('@')?.0.split_once(':')?.1);
     parameter(url, "password").or_else(login)
-}
-
-fn tls(url: &str) -> BTreeSet<&str> {
-    parameters(url).filter(|parameter| parameter.starts_with("ssl")).collect()
 }
 
 fn parameter<'a>(url: &'a str, name: &str) -> Option<&'a str> {
@@ -159,34 +133,22 @@ mod tests {
         let variables = [("DATABASE_URL", APPLICATION), ("ORDERS", "postgres://db/orders")];
         let environment =
             Environment::from_iter(variables.map(|(name, url)| (name.into(), url.into())));
-        for (line, with_defaults, without) in [
-            ("", APPLICATION, APPLICATION),
-            ("database = 'postgres://app@DB/shop?sslmode=require'", APPLICATION, APPLICATION),
-            ("database = 'postgres://relay@db/shop?sslmode=require'", "a warning", "a warning"),
-            ("database = 'postgres://app@db/shop?sslmode=verify-full'", "a warning", "a warning"),
-            ("database = { env = 'DATABASE_URL' }", APPLICATION, APPLICATION),
-            ("database = { env = 'ORDERS' }", "postgres://db/orders", "a warning"),
-            ("database = 'sqlite:dev.db'", "an error", "a warning"),
-            ("database = 'postgres://db:5433/shop'", "an error", "a warning"),
-            ("database = 'postgres://db/shop?host=/tmp'", "an error", "a warning"),
+        for (line, expected) in [
+            ("", Some(APPLICATION)),
+            ("database = { env = 'DATABASE_URL' }", Some(APPLICATION)),
+            ("database = { env = 'ORDERS' }", Some("postgres://db/orders")),
+            ("database = 'sqlite:dev.db'", None),
+            ("database = 'postgres://db:5433/shop'", None),
+            ("database = 'postgres://db/shop?host=/tmp'", None),
         ] {
-            for (defaults, expected) in [("defaults = '0.6'", with_defaults), ("", without)] {
-                let text = format!("{defaults}\n{line}");
-                let file = Some((Path::new("outboxd.toml"), &*text));
+            let file = Some((Path::new("outboxd.toml"), line));
 
-                let resolved =
-                    resolve_settings(file, Overrides::default(), &environment, Purpose::Outbox);
+            let resolved =
+                resolve_settings(file, Overrides::default(), &environment, Purpose::Outbox);
 
-                let (result, shown) = match resolved
-                    .map(|all| (all.config.database, all.database_warning))
-                {
-                    Ok((url, None)) => (url, String::new()),
-                    Ok((url, Some(warning))) => (url.replace(APPLICATION, "a warning"), warning),
-                    Err(errors) => ("an error".into(), errors[0].to_string()),
-                };
-                assert_eq!(result, expected, "{text}");
-                assert!(!shown.contains("canary"), "{shown}");
-            }
+            let database = resolved.map(|all| all.config.database);
+            assert_eq!(database.as_deref().ok(), expected, "{line}");
+            assert!(!format!("{:?}", database.err()).contains("canary"));
         }
     }
 
@@ -201,7 +163,7 @@ mod tests {
             ("app@db/shop?sslmode=verify-full", "app:canary@db/shop?sslmode=verify-full"),
             ("db/shop?user=app", "db/shop?user=app&password=canary"),
         ] {
-            let text = format!("defaults = '0.7'\ndatabase = 'postgres://{in_file}'");
+            let text = format!("database = 'postgres://{in_file}'");
             let file = Some((Path::new("outboxd.toml"), &*text));
 
             let all = resolve_settings(file, Overrides::default(), &environment, Purpose::Outbox);

@@ -10,7 +10,6 @@ mod compat;
 mod credentials;
 mod database_choice;
 pub mod database_name;
-mod defaults;
 mod environment;
 mod error;
 mod limits;
@@ -49,8 +48,6 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 pub const DATABASE_DEFAULT: &str = "sqlite:outbox.db";
 
 pub use compat::resolve;
-#[doc(hidden)]
-pub use defaults::DEFAULTS_CURRENT;
 pub use environment::Environment;
 pub use error::WrongSettings;
 #[doc(hidden)]
@@ -78,18 +75,6 @@ pub struct Settings {
     pub round_interval: Duration,
     /// The number of threads for plugins. `None` leaves it to the machine's limits.
     pub threads: Option<usize>,
-    /// The value of `defaults`. It is only shown, since the other settings already follow it.
-    pub defaults: Option<&'static str>,
-    /// Whether a migration takes over the application's table without `migrate --adopt`.
-    pub adopts: bool,
-    /// Whether a script needs `--yes` to stamp an outbox in use as `development` or `test`.
-    pub stamp_needs_yes: bool,
-    /// Whether the API rejects a null in a field that narrows a change.
-    pub rejects_null_filters: bool,
-    /// Whether a replay to an endpoint reads only its copies, if those cover the period.
-    pub trusts_copies: bool,
-    /// Set if `DATABASE_URL` replaces the file's database, user or TLS settings.
-    pub database_warning: Option<String>,
 }
 
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.

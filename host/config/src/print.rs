@@ -18,9 +18,6 @@ use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
 #[doc(hidden)]
 pub fn settings(settings: &super::Settings) -> String {
     let mut lines = Vec::new();
-    if let Some(defaults) = settings.defaults {
-        lines.push(format!("defaults = {}", quoted(defaults)));
-    }
     let round_interval = format!("round_interval = {}", quoted_duration(settings.round_interval));
     let threads = settings.threads.map_or(quoted("auto"), |threads| threads.to_string());
     lines.push(
@@ -170,9 +167,7 @@ fn configuration_with(config: &Config, relay_lines: Vec<String>) -> String {
             .keys()
             .map(|name| format!("# overrides of plugin {}: set", quoted(name))),
     );
-    lines.extend(
-        config.brokers.iter().flat_map(|(name, options)| broker_lines(name, options, config)),
-    );
+    lines.extend(config.brokers.iter().flat_map(|(name, options)| broker_lines(name, options)));
     lines.extend(config.outboxes.iter().flat_map(outbox_entry_lines));
     lines.join("\n")
 }
@@ -267,7 +262,7 @@ fn proxy_lines(proxies: &Proxies) -> Vec<String> {
     lines
 }
 
-fn broker_lines(name: &str, options: &BrokerOptions, config: &Config) -> Vec<String> {
+fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
     let mut lines = vec![
         String::new(),
         format!("[brokers.{name}]"),
@@ -319,12 +314,12 @@ fn broker_lines(name: &str, options: &BrokerOptions, config: &Config) -> Vec<Str
             let redis = &options.redis;
             let remember = quoted_duration(redis.remember);
             lines.push(format!("length = {}", redis.length));
-            lines.push(match config.plugin_settings().remember_writes.get(name) {
-                Some(writes) => format!(
+            lines.push(match redis.remember_writes {
+                writes if writes != redis.remember => format!(
                     "# remember: {remember} for streams, and {} for jobs and other writes",
-                    quoted_duration(*writes)
+                    quoted_duration(writes)
                 ),
-                None => format!("remember = {remember}"),
+                _ => format!("remember = {remember}"),
             });
             lines.extend(
                 redis.sentinel.iter().map(|primary| format!("sentinel = {}", quoted(primary))),

@@ -35,25 +35,15 @@ fn configuration(text: &str) -> Result<String, Vec<ConfigError>> {
 }
 
 fn manifest(text: &str) -> Result<String, Vec<ConfigError>> {
-    let mut manifest =
+    let manifest =
         Manifest::parse("shop.toml", text, "shop", &Ceiling::default(), &RetryPolicy::default())?;
-    if text.is_empty() {
-        let current = outboxd_base::toml_reader::Reader::parse(
-            "",
-            &format!("defaults = {:?}", crate::DEFAULTS_CURRENT),
-        )?;
-        let defaults = crate::defaults::read(&current).calls;
-        manifest.limits.requests = defaults.requests;
-        manifest.limits.publishes = defaults.publishes;
-    }
     Ok(format!("{manifest:#?}"))
 }
 
 #[test]
 fn the_example_files_show_the_defaults() {
     for (file, parse) in example_files() {
-        let defaults_key = file.lines().find(|line| line.starts_with("defaults = "));
-        assert_eq!(parse(file).unwrap(), parse(defaults_key.unwrap_or_default()).unwrap());
+        assert_eq!(parse(file).unwrap(), parse("").unwrap());
     }
 }
 

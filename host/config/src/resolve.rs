@@ -11,14 +11,12 @@ use std::time::Duration;
 use outboxd_base::toml_reader::{ConfigError, Reader};
 use outboxd_core::{Backoff, PAYLOAD_BYTES_MAX_DEFAULT, RetryPolicy};
 use outboxd_egress::Credentials;
-use outboxd_egress::PluginSettings;
 use outboxd_plugin::{Pooling, Watch};
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_relay::maintenance::purge::Retention;
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
 use super::database_choice::{self, ChosenDatabase};
-use super::defaults::{self, Defaults};
 use super::environment::Environment;
 use super::positive::{positive_duration, positive_size};
 use super::secret::{
@@ -67,7 +65,13 @@ pub fn resolve_settings(
         None => Reader::empty("outboxd"),
     };
 
-    let defaults = defaults::read(&reader);
+    // `outboxd init` used to write this line. Another value asks for defaults that no longer exist.
+    if let Some(version) = reader.string("defaults").filter(|version| version != "0.7") {
+        let why = format!(
+            "{version:?} is not supported, because there is one set of defaults; remove this line, after reading docs/guides/upgrading.md"
+        );
+        reader.error("defaults", why);
+    }
 
     // Read the keys that flags can override. They are read even if a flag is given, or they would
     // be reported as unknown.
@@ -82,12 +86,8 @@ pub fn resolve_settings(
     let has_database_override = overrides.database.is_some();
     // If `--database` overrides the file's URL, that URL's variable or file may be missing.
     let read_url: ReadSecret = if has_database_override { secret_if_available } else { secret };
-    let ChosenDatabase {
-        url: database,
-        source: database_from,
-        file: database_file,
-        warning: database_warning,
-    } = database_choice::choose(&reader, overrides.database, environment, read_url, &defaults);
+    let ChosenDatabase { url: database, source: database_from, file: database_file } =
+        database_choice::choose(&reader, overrides.database, environment, read_url);
     let admin_text = overrides.admin.or(file_admin);
     let admin =
         admin_address(&reader, &admin_from, admin_text.as_deref().unwrap_or("127.0.0.1:8787"));
@@ -116,14 +116,8 @@ pub fn resolve_settings(
     let roots = sandbox::roots(&sandbox_section);
     let proxies = Arc::new(proxy::proxies(&reader.section("proxy"), environment, read_secret));
     let secrets = secrets(&reader.section("secrets"), environment, read_secret);
-    let plugin_settings = PluginSettings {
-        call_defaults: defaults.calls,
-        remember_writes: brokers::remember_writes(
-            &reader.section("brokers"),
-            defaults.remember_writes,
-        ),
-        ..plugin_overrides::read(&reader.section("plugin"), environment, read_secret)
-    };
+    let plugin_settings =
+        plugin_overrides::read(&reader.section("plugin"), environment, read_secret);
     let secrets = secrets
         .with_readable(sandbox_section.strings("read_secrets").unwrap_or_default())
         .with_plugin_settings(plugin_settings);
@@ -192,7 +186,7 @@ pub fn resolve_settings(
             Some("off") => Pooling::Off,
             _ => Pooling::Auto,
         },
-        relay: relay(&relay_section, &defaults),
+        relay: relay(&relay_section),
         notify: if relay_section.bool("notify").unwrap_or(true) {
             Notify::Listen
         } else {
@@ -228,23 +222,11 @@ pub fn resolve_settings(
     let topic_retention =
         topic_retention::read(&reader.section("retention").section("topics"), config.retention);
     let limits = limits::read(&reader, &outboxes_context, &config.outboxes, runs_plugins);
-    let round_interval = round_interval(&relay_section, &config.relay, &defaults);
-    let threads = number_or_auto(&relay_section, "threads", 1..=1024).flatten();
+    let round_interval = round_interval(&relay_section, &config.relay);
+    let threads = number_or_auto(&relay_section, "threads", 1..=1024);
     // This fails with all errors so far, and with every key that nothing has read.
     reader.finish()?;
-    Ok(Settings {
-        config,
-        limits,
-        topic_retention,
-        round_interval,
-        threads,
-        defaults: defaults.name,
-        adopts: defaults.adopts,
-        stamp_needs_yes: defaults.stamp_needs_yes,
-        rejects_null_filters: defaults.rejects_null_filters,
-        trusts_copies: defaults.trusts_copies,
-        database_warning,
-    })
+    Ok(Settings { config, limits, topic_retention, round_interval, threads })
 }
 
 fn admin_address(reader: &Reader, from: &Source, text: &str) -> Option<SocketAddr> {
@@ -261,10 +243,11 @@ fn admin_address(reader: &Reader, from: &Source, text: &str) -> Option<SocketAdd
     address
 }
 
-fn relay(reader: &Reader, defaults: &Defaults) -> RelayOptions {
-    let defaults = RelayOptions { concurrency: defaults.concurrency, ..RelayOptions::default() };
+fn relay(reader: &Reader) -> RelayOptions {
+    let defaults = RelayOptions::default();
     let options = RelayOptions {
-        concurrency: concurrency(reader).unwrap_or(defaults.concurrency),
+        concurrency: number_or_auto(reader, "concurrency", 1..=10_000)
+            .unwrap_or(RelayOptions::AUTOMATIC),
         poll_interval: positive_duration(reader, "poll_interval").unwrap_or(defaults.poll_interval),
         lease: positive_duration(reader, "lease").unwrap_or(defaults.lease),
         grace: reader.duration("grace").unwrap_or(defaults.grace),
@@ -278,11 +261,12 @@ fn relay(reader: &Reader, defaults: &Defaults) -> RelayOptions {
     options
 }
 
-fn round_interval(reader: &Reader, relay: &RelayOptions, defaults: &Defaults) -> Duration {
+fn round_interval(reader: &Reader, relay: &RelayOptions) -> Duration {
+    const DEFAULT: Duration = Duration::from_millis(50);
     const MIN: Duration = Duration::from_millis(5);
     let Some(interval) = reader.duration("round_interval") else {
         // A busy relay should not poll less often than a quiet one.
-        return defaults.round_interval.min(relay.poll_interval).max(MIN);
+        return DEFAULT.min(relay.poll_interval).max(MIN);
     };
     // A result's lease is not renewed while it waits for a round.
     if interval < MIN || interval > relay.lease / 10 {
@@ -291,20 +275,16 @@ fn round_interval(reader: &Reader, relay: &RelayOptions, defaults: &Defaults) ->
     interval
 }
 
-fn concurrency(reader: &Reader) -> Option<usize> {
-    Some(number_or_auto(reader, "concurrency", 1..=10_000)?.unwrap_or(RelayOptions::AUTOMATIC))
-}
-
-/// Returns `Some(None)` for `"auto"`.
+/// Returns `None` for `"auto"`, which is the default.
 fn number_or_auto(
     reader: &Reader,
     key: &str,
     range: std::ops::RangeInclusive<usize>,
-) -> Option<Option<usize>> {
+) -> Option<usize> {
     if reader.is_string(key) {
-        reader.word(key, &["auto"]).map(|_| None)
+        reader.word(key, &["auto"]).and(None)
     } else {
-        integer(reader, key, range).map(Some)
+        integer(reader, key, range)
     }
 }
 
@@ -380,13 +360,13 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_key_selects_the_current_defaults_and_a_setting_wins() {
+    fn the_defaults_key_selects_nothing_and_a_setting_wins() {
         let automatic = RelayOptions::AUTOMATIC;
         for (text, concurrency, round_ms) in [
-            ("", 64, 10),
-            ("defaults = '0.6'", automatic, 50),
-            ("defaults = '0.6'\nrelay = { concurrency = 8, round_interval = '1s' }", 8, 1000),
-            ("defaults = '0.6'\nrelay.poll_interval = '20ms'", automatic, 20),
+            ("", automatic, 50),
+            ("defaults = '0.7'", automatic, 50),
+            ("relay = { concurrency = 8, round_interval = '1s' }", 8, 1000),
+            ("relay.poll_interval = '20ms'", automatic, 20),
         ] {
             let file = Some((Path::new("outboxd.toml"), text));
 
@@ -404,9 +384,9 @@ mod tests {
     }
 
     #[test]
-    fn unknown_defaults_and_rounds_out_of_range_are_refused() {
+    fn other_defaults_and_rounds_out_of_range_are_refused() {
         for (text, expected) in [
-            ("defaults = '0.8'", r#"defaults: "0.8" is not one of "0.7""#),
+            ("defaults = '0.6'", r#"defaults: "0.6" is not supported"#),
             ("relay.round_interval = '0s'", "must be at least 5ms"),
             ("relay.round_interval = '4s'", "at most a tenth of lease"),
         ] {
@@ -446,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_overrides_the_environment_which_overrides_the_file() {
+    fn a_flag_overrides_the_environment_and_the_file() {
         let file = Some((Path::new("outboxd.toml"), "database = \"sqlite:file.db\""));
         let environment = Environment::from_iter([(
             "DATABASE_URL".to_owned(),
@@ -455,11 +435,8 @@ mod tests {
         let flag = Overrides { database: Some("sqlite:flag.db".into()), ..Overrides::default() };
 
         let by_flag = resolve(file, flag, &environment, Purpose::Plugins).expect("valid");
-        let by_environment =
-            resolve(file, Overrides::default(), &environment, Purpose::Plugins).expect("valid");
 
         assert_eq!(by_flag.database, "sqlite:flag.db");
-        assert_eq!(by_environment.database, "sqlite:environment.db");
     }
 
     #[test]

@@ -71,11 +71,5 @@ fn with_default_settings(config: Config) -> Settings {
         limits: Default::default(),
         round_interval: outboxd_relay::delivery::Settings::ROUND_INTERVAL_DEFAULT,
         threads: None,
-        defaults: None,
-        adopts: true,
-        stamp_needs_yes: false,
-        rejects_null_filters: false,
-        trusts_copies: false,
-        database_warning: None,
     }
 }

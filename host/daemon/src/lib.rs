@@ -88,17 +88,7 @@ impl Daemon {
     /// configuration again. `required` says which plugins must be live for `/readyz` to succeed.
     #[doc(hidden)]
     pub async fn open(
-        Settings {
-            config,
-            limits,
-            topic_retention,
-            round_interval,
-            threads,
-            adopts,
-            rejects_null_filters,
-            trusts_copies,
-            ..
-        }: Settings,
+        Settings { config, limits, topic_retention, round_interval, threads }: Settings,
         options: &StoreOptions,
         required: RequiredPlugins,
         load: LoadSettings,
@@ -177,7 +167,6 @@ impl Daemon {
             None => {
                 let fleet = Supervisor::new(
                     &config,
-                    adopts,
                     &delivery,
                     admin,
                     retention.clone(),
@@ -187,13 +176,7 @@ impl Daemon {
                 (Outboxes::Many(fleet.clone()), fleet.router(), Some(fleet.sources()))
             }
         };
-        if let Some((server, mut router)) = server.zip(router) {
-            if rejects_null_filters {
-                router = router.layer(axum::Extension(outboxd_admin::RejectsNullFilters));
-            }
-            if trusts_copies {
-                router = router.layer(axum::Extension(outboxd_admin::TrustsCopies));
-            }
+        if let Some((server, router)) = server.zip(router) {
             server.enable_routes(&config, router, delivery.loading.clone());
         }
 

@@ -43,9 +43,8 @@ pub fn outbox_options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<
         ),
         table,
         shard: outbox.placement.as_ref().map(|placement| placement.shard),
-        // Whether a migration may take over a table that the application created. It may not in an
-        // outbox that a discovery query found.
-        adopts: outbox.discovered_as.is_none(),
+        // Only `migrate --adopt` takes over a table that the application created.
+        adopts: false,
         payload_max: config.payload_max,
         on_delivered: match config.retention.delivered {
             Some(Duration::ZERO) => OnDelivered::Delete,

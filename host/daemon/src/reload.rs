@@ -312,16 +312,6 @@ mod tests {
         (**reload.retention.global.load(), restart_keys)
     }
 
-    #[tokio::test]
-    async fn new_defaults_need_a_restart() {
-        let (mut running, dir) = running("");
-        std::fs::write(dir.path().join("outboxd.toml"), "defaults = '0.7'").unwrap();
-
-        let error = running.reload().unwrap_err();
-
-        assert_eq!(error, "a restart is needed for relay.concurrency, relay.round_interval");
-    }
-
     const HOUR: Option<Duration> = Some(Duration::from_secs(3600));
 
     #[tokio::test]

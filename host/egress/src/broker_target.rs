@@ -38,10 +38,8 @@ impl CallEgress {
         let mut message = Cow::Borrowed(message);
         let target = BrokerTarget::of(name);
         if target.takes_commands {
-            let remember = self.gateway.plugin_settings.remember_writes.get(target.broker);
-            RedisWrite::mark(message.to_mut(), remember.copied());
+            RedisWrite::mark(message.to_mut());
         } else if protocol == Protocol::Amqp
-            && self.gateway.plugin_settings.call_defaults.declares_json
             && !message.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"))
             && serde_json::from_slice::<IgnoredAny>(message.body()).is_ok()
         {

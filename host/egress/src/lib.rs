@@ -49,6 +49,7 @@ pub use self::broker_target::{BROKER_SUFFIX, BrokerTarget};
 pub use self::call::blame::Asked;
 #[doc(hidden)]
 pub use self::call::deadline::{CallDeadline, CpuWait};
+pub use self::call::default_keys::{DefaultKeys, KeyRule, KeyUse};
 pub use self::call::error::EgressError;
 pub use self::call::exchanges::Exchanges;
 pub use self::call::exchanges::{BrokerSend, Exchange};
@@ -56,11 +57,6 @@ pub use self::call::gateway::Gateway;
 pub use self::call::idempotency::{KeyHistory, SentKeys};
 pub use self::call::limits::Limits;
 pub use self::call::state::CallEgress;
-#[doc(hidden)]
-pub use self::call::{
-    default_keys::{DefaultKeys, KeyRule, KeyUse},
-    limits::CallDefaults,
-};
 #[doc(hidden)]
 pub use self::call::{idempotency::is_idempotency_header, recorder::Transcripts};
 pub use self::credentials::{AwsKeys, Credentials};

@@ -1,9 +1,7 @@
 //! What outboxd.toml and the command line decide for all plugins, apart from secrets and grants.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use crate::call::limits::CallDefaults;
 use crate::mock::capture_settings::Capture;
 
 #[derive(Clone, Default)]
@@ -16,9 +14,6 @@ pub struct PluginSettings {
     pub only_checks: bool,
     /// Makes every plugin capture what it sends.
     pub capture: Option<Capture>,
-    pub call_defaults: CallDefaults,
-    /// For each broker that doesn't set `remember`: how long Redis keeps the ID of a write.
-    pub remember_writes: BTreeMap<String, Duration>,
 }
 
 impl PluginSettings {

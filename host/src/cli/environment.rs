@@ -18,7 +18,7 @@ use super::options::Global;
 use super::progress::Progress;
 use super::{outbox, output, settings, user};
 use crate::config::database_name::canonical_name;
-use crate::config::{Config, OutboxConfig, Overrides, Purpose, Settings, WrongSettings};
+use crate::config::{Config, OutboxConfig, WrongSettings};
 
 #[derive(Debug, Subcommand)]
 pub enum EnvironmentCommand {
@@ -50,9 +50,7 @@ pub struct AdoptArgs {
 }
 
 pub async fn environment(global: &Global, command: EnvironmentCommand) -> anyhow::Result<()> {
-    let Settings { config, stamp_needs_yes, .. } =
-        settings::load_all(global, Overrides::default(), Purpose::Outbox)?;
-    let configured = config.environment;
+    let configured = settings::load_for_command(global)?.environment;
     if configured.as_ref().is_some_and(|name| name.chars().count() > NAME_CHARS_MAX) {
         return Err(WrongSettings::one(format!(
             "environment is too long; use at most {NAME_CHARS_MAX} characters"
@@ -73,7 +71,7 @@ pub async fn environment(global: &Global, command: EnvironmentCommand) -> anyhow
             };
             change::for_each_outbox(global, Effect::Destructive, async |store: &dyn OutboxAdmin| {
                 if !yes {
-                    confirm_if_in_use(store, &name, stamp_needs_yes).await?;
+                    confirm_if_in_use(store, &name).await?;
                 }
                 stamp(store, &name).await
             })
@@ -91,13 +89,8 @@ async fn show(store: &dyn OutboxAdmin) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Asks before an outbox that may be production's gets a stamp that allows `run --capture`. If no
-/// terminal is there to ask, it only warns unless `needs_yes` is set.
-async fn confirm_if_in_use(
-    store: &dyn OutboxAdmin,
-    name: &str,
-    needs_yes: bool,
-) -> anyhow::Result<()> {
+/// Asks before an outbox that may be production's gets a stamp that allows `run --capture`.
+async fn confirm_if_in_use(store: &dyn OutboxAdmin, name: &str) -> anyhow::Result<()> {
     if !allows_capture(name)
         || !store.environments().await?.is_empty()
         || !environment::has_delivered(store).await?
@@ -107,14 +100,8 @@ async fn confirm_if_in_use(
     let risk = format!(
         "This outbox has delivered messages, so it may be production's. The stamp {name:?} stops every relay of another environment, or of none."
     );
-    if needs_yes || user::is_interactive() {
-        let has_yes = false;
-        return user::confirm(&format!("{risk} Stamp it?"), has_yes);
-    }
-    output::note(&format!(
-        "{risk} To undo it, run \"outboxd environment adopt\" with their settings"
-    ));
-    Ok(())
+    let has_yes = false;
+    user::confirm(&format!("{risk} Stamp it?"), has_yes)
 }
 
 async fn stamp(store: &dyn OutboxAdmin, name: &str) -> anyhow::Result<()> {

@@ -14,7 +14,7 @@ use super::options::Global;
 use super::plugin::EDITOR_FILES;
 use super::{migrate, output, settings};
 use crate::config::database_name::{canonical_name, passwords, without_password};
-use crate::config::{DATABASE_DEFAULT, DEFAULTS_CURRENT, WrongSettings};
+use crate::config::{DATABASE_DEFAULT, WrongSettings};
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
@@ -158,9 +158,6 @@ plugins = "plugins"
 
 # The address of the admin UI. This one is reachable only from this machine.
 admin = "127.0.0.1:8787"
-
-# Selects the defaults of this version, such as automatic concurrency. An upgrade doesn't change them.
-defaults = "{DEFAULTS_CURRENT}"
 
 # Plugins cannot reach this machine or its network, unless you allow it here:
 # [sandbox]

@@ -48,9 +48,8 @@ pub struct MigrateArgs {
     pub index_keys: bool,
 }
 
-pub async fn migrate(global: &Global, mut args: MigrateArgs) -> anyhow::Result<()> {
+pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     let settings = settings::load_all(global, Overrides::default(), Purpose::Outbox)?;
-    args.adopt |= settings.adopts;
     if args.print {
         return print_sql(global, &settings.config, &args).await;
     }
@@ -131,7 +130,8 @@ fn migration_options(
     args: &MigrateArgs,
 ) -> anyhow::Result<StoreOptions> {
     let options = outbox_options(config, outbox)?;
-    Ok(StoreOptions { adopts: options.adopts && args.adopt, ..options })
+    // A discovery query may find any table of that name, so its outboxes are never adopted.
+    Ok(StoreOptions { adopts: args.adopt && outbox.discovered_as.is_none(), ..options })
 }
 
 async fn migrate_cluster(

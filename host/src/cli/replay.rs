@@ -23,7 +23,7 @@ use super::filters::CommonFilters;
 use super::options::Global;
 use super::progress::Progress;
 use super::{output, pause, settings, user};
-use crate::config::{Config, Overrides, Purpose, Settings, WrongSettings};
+use crate::config::{Config, Overrides, Purpose, WrongSettings};
 
 #[derive(Debug, Args)]
 pub struct ReplayArgs {
@@ -71,10 +71,10 @@ pub async fn replay(global: &Global, args: ReplayArgs) -> anyhow::Result<()> {
         ));
     }
     let overrides = Overrides { plugins: args.plugins.clone(), ..Overrides::default() };
-    let settings = settings::load_all(global, overrides, Purpose::Outbox)?;
+    let config = settings::load(global, overrides, Purpose::Outbox)?;
     let effect = Effect::destructive_unless(args.dry_run);
     let replay_in_outbox =
-        async |store: &dyn OutboxAdmin, ids| replay_in(store, &settings, &args, ids).await;
+        async |store: &dyn OutboxAdmin, ids| replay_in(store, &config, &args, ids).await;
     if args.ids.is_empty() {
         return change::for_each_outbox(global, effect, async |store: &dyn OutboxAdmin| {
             replay_in_outbox(store, vec![]).await
@@ -87,7 +87,7 @@ pub async fn replay(global: &Global, args: ReplayArgs) -> anyhow::Result<()> {
 /// Replays the selected messages of one outbox. If `ids` is empty, the filters select them.
 async fn replay_in(
     store: &dyn OutboxAdmin,
-    Settings { config, trusts_copies, .. }: &Settings,
+    config: &Config,
     args: &ReplayArgs,
     ids: Vec<MessageId>,
 ) -> anyhow::Result<()> {
@@ -105,7 +105,7 @@ async fn replay_in(
     let mut replay = Replay::new(store, request, folder.routing.clone(), now_ms())
         .await
         .map_err(command_error)?;
-    replay = replay.with_types(folder.types.clone()).trusting_copies(*trusts_copies);
+    replay = replay.with_types(folder.types.clone());
     if args.include_recipients {
         replay = replay.with_recipients(store).await?;
     }

@@ -7,7 +7,6 @@ use anyhow::Context as _;
 use outboxd_base::platform;
 use outboxd_relay::delivery::Stopped;
 use outboxd_relay::metrics;
-use outboxd_store::StoreOptions;
 use tracing::warn;
 
 use super::args::RunArgs;
@@ -29,7 +28,7 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     });
     let settings = load()?;
     let config = &settings.config;
-    let options = StoreOptions { adopts: settings.adopts, ..store_options(config)? };
+    let options = store_options(config)?;
     if args.check {
         output::line(print::settings(&settings));
         return Ok(ExitCode::SUCCESS);

@@ -35,10 +35,6 @@ pub fn load_all(
     purpose: Purpose,
 ) -> anyhow::Result<Settings> {
     let (settings, path) = read(global, overrides, purpose)?;
-    if let Some(warning) = &settings.database_warning {
-        static WARNED: Once = Once::new();
-        WARNED.call_once(|| warn!("{warning}"));
-    }
     let config = &settings.config;
     if config.ignores_outboxes {
         static WARNED: Once = Once::new();

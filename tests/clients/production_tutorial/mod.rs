@@ -38,7 +38,7 @@ const PROMETHEUS: &str = "9090";
 /// Apart from the ports, these are the only changes to the pages. They shorten the waits for a
 /// takeover and an alert.
 const SHORTER_WAITS: [(&str, &str); 2] =
-    [("defaults =", "relay.lease = \"10s\"\ndefaults ="), ("_interval: 5s", "_interval: 2s")];
+    [("migrate = ", "relay.lease = \"10s\"\nmigrate = "), ("_interval: 5s", "_interval: 2s")];
 
 #[test]
 fn a_fastapi_shop_gets_from_its_first_message_to_two_relays_with_alerts() {

@@ -62,7 +62,7 @@ fn a_dead_webhook_is_found_by_its_event_after_that_was_deleted(stage: Stage) {
 }
 
 #[test]
-fn a_replay_of_a_period_looks_for_a_newly_added_topic_only_if_asked_or_with_old_defaults() {
+fn a_replay_of_a_period_looks_for_a_newly_added_topic_only_if_asked() {
     let shop = Shop::open(Stage::sqlite(), "");
     let acme = shop.add("acme", "/", "orders.*");
     let count = |more: &str| {
@@ -79,9 +79,6 @@ fn a_replay_of_a_period_looks_for_a_newly_added_topic_only_if_asked_or_with_old_
     outboxd(&shop, &format!("endpoints update {} --topic *", acme.id));
 
     assert_eq!(["", " --missed", " --topic users"].map(count), [1, 1, 1]);
-    shop.stage.replace_setting("\"0.7\"", "\"0.6\"");
-    assert_eq!(count(""), 2);
-    shop.stage.replace_setting("\"0.6\"", "\"0.7\"");
     // Retention may have deleted later copies too.
     execute(&shop.stage.database, &format!("delete from outbox where topic = '{COPIES}'"));
     assert_eq!(count(""), 2);

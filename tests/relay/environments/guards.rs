@@ -69,10 +69,12 @@ fn adopt_refuses_a_database_that_its_file_does_not_name_or_that_a_relay_delivers
     write(&production, "orders.toml", &built_in("print", ""));
     run_in(&production, "production", "environment stamp").ok();
     let adopt = "environment adopt --discard-waiting --yes";
-    let variables = [("OUTBOXD_ENVIRONMENT", "staging"), ("DATABASE_URL", &production.database)];
+    let variables =
+        [("OUTBOXD_ENVIRONMENT", "staging"), ("OUTBOXD_DATABASE", &production.database)];
     let staging = Stage::sqlite();
-    staging.replace_setting("defaults = \"0.7\"", "");
-    assert!(run_with(&staging, &variables, adopt).fails(1).contains("again without DATABASE_URL"));
+    assert!(
+        run_with(&staging, &variables, adopt).fails(1).contains("again without OUTBOXD_DATABASE")
+    );
 
     let relay = production.relay_in(&[("OUTBOXD_ENVIRONMENT", "production")]);
     production.wait_until(&production.publish("orders", "1"), "delivered");

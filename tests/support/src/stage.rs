@@ -83,11 +83,10 @@ impl Stage {
         stage
     }
 
-    /// Writes the configuration: the defaults of a new project, short times, loopback
-    /// allowed, and `more` at its end.
+    /// Writes the configuration: short times, loopback allowed, and `more` at its end.
     pub fn configure(&self, more: &str) {
         let text = format!(
-            "database = {:?}\nplugins = {:?}\nadmin = \"off\"\ndefaults = \"0.7\"\n\
+            "database = {:?}\nplugins = {:?}\nadmin = \"off\"\n\
              [relay]\nconcurrency = \"auto\"\nlease = \"30s\"\npoll_interval = \"200ms\"\ngrace = \"10s\"\n\
              [retry]\nmax_attempts = 3\nbase = \"50ms\"\nmax = \"200ms\"\n\
              [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n{more}\n",

@@ -8,8 +8,8 @@ use axum::response::Response;
 use serde_json::Value;
 use utoipa_axum::router::UtoipaMethodRouter;
 
+use crate::Admin;
 use crate::error::RequestError;
-use crate::{Admin, RejectsNullFilters};
 
 const FIELDS: [&str; 5] = ["tenant", "endpoint", "subscriber", "topic", "reason"];
 
@@ -18,9 +18,6 @@ pub fn checked((schemas, paths, route): UtoipaMethodRouter<Admin>) -> UtoipaMeth
 }
 
 async fn check(request: Request, next: Next) -> Result<Response, RequestError> {
-    if request.extensions().get::<RejectsNullFilters>().is_none() {
-        return Ok(next.run(request).await);
-    }
     let (head, body) = request.into_parts();
     let body = Bytes::from_request(Request::from_parts(head.clone(), body), &())
         .await

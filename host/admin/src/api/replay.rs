@@ -58,13 +58,12 @@ pub struct ReplayResult {
 pub async fn replay_messages(
     State(admin): State<Admin>,
     Extension(operator): Extension<Person>,
-    trusts_copies: Option<Extension<crate::TrustsCopies>>,
     request: Result<Json<ReplayRequest>, JsonRejection>,
 ) -> Result<Json<ReplayResult>, RequestError> {
     let Json(request) = request?;
     let dry_run = request.dry_run;
     let with_selection = request.with_selection;
-    let prepared = request.prepare(&admin, trusts_copies.is_some()).await?;
+    let prepared = request.prepare(&admin).await?;
     let oldest_delivery_ms = oldest_delivery(&*admin.store).await?;
     let changed = if dry_run { 0 } else { prepared.carry_out(&admin, &operator).await?.changed };
     Ok(Json(ReplayResult {

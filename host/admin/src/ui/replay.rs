@@ -56,14 +56,13 @@ fn parse_request(fields: &Fields) -> ReplayRequest {
 /// Shows what the replay would send, and asks for confirmation.
 pub async fn show(
     State(admin): State<Admin>,
-    trusts_copies: Option<Extension<crate::TrustsCopies>>,
     fields: Result<Query<Fields>, QueryRejection>,
 ) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&Terms::ALL_NAMES, &OPTIONS])?;
     // `terms` are the search filters. `prepare` selects the messages, and changes nothing.
     let terms = fields.terms();
-    let prepared = parse_request(&fields).prepare(&admin, trusts_copies.is_some()).await?;
+    let prepared = parse_request(&fields).prepare(&admin).await?;
     let count = prepared.selection.count();
     let breakdown = prepared.selection.counts();
     let retention_note = describe_reach(oldest_delivery(&*admin.store).await?);
@@ -184,7 +183,6 @@ pub fn link_for_message(id: &str) -> String {
 /// Replays the messages that the confirmed form has selected.
 pub async fn run(
     State(admin): State<Admin>,
-    trusts_copies: Option<Extension<crate::TrustsCopies>>,
     Extension(operator): Extension<Person>,
     form: SubmittedForm,
 ) -> Result<Redirect, ErrorPage> {
@@ -195,7 +193,7 @@ pub async fn run(
         )
         .into());
     }
-    let prepared = parse_request(&form.fields).prepare(&admin, trusts_copies.is_some()).await?;
+    let prepared = parse_request(&form.fields).prepare(&admin).await?;
     let done = prepared.carry_out(&admin, &operator).await?;
     let skipped = prepared.previewed_count.saturating_sub(done.changed);
     let mut location = form.redirect_url(done);

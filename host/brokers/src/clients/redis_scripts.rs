@@ -60,7 +60,7 @@ pub(super) fn command_for(
 ) -> Result<Cmd, BrokerError> {
     let lifetime_ms = options.remember.as_millis() as u64;
     if RedisWrite::is_marked(message) {
-        let lifetime_ms = RedisWrite::remember_ms(message).unwrap_or(lifetime_ms);
+        let lifetime_ms = options.remember_writes.as_millis() as u64;
         return write_once(
             &RedisWrite::parse(message.body())?,
             &message.id,

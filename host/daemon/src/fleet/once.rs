@@ -23,7 +23,7 @@ use outboxd_config::{OutboxConfig, OutboxSource, Settings};
 
 /// Delivers what is due in every outbox, and prints a summary on stderr.
 pub async fn deliver_all_once(
-    Settings { config, limits, round_interval, threads, adopts, .. }: &Settings,
+    Settings { config, limits, round_interval, threads, .. }: &Settings,
     required: RequiredPlugins,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
@@ -39,7 +39,7 @@ pub async fn deliver_all_once(
     )?;
     let tasks = Tasks::default();
     delivery.shared_limits(single_store, &tasks).apply(config, limits);
-    let shared = Shared::new(config, *adopts, &delivery);
+    let shared = Shared::new(config, &delivery);
     // Keep plugins from connecting to the database servers.
     shared.protect_all_servers().await;
     let entries =

@@ -34,8 +34,6 @@ pub struct Shared {
     pub loading: Loading,
     plugins: Arc<PluginHost>,
     servers: Servers,
-    /// Whether a migration may take over an application's table.
-    adopts: bool,
     /// The addresses of the databases, which plugins are not allowed to connect to. Every
     /// connection attempt adds to them.
     databases: SeenAddresses,
@@ -43,12 +41,11 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub fn new(config: &Config, adopts: bool, delivery: &Delivery) -> Arc<Self> {
+    pub fn new(config: &Config, delivery: &Delivery) -> Arc<Self> {
         let connections_max = config.connections_per_server;
         let poll_interval = config.relay.poll_interval;
         Arc::new(Shared {
             config: config.clone(),
-            adopts,
             handlers: delivery.handlers.clone(),
             metrics: Arc::default(),
             loading: delivery.loading.clone(),
@@ -162,10 +159,7 @@ impl Shared {
     fn options(&self, outbox: &OutboxConfig) -> Result<StoreOptions, StoreError> {
         let options = outbox_options(&self.config, outbox)
             .map_err(|error| StoreError::Broken(format!("{error:#}")))?;
-        Ok(self.with_address_tracking(StoreOptions {
-            adopts: options.adopts && self.adopts,
-            ..options
-        }))
+        Ok(self.with_address_tracking(options))
     }
 
     /// Builds the outbox's delivery loop, whose metrics are labelled with its name.

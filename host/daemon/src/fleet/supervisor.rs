@@ -50,14 +50,13 @@ impl Supervisor {
     /// stop at `shutdown`.
     pub fn new(
         config: &Config,
-        adopts: bool,
         delivery: &Delivery,
         admin: Option<SharedAdminState>,
         retention: LiveRetention,
         tasks: &Tasks,
         shutdown: CancellationToken,
     ) -> Arc<Self> {
-        let shared = Shared::new(config, adopts, delivery);
+        let shared = Shared::new(config, delivery);
         let handlers = &delivery.handlers;
         let (schedules_sender, schedules) = watch::channel(handlers.schedules());
         // One task keeps `schedules` up to date as plugins reload, and one exports the gauges.

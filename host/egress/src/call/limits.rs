@@ -1,7 +1,5 @@
 //! Resource limits for a plugin call.
 
-use super::default_keys::KeyRule;
-
 use std::time::Duration;
 
 /// The limits of one plugin call: the manifest's `[limits]`, capped by the operator's global
@@ -14,7 +12,8 @@ pub struct Limits {
     pub cpu: Duration,
     /// The whole call, waiting included. Default 15 s.
     pub deadline: Duration,
-    /// Outgoing requests of one call, including TCP connections and their DNS lookups. Default 32.
+    /// Outgoing requests of one call, including TCP connections and their DNS lookups.
+    /// Default 1,000.
     pub requests: u32,
     /// Outgoing requests in flight at once. Default 4.
     pub requests_at_once: u32,
@@ -26,7 +25,7 @@ pub struct Limits {
     pub log_bytes: u64,
     /// Lines of stdout, stderr and log together. Default 200.
     pub log_lines: u32,
-    /// Follow-ups of one call. Default 100.
+    /// Follow-ups of one call. Default 1,000.
     pub publishes: u32,
     /// The longest chain of follow-ups that a producer's message may cause. Default 8.
     pub hops: u32,
@@ -38,32 +37,14 @@ impl Default for Limits {
             memory: 64 << 20,
             cpu: Duration::from_secs(1),
             deadline: Duration::from_secs(15),
-            requests: 32,
+            requests: 1000,
             requests_at_once: 4,
             upload: 8 << 20,
             download: 8 << 20,
             log_bytes: 64 << 10,
             log_lines: 200,
-            publishes: 100,
+            publishes: 1000,
             hops: 8,
         }
-    }
-}
-
-/// The defaults of plugin calls that outboxd.toml chooses.
-#[derive(Clone, Copy)]
-pub struct CallDefaults {
-    pub requests: u32,
-    pub publishes: u32,
-    /// How the host assigns default idempotency keys. Without a rule, an SDK numbers its requests.
-    pub key_rule: Option<KeyRule>,
-    /// Whether JSON for RabbitMQ gets a content type if it has none.
-    pub declares_json: bool,
-}
-
-impl Default for CallDefaults {
-    fn default() -> Self {
-        let Limits { requests, publishes, .. } = Limits::default();
-        CallDefaults { requests, publishes, key_rule: None, declares_json: false }
     }
 }

@@ -68,8 +68,6 @@ pub struct Replay {
     captured: bool,
     /// Whether the store can search for a recipient's copies. Otherwise, all rows are examined.
     finds_copies: bool,
-    /// See [`Replay::trusting_copies`].
-    trusts_copies: bool,
 }
 
 impl Replay {
@@ -150,7 +148,6 @@ impl Replay {
             in_doubt,
             captured,
             finds_copies,
-            trusts_copies: false,
         })
     }
 
@@ -158,13 +155,6 @@ impl Replay {
     #[doc(hidden)]
     pub fn with_types(self, types: PluginTypes) -> Replay {
         Replay { types, ..self }
-    }
-
-    /// Lets a replay to an endpoint skip the search for events of which it has no copy, if it was
-    /// getting copies before the period began. No index finds a tenant's events by a header.
-    #[doc(hidden)]
-    pub fn trusting_copies(self, trusts_copies: bool) -> Replay {
-        Replay { trusts_copies, ..self }
     }
 
     /// Makes the replay of a fanned-out message apply to all of its delivered copies. It has no

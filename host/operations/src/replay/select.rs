@@ -294,11 +294,10 @@ impl Replay {
 
     /// Returns whether the recipient may have no copy of a message that it is to get. A delivered
     /// copy from before the period shows that an endpoint existed, and that retention has kept its
-    /// later copies.
+    /// later copies. That saves a search for the tenant's events, which no index finds.
     async fn may_lack_copies(&self, store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
         let Search { topics, time_ms, .. } = &self.query.search;
-        let may_trust =
-            self.trusts_copies && self.finds_copies && !self.request.missed && topics.is_empty();
+        let may_trust = self.finds_copies && !self.request.missed && topics.is_empty();
         match &self.recipient {
             Some(recipient @ Recipient::Endpoint(..)) if may_trust && self.makes_copies() => {
                 let states = vec![State::Delivered];

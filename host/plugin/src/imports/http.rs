@@ -80,7 +80,7 @@ impl wit::Host for CallState {
 impl CallState {
     fn fill_in_key(&mut self, request: &mut wit::Request) -> wasmtime::Result<Option<KeyUse>> {
         let step_key = self.idempotency_key()?;
-        let Some(keys) = &mut self.call.default_keys else { return Ok(None) };
+        let keys = &mut self.call.default_keys;
         let header = request
             .headers
             .iter_mut()

@@ -37,7 +37,7 @@ pub(crate) fn setting_types(manifest: &str) -> SettingTypes {
 impl Host for CallState {
     fn get(&mut self, key: String) -> Result<Option<String>, Error> {
         Ok(match key.as_str() {
-            DEFAULT_KEY => self.call.default_keys.is_some().then_some(key),
+            DEFAULT_KEY => Some(key),
             "outboxd:secrets" => Some(self.call.signing.granted_names().join("\n")),
             // These two are flags: an empty string means yes, and no value means no.
             "outboxd:cpu-spent" => {

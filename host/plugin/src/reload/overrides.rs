@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use outboxd_base::toml_reader::{ConfigError, plain_table};
-use outboxd_egress::CallDefaults;
 use outboxd_egress::secrets::Secrets;
 use toml::{Table, Value};
 
@@ -24,7 +23,6 @@ impl ManifestRules {
         let settings = secrets.plugin_settings();
         let parse = |file: &str, text: &str| {
             Manifest::parse(file, text, name, &self.ceiling, &self.default_retry)
-                .map(|manifest| with_defaults(manifest, text, settings.call_defaults))
         };
         let Some(overrides) = settings.overrides.get(name) else { return parse(file, text) };
         // The manifest's own mistakes are found first, because only they have line numbers.
@@ -32,7 +30,7 @@ impl ManifestRules {
         // A command that sends nothing, such as `plugin test`, ignores the overrides if one of them
         // has no value on this machine.
         if settings.skips_overrides(name) {
-            return Ok(with_defaults(without_overrides, text, settings.call_defaults));
+            return Ok(without_overrides);
         }
         let mut merged = plain_table(text).unwrap_or_default();
         merge(&mut merged, plain_table(overrides).unwrap_or_default());
@@ -43,19 +41,6 @@ impl ManifestRules {
         parse(&format!("{file} with [plugin.{name}] of outboxd.toml"), &merged.to_string())
             .map_err(without_lines)
     }
-}
-
-/// Applies the defaults of outboxd.toml to the limits that the manifest's `text` leaves out.
-fn with_defaults(mut manifest: Manifest, text: &str, defaults: CallDefaults) -> Manifest {
-    let limits = plain_table(text).and_then(|mut table| table.remove("limits"));
-    let lacks = |key| limits.as_ref().is_none_or(|limits| limits.get(key).is_none());
-    if lacks("requests") {
-        manifest.limits.requests = defaults.requests;
-    }
-    if lacks("publishes") {
-        manifest.limits.publishes = defaults.publishes;
-    }
-    manifest
 }
 
 /// Parses a manifest without its overrides. The limits of `[sandbox]` don't apply, because the

@@ -299,7 +299,7 @@ async fn instantiate(
     apply_extras(&mut code, sandbox, name, &manifest, &extras, text)?;
     // A built-in plugin's first request never changes, so it keeps the message's ID.
     if content.is_built_in {
-        code.setup.key_rule = code.setup.key_rule.and(Some(KeyRule::StepKeyFirst));
+        code.setup.key_rule = KeyRule::StepKeyFirst;
     }
     let code = Arc::new(code);
     code.test_start(sandbox).await?;

@@ -68,8 +68,7 @@ pub(crate) struct CallSetup {
     pub(crate) limits: Limits,
     pub(crate) silenced: SilencedWarnings,
     pub(crate) max_attempts: u32,
-    /// `None` if the SDK chooses the default idempotency keys.
-    pub(crate) key_rule: Option<KeyRule>,
+    pub(crate) key_rule: KeyRule,
     /// Whether an instance serves several calls, and whether it keeps state between them.
     pub(crate) reuse: Reuse,
     /// The size of a full batch in bytes, or zero without batches.
@@ -163,8 +162,7 @@ pub(crate) struct Call {
     pub(crate) signing: Signing,
     /// The IDs of the messages that the call has sent to brokers.
     pub(crate) send_ids: SendIds,
-    /// None if the SDK chooses the default idempotency keys.
-    pub(crate) default_keys: Option<DefaultKeys>,
+    pub(crate) default_keys: DefaultKeys,
     pub(crate) order_check: Option<Arc<OrderCheck>>,
     /// The concurrent HTTP requests that the guest has started and not yet collected.
     pub(crate) requests: Requests<Response>,
@@ -235,7 +233,7 @@ impl Call {
             follow_ups: FollowUps::new(setup.publish.clone()),
             signing: Signing::new(setup.secrets.clone(), &setup.limits),
             send_ids: SendIds::default(),
-            default_keys: setup.key_rule.map(DefaultKeys::new),
+            default_keys: DefaultKeys::new(setup.key_rule),
             order_check,
             requests: Requests::new(&setup.limits),
             wasi_http: EgressHooks::new(egress.clone()),

@@ -8,7 +8,7 @@ use std::time::Instant;
 use outboxd_base::call_memory::MemoryUser;
 use outboxd_core::{Claim, Outcome, safe_text};
 use outboxd_egress::secrets::Secrets;
-use outboxd_egress::{KeyHistory, SentKeys};
+use outboxd_egress::{KeyHistory, KeyRule, SentKeys};
 use parking_lot::Mutex;
 use wasmtime::WasmBacktrace;
 use wasmtime::component::Component;
@@ -95,7 +95,7 @@ impl GuestCode {
             check_memory: MemoryUser::new(name),
             limits,
             max_attempts: manifest.retry.max_attempts,
-            key_rule: sandbox.plugin_settings.call_defaults.key_rule,
+            key_rule: KeyRule::Content,
             reuse: Reuse::Configured(manifest.reuse),
             batch_bytes: manifest
                 .batch
@@ -153,6 +153,7 @@ impl GuestCode {
         code.setup.secrets.all = secrets;
         code.setup.secrets.readable = self.setup.secrets.readable.clone();
         code.setup.silenced = self.setup.silenced;
+        code.setup.key_rule = self.setup.key_rule;
         code.setup.setting_types = self.setup.setting_types.clone();
         Ok(code)
     }

@@ -30,7 +30,7 @@ use super::options::Global;
 use super::output;
 use super::settings;
 use crate::config::WrongSettings;
-use crate::config::{DEFAULTS_CURRENT, Overrides, Purpose, Settings};
+use crate::config::{Overrides, Purpose, Settings};
 
 /// Prints the findings. The exit code is 1 if one of them is a failure.
 pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCode> {
@@ -40,7 +40,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
         ..Overrides::default()
     };
     // `Purpose::Outbox` tolerates secrets without a value, so that the checks can still run.
-    let Settings { config, limits, threads, defaults, .. } =
+    let Settings { config, limits, threads, .. } =
         settings::load_all(global, overrides(), Purpose::Outbox)?;
     let folder = PluginFolder::read(&config);
     // With several outboxes, a finding names the one that it is about. Others have an empty name.
@@ -48,12 +48,6 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     // Loading the settings again, as `outboxd run` does, also checks what only plugins need.
     let run_error = settings::load(global, overrides(), Purpose::Plugins).err();
     let mut findings = vec![unnamed(check_configuration(run_error))];
-    if defaults != Some(DEFAULTS_CURRENT) {
-        let found = format!(
-            "those of earlier versions; for the current ones, write defaults = {DEFAULTS_CURRENT:?} at the top of outboxd.toml"
-        );
-        findings.push(unnamed(Finding::ok("defaults", found)));
-    }
     let has_single_database = config.outboxes.is_empty();
     if has_single_database {
         let options = crate::daemon::store_options(&config)?;

@@ -3,6 +3,7 @@
 
 mod bundled_plugins;
 mod engine;
+mod false_successes;
 mod guides;
 mod requests;
 mod sdk_batches;

@@ -14,10 +14,12 @@ use crate::source::Source;
 /// The payload says how this handler logs in, looks up, skips, loops, repeats and saves. Each
 /// attempt acts like a new version, which may make its writes in another order.
 const DRAWN_HANDLER: &str = "
-    const { order, groups, cachesLogin, continues, changes } = payload;
+    const { order, groups, cachesLogin, continues, changes, randomHeader, namesInHeader } = payload;
     const call = async (tries, path, options) => {
       for (; tries > 0; tries -= 1) {
-        const response = await send(`/${order}${path}`, options);
+        const response = await send(`/${order}${path}`, {
+          ...options, headers: { ...options.headers, ...(randomHeader && { 'x-request-id': crypto.randomUUID() }) },
+        });
         if (response.ok) return response.json();
       }
       throw o.retry('down');
@@ -29,7 +31,7 @@ const DRAWN_HANDLER: &str = "
       const existing = looksUp ? await call(tries, '', { method: 'GET' }) : [];
       const missing = items.filter((item) => !existing.includes(item));
       if (changes && message.attempt % 2) missing.reverse();
-      const write = (item) => call(tries, '', { body: String(item) });
+      const write = (item) => call(tries, '', namesInHeader ? { body: String(at), headers: { 'x-item': item } } : { body: String(item) });
       try {
         if (isConcurrent) await Promise.all(missing.map(write));
         else for (const item of missing) await write(item);
@@ -61,7 +63,10 @@ impl Target {
         let luck = self.random.u8(..14);
         if luck > 0 && request.method == "POST" {
             let key = request.header("idempotency-key").unwrap().into();
-            self.writes.entry(key).or_insert((request.path.clone(), request.json()));
+            let item = request
+                .header("x-item")
+                .map_or_else(|| request.json(), |item| item.parse().unwrap());
+            self.writes.entry(key).or_insert((request.path.clone(), item));
         }
         Answer::status(if luck < 2 { 500 } else { 200 })
             .body(json!(self.items(&request.path)).to_string())
@@ -85,9 +90,12 @@ fn no_write_of_a_drawn_handler_is_lost_and_one_that_keeps_its_step_takes_effect_
         })
     };
     let orders = Vec::from_iter((0..60).map(|order| {
+        // Only headers that aren't random tell writes apart, and only in the same order.
+        let names_in_header = order % 3 == 1;
         let drawn = json!({
+            "namesInHeader": names_in_header, "randomHeader": !names_in_header && for_orders.bool(),
             "order": order, "groups": ([0, 3, 6].map(&mut draw_group)),
-            "cachesLogin": for_orders.bool(), "continues": order % 3 == 0, "changes": for_orders.bool(),
+            "cachesLogin": for_orders.bool(), "continues": order % 3 == 0, "changes": !names_in_header && for_orders.bool(),
         });
         drawn.to_string()
     }));
@@ -113,22 +121,6 @@ fn log_of(source: &Source, body: &str) -> String {
 }
 
 #[test]
-fn the_earlier_defaults_keep_their_keys_and_their_limit() {
-    let source = Source::new();
-    let forty = "for (let n = 0; n < 40; n += 1) await send(`/${n}`).catch(() => {});";
-
-    assert!(!log_of(&source, forty).contains("WARN"));
-    source.stage.replace_setting("defaults = \"0.7\"", "");
-    assert!(log_of(&source, forty).contains("ran into limits.requests;"));
-
-    let received = source.target.received();
-    assert_eq!(
-        (received.len(), &received[71].header("idempotency-key").unwrap()[36..]),
-        (72, "-32")
-    );
-}
-
-#[test]
 fn a_limit_is_named_although_the_handler_catches_its_error() {
     let source = Source::new();
     source.target.answer(|request| match &*request.path {
@@ -148,22 +140,6 @@ fn a_limit_is_named_although_the_handler_catches_its_error() {
 
         assert!(log.contains(&format!("ran into limits.{name};")), "{name}: {log}");
     }
-}
-
-#[test]
-fn a_failed_last_write_can_be_intended() {
-    let source = Source::new();
-    source.target.answer(|_| Answer::status(503));
-    for handler in ["o.log((await send('/')).status)", "await send('/')"] {
-        source.manifest("");
-        assert_eq!(
-            log_of(&source, handler).matches("warnings.unhandled_failure = false").count(),
-            1
-        );
-        source.manifest("[warnings]\nunhandled_failure = false");
-        assert!(!log_of(&source, handler).contains("WARN"));
-    }
-    assert_eq!(source.target.count(), 4);
 }
 
 #[test]

@@ -199,7 +199,12 @@ async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_mes
     for after in [Duration::ZERO, Duration::ZERO, 30 * MINUTE] {
         let held_back =
             Transition::Released { after, reason: Reason::Overload, error: "held back".into() };
-        release_carrying(&store, settlement(&store.claim_one().await, held_back), carryover).await;
+        release_carrying(
+            &store,
+            settlement(&store.claim_one().await, held_back),
+            carryover.clone(),
+        )
+        .await;
     }
 
     let bounds = SleeperPage { topic: TOPIC, after: None, within: 60 * MINUTE, limit: 10 };

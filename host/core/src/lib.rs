@@ -26,6 +26,7 @@ pub mod endpoint_rules;
 mod event_types;
 pub mod failure;
 mod follow_up;
+pub mod header_keys;
 #[doc(hidden)]
 pub mod in_doubt;
 mod key_pause;

@@ -56,6 +56,7 @@ pub use self::call::exchanges::{BrokerSend, Exchange};
 pub use self::call::gateway::Gateway;
 pub use self::call::idempotency::{KeyHistory, SentKeys};
 pub use self::call::limits::Limits;
+pub use self::call::request_record::StatusCheck;
 pub use self::call::state::CallEgress;
 #[doc(hidden)]
 pub use self::call::{idempotency::is_idempotency_header, recorder::Transcripts};

@@ -124,7 +124,7 @@ impl Change {
         let note = notes.get(&settlement.id);
         // Why the message waits. It is set only if the message will be tried again.
         let wait = note.and_then(|note| note.wait);
-        let carryover = note.map(|note| note.carryover).unwrap_or_default();
+        let carryover = note.map(|note| note.carryover.clone()).unwrap_or_default();
 
         // Decide what happens to the key. After a failed call, a message may wait a long time. If
         // its key has a concurrency limit instead of a strict order, it frees its slot, so that the

@@ -108,7 +108,7 @@ impl StoredEntry {
         let attempts_used = self.attempt.saturating_sub(u32::from(self.result == "released"));
         if attempt.0 <= attempts_used {
             self.wait = None;
-            self.carryover = Carryover::default();
+            self.carryover = self.carryover.for_redrive();
         }
         self
     }
@@ -149,7 +149,7 @@ pub(crate) fn decode_previous(
 ) -> Previous {
     let MessageTimes { created_at_ms, expires_at_ms, now_ms } = times;
     let entry = StoredEntry::parse(last_entry).map(|entry| entry.reset_if_redriven(attempt));
-    let carryover = entry.as_ref().map(|entry| entry.carryover).unwrap_or_default();
+    let carryover = entry.as_ref().map(|entry| entry.carryover.clone()).unwrap_or_default();
     let last = entry.map(|entry| Box::new(entry.into_last_attempt(now_ms)));
     let past = Past {
         // A throttled call uses no attempt, but repeating it is still a retry.

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Contacts, Previous};
+use outboxd_core::header_keys::HeaderKeys;
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{
     Admission, BatchLimits, Claim, EventTypes, Jitter, Order, Outcome, Rate, RetryPolicy, Routing,
@@ -74,6 +75,8 @@ pub struct CallControl {
     /// Dropped when this message has joined a batch. Through the token's tracker, a batch can wait
     /// for the other messages of the same claim.
     pub joining: Option<TaskTrackerToken>,
+    /// Those of the message's earlier attempts.
+    pub header_keys: HeaderKeys,
 }
 
 /// Admits the calls of a plugin with batches.
@@ -111,6 +114,8 @@ pub struct CallResult {
     pub log: Option<String>,
     /// The requests that the call sent, and their responses.
     pub transcript: Transcript,
+    /// Those of this attempt and the earlier ones. Empty if no plugin was called.
+    pub header_keys: HeaderKeys,
     /// Whether the call may have changed something outside the relay.
     pub had_effects: bool,
     /// Set if `retry.at_most_once` forbids repeating the call. It says which write may have
@@ -147,6 +152,7 @@ impl From<Handled> for CallResult {
             contacts: Contacts::default(),
             log: None,
             transcript: Transcript::default(),
+            header_keys: HeaderKeys::default(),
             had_effects: true,
             doubt: None,
             paced: Paced::No,

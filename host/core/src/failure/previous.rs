@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Past;
+use crate::header_keys::HeaderKeys;
 
 /// Everything that a claim knows about a message's earlier attempts and its place in the queue. The
 /// default describes a new message.
@@ -24,7 +25,7 @@ pub struct Previous {
 }
 
 /// State that one attempt passes to the next through the history. Older relays ignore it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Carryover {
     /// The message is held back for a paced destination. The `cause` of its [`super::Wait`]
@@ -42,6 +43,8 @@ pub struct Carryover {
     /// from its first failure. See [`super::EndedAttempt::keep_probe_schedule`].
     #[serde(skip_serializing_if = "is_default")]
     pub probe_due_ms: u64,
+    #[serde(skip_serializing_if = "HeaderKeys::is_empty")]
+    pub header_keys: HeaderKeys,
 }
 
 impl Previous {
@@ -53,6 +56,11 @@ impl Previous {
 }
 
 impl Carryover {
+    /// Returns what still applies after a redrive.
+    pub fn for_redrive(self) -> Carryover {
+        Carryover { header_keys: self.header_keys, ..Carryover::default() }
+    }
+
     pub fn is_empty(&self) -> bool {
         is_default(self)
     }

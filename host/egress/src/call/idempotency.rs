@@ -1,13 +1,12 @@
-//! Warns when a handler misuses idempotency keys, by comparing the requests of a message's
-//! attempts.
+//! Finds a handler's mistakes with idempotency keys.
 //!
-//! There are three mistakes:
+//! If a target accepts different bodies under one key, it may have ignored all but the first. That
+//! fails the attempt. Two other mistakes lose nothing and show only afterwards, so they get a
+//! warning:
 //!
 //! - The key changes on a retry, so the target may act twice.
 //! - The body changes on a retry under the same key, so the target may reject the request
 //!   permanently.
-//! - One call sends different bodies under the same key, so the target may ignore all but the
-//!   first.
 //!
 //! [`SentKeys`] has the requests of one call. [`KeyHistory`] keeps their hashes until the message's
 //! next attempt.
@@ -29,6 +28,7 @@ const AGE_MAX: Duration = Duration::from_secs(3600);
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// The most bytes of a URL that are kept for a warning.
 const URL_BYTES_MAX: usize = 1 << 10;
+const OPT_OUT: &str = "; if it is intended, set warnings.idempotency_key = false in the manifest";
 
 /// The requests of one call that carry an idempotency key.
 #[derive(Default)]
@@ -47,6 +47,7 @@ struct Fingerprint {
     key: KeyHash,
     /// The checksum of the body. `None` if it is unknown, or expected to differ on a retry.
     body: Option<u32>,
+    is_accepted: bool,
 }
 
 /// The hash of a request's idempotency headers.
@@ -87,15 +88,24 @@ impl SentKeys {
         headers: impl Iterator<Item = (&'a str, &'a [u8])>,
     ) {
         if let Some(key) = KeyHash::of(method, headers) {
-            self.add(method, &url.to_string(), key, None);
+            self.add(method, &url.to_string(), key, None, false);
         }
     }
 
-    pub(super) fn add(&mut self, method: &str, url: &str, key: KeyHash, body: Option<u32>) {
+    pub(super) fn add(
+        &mut self,
+        method: &str,
+        url: &str,
+        key: KeyHash,
+        body: Option<u32>,
+        is_accepted: bool,
+    ) {
         if self.sent.len() < REQUESTS_MAX {
             let line = [method, " ", &url[..url.floor_char_boundary(URL_BYTES_MAX)]].concat();
-            self.sent
-                .push((Fingerprint { operation: hash((self.step, method, url)), key, body }, line));
+            self.sent.push((
+                Fingerprint { operation: hash((self.step, method, url)), key, body, is_accepted },
+                line,
+            ));
         }
     }
 
@@ -103,27 +113,24 @@ impl SentKeys {
         self.sent.is_empty()
     }
 
-    /// Returns the position of a request whose key this call has already sent with another body.
-    fn find_reused_key(&self) -> Option<usize> {
-        for (index, (request, _)) in self.sent.iter().enumerate() {
-            let Some(body) = request.body else { continue };
-            let conflicts = |other: &Fingerprint| {
-                other.has_same_operation_and_key(request)
-                    && other.body.is_some_and(|other_body| other_body != body)
-            };
-            if self.sent[..index].iter().any(|(other, _)| conflicts(other)) {
-                return Some(index);
-            }
-        }
-        None
+    /// Returns an error if the target has accepted different bodies under one key.
+    pub fn reused_key(&self) -> Option<String> {
+        let accepted = || {
+            self.sent.iter().filter(|(request, _)| request.is_accepted && request.body.is_some())
+        };
+        let (_, line) = accepted().find(|(request, _)| {
+            accepted().any(|(other, _)| {
+                other.has_same_operation_and_key(request) && other.body != request.body
+            })
+        })?;
+        Some(format!(
+            "{} was sent with different bodies under one idempotency key, so the target may have ignored all but the \
+             first; give each request a name of its own, as in idempotencyKey(`item-${{sku}}`){OPT_OUT}",
+            masked_request_line(line)
+        ))
     }
 
-    pub fn reuses_a_key(&self) -> bool {
-        self.find_reused_key().is_some()
-    }
-
-    /// Returns a warning if a request of this call had another key or body in the `earlier` call,
-    /// or if this call sent different bodies under one key.
+    /// Returns a warning if a request of this call had another key or body in the `earlier` call.
     pub fn changed_since(&self, earlier: &SentKeys) -> Option<String> {
         self.warning(&earlier.fingerprints())
     }
@@ -135,10 +142,7 @@ impl SentKeys {
     /// Returns a warning about the first mistake in this call's requests, given those of the
     /// `earlier` call.
     fn warning(&self, earlier: &[Fingerprint]) -> Option<String> {
-        Some(
-            self.mistake(earlier)?
-                + "; if it is intended, set warnings.idempotency_key = false in the manifest",
-        )
+        Some(self.mistake(earlier)? + OPT_OUT)
     }
 
     fn mistake(&self, earlier: &[Fingerprint]) -> Option<String> {
@@ -148,12 +152,6 @@ impl SentKeys {
             return Some(format!(
                 "the idempotency key of {line} changes on a retry, so the target may act twice; send the SDK's \
                  idempotencyKey(\"NAME\") as the key (idempotency_key in Python, Rust and C), with another name for each write"
-            ));
-        }
-        if let Some(line) = self.find_reused_key().map(line) {
-            return Some(format!(
-                "{line} is sent with different bodies under one idempotency key, so the target may ignore all but the \
-                 first; give each request a name of its own, as in idempotencyKey(`item-${{sku}}`)"
             ));
         }
         if let Some(line) =
@@ -294,7 +292,9 @@ mod tests {
     fn another_body_under_the_same_key_is_found() {
         let sent = |bodies: &[Option<u32>]| {
             let mut keys = SentKeys::default();
-            bodies.iter().for_each(|body| keys.add("POST", "https://a.example", KeyHash(1), *body));
+            bodies
+                .iter()
+                .for_each(|body| keys.add("POST", "https://a.example", KeyHash(1), *body, true));
             keys
         };
 
@@ -304,12 +304,8 @@ mod tests {
                 .unwrap()
                 .starts_with("the body of POST")
         );
-        assert!(
-            sent(&[Some(1), Some(2)])
-                .changed_since(&sent(&[]))
-                .unwrap()
-                .contains("with different bodies")
-        );
+        assert!(sent(&[Some(1), Some(2)]).reused_key().unwrap().contains("with different bodies"));
+        assert_eq!(sent(&[Some(1), Some(1), None]).reused_key(), None);
         assert_eq!(sent(&[Some(1), Some(1)]).changed_since(&sent(&[Some(1)])), None);
         assert_eq!(sent(&[Some(1)]).changed_since(&sent(&[None])), None);
     }

@@ -20,7 +20,7 @@ use outboxd_core::transcript::{Exchange, Transcript};
 use outboxd_core::{Claim, MessageId};
 
 use super::idempotency::SentKeys;
-use super::request_record::{Position, RequestRecord, header_texts, split_origin};
+use super::request_record::{Position, RequestRecord, StatusCheck, header_texts, split_origin};
 use super::send_record::{SendRecord, outbox_message_id};
 use super::state::CallEgress;
 
@@ -182,9 +182,9 @@ impl CallEgress {
 
     /// Describes how the call's last write has failed. If it only read, its last read counts.
     #[doc(hidden)]
-    pub fn last_write_failure(&self) -> Option<String> {
+    pub fn last_write_failure(&self, check: StatusCheck) -> Option<String> {
         match self.recorder.lock().decisive.as_ref()? {
-            Entry::Request { record, .. } => record.describe_failure(),
+            Entry::Request { record, .. } => record.describe_failure(check),
             Entry::Send(record) => {
                 (!record.has_succeeded()).then(|| "a failed send to a broker".into())
             }
@@ -200,7 +200,14 @@ impl CallEgress {
                 && let Some(key) = record.idempotency_key
             {
                 keys.step = *step;
-                keys.add(record.method.as_str(), &record.url, key, record.stable_checksum());
+                let is_accepted = matches!(record.status(), Some(200..300));
+                keys.add(
+                    record.method.as_str(),
+                    &record.url,
+                    key,
+                    record.stable_checksum(),
+                    is_accepted,
+                );
             }
         }
         keys

@@ -64,6 +64,25 @@ pub(crate) struct RequestRecord {
     response_headers: OnceLock<HeaderMap>,
 }
 
+/// Which statuses a handler must not respond to with a success.
+#[derive(Clone, Copy)]
+pub enum StatusCheck {
+    /// Those that a retry can clear.
+    Transient,
+    /// Also redirects and client errors, unless they often mean that the work is done.
+    Any,
+}
+
+impl StatusCheck {
+    fn fails(self, status: u16) -> bool {
+        match status {
+            408 | 429 | 500.. => true,
+            ..300 | 302..=304 | 404 | 409 | 410 | 412 => false,
+            _ => matches!(self, StatusCheck::Any),
+        }
+    }
+}
+
 /// The position of an exchange among those of its call.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Position {
@@ -224,14 +243,10 @@ impl RequestRecord {
         self.result()?.as_ref().ok()?.map(u16::from)
     }
 
-    /// Returns `None` for a success, and for a status that often means that the work is done or
-    /// unnecessary. It names only the host, since each distinct warning is logged.
-    pub(super) fn describe_failure(&self) -> Option<String> {
+    /// Says how the request has failed, if it has.
+    pub(super) fn describe_failure(&self, check: StatusCheck) -> Option<String> {
         let result = match self.result() {
-            Some(Ok(_)) => match self.status()? {
-                ..300 | 302..=304 | 404 | 409 | 410 | 412 => return None,
-                status => format!("HTTP {status}"),
-            },
+            Some(Ok(_)) => format!("HTTP {}", self.status().filter(|status| check.fails(*status))?),
             _ => "no response".into(),
         };
         Some(match split_origin(&self.masked_line()).0.split_once("://") {

@@ -11,15 +11,14 @@ use crate::runtime::cpu::CpuMeter;
 /// The CPU time beyond its budget in which an interpreter can report the line that it is running.
 const CPU_GRACE: Duration = Duration::from_millis(50);
 
-/// The most warnings that a call keeps. With only one, a harmless warning would hide a later one
-/// about a lost message.
+/// The most warnings that a call keeps. With only one, the first would hide the others.
 const WARNINGS_MAX: usize = 5;
 
 /// Per-call state. Its strings are redacted and bounded.
 pub(crate) struct Diagnostics {
     /// The likely mistakes that don't fail the call, one per line.
     pub(crate) warning: Option<String>,
-    /// A failure that the SDK has seen the handler ignore or catch.
+    /// A failure that the handler has ignored or caught. It turns a success into a retry.
     pub(crate) unhandled_failure: Option<String>,
     /// Whether a batch's handler has returned a failure for some message.
     pub(crate) has_reported_failure: bool,

@@ -81,17 +81,19 @@ impl CallState {
     fn fill_in_key(&mut self, request: &mut wit::Request) -> wasmtime::Result<Option<KeyUse>> {
         let step_key = self.idempotency_key()?;
         let keys = &mut self.call.default_keys;
-        let header = request
-            .headers
-            .iter_mut()
-            .find(|(name, value)| name == "idempotency-key" && value == DEFAULT_KEY);
-        let Some((_, value)) = header else {
+        let is_placeholder =
+            |(name, value): &(String, String)| name == "idempotency-key" && value == DEFAULT_KEY;
+        let Some(index) = request.headers.iter().position(is_placeholder) else {
             keys.skip(&step_key);
             return Ok(None);
         };
-        let url = self.call.egress.shown_url(&request.url);
-        let (key, key_use) = keys.assign(&step_key, &request.method, &url, &request.body);
-        *value = key;
+        // The placeholder for a secret may differ between attempts, but not as it is shown.
+        let egress = &self.call.egress;
+        let url = egress.shown_url(&request.url);
+        let headers = request.headers.iter().take(HEADERS_MAX);
+        let headers = headers.map(|(name, value)| (name.as_str(), egress.shown_url(value)));
+        let (key, key_use) = keys.assign(&step_key, &request.method, &url, headers, &request.body);
+        request.headers[index].1 = key;
         Ok(Some(key_use))
     }
 

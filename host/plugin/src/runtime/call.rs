@@ -16,6 +16,7 @@ use outboxd_base::call_memory::OutOfMemory;
 use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::Paced;
 use outboxd_core::failure::Contacts;
+use outboxd_core::header_keys::HeaderKeys;
 use outboxd_core::{Claim, Draft, Outcome, Target};
 use outboxd_egress::{Gateway, SentKeys, Transcripts};
 use wasmtime::Store;
@@ -25,6 +26,7 @@ use super::bindings::HostSide;
 use super::bindings::outboxd::plugin::messages::{Failure, Message};
 use super::call_state::{Call, CallBounds, CallInput, CallKind, CallSetup, CallState};
 use super::cpu::CpuMeter;
+use super::false_success;
 use super::guest_code::GuestCode;
 use super::host_call::HostCall;
 use super::instance::Instance;
@@ -46,8 +48,8 @@ pub(crate) struct Report {
     pub(crate) transcripts: Transcripts,
     /// The log to store with the attempt: its last lines, or `success_log` after a success.
     pub(crate) log: Option<String>,
-    /// The log that is stored with a success. It has the SDK's warnings, such as about an ignored
-    /// error response, and the last lines if the plugin's attempts are recorded in full.
+    /// The log that is stored with a success. It has the SDK's warnings, and the last lines if the
+    /// plugin's attempts are recorded in full.
     pub(crate) success_log: Option<String>,
     pub(crate) pause_key: Option<Duration>,
     /// What the call shows about the health of its target.
@@ -68,6 +70,7 @@ pub(crate) struct Report {
     pub(crate) saved: Option<Vec<u8>>,
     /// The idempotency keys that the call sent.
     pub(crate) keys: SentKeys,
+    pub(crate) header_keys: HeaderKeys,
     pub(crate) cpu: Duration,
     /// The most memory that the call held. Bytes.
     pub(crate) memory: usize,
@@ -172,6 +175,7 @@ async fn run_handler(
         checkpoints: control.checkpoints,
         outbox: control.outbox,
         recipient: control.recipient,
+        header_keys: control.header_keys,
     };
     let id = claim.message.shown_id().to_string();
     let headers = headers_of(claim);
@@ -248,6 +252,7 @@ async fn run_without_message<T>(
         checkpoints: None,
         outbox: None,
         recipient: None,
+        header_keys: HeaderKeys::default(),
     };
     let mut instance = Instance::new(sandbox, setup, setup.gateway.clone(), input);
     let host_call = instance.store.data().host_call.clone();
@@ -314,10 +319,15 @@ pub(super) fn build_report(
     // Take these out, so that an idle instance does not keep them.
     let drafts = std::mem::take(&mut store.data_mut().call.follow_ups.drafts);
     let checkpoint = std::mem::take(&mut store.data_mut().call.context.checkpoint);
+    let call = &mut store.data_mut().call;
+    let header_keys = call.default_keys.finish();
+    let keys = call.egress.sent_keys();
+    if matches!(ended, CallEnd::Returned(Ok(()))) {
+        call.diagnostics.unhandled_failure = false_success::error_of(call, &keys, &code.setup);
+    }
     let state = store.data();
     let call = &state.call;
     state.output.finish();
-    let keys = call.egress.sent_keys();
     let observed = observe(state, checkpoint.has_saved(), time_limit);
     // An exception has already printed its own error, so only other traps need a backtrace.
     if let CallEnd::Failed(error) = &ended
@@ -372,6 +382,7 @@ pub(super) fn build_report(
         doubt: call.egress.close_writes(),
         retry_after: call.egress.retry_after(),
         keys,
+        header_keys,
         cpu: bounds.cpu.spent(),
         memory: state.limiter.memory_high_water(),
         memory_wait: bounds.memory.waited(),
@@ -409,6 +420,7 @@ pub(super) fn observe(
             || call.context.pause_key.is_some()
             || has_saved_checkpoint,
         failure: call.egress.failure(),
+        unhandled_failure: call.diagnostics.unhandled_failure.clone(),
         location: call.diagnostics.location.clone(),
         stderr_tail: state.output.tail(),
         time_limit,

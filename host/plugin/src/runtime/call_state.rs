@@ -19,6 +19,7 @@ use outboxd_base::handler::Checkpoints;
 use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::CallPacing;
 use outboxd_base::redact::Redactor;
+use outboxd_core::header_keys::HeaderKeys;
 use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
 use outboxd_egress::{CallDeadline, CallEgress, DefaultKeys, Gateway, KeyRule, SendIds};
 use tokio_util::sync::CancellationToken;
@@ -178,6 +179,7 @@ pub(crate) struct CallInput {
     pub(crate) outbox: Option<Arc<str>>,
     /// The customer's endpoint, if the message is a copy for one.
     pub(crate) recipient: Option<Arc<Recipient>>,
+    pub(crate) header_keys: HeaderKeys,
 }
 
 impl CallInput {
@@ -193,6 +195,7 @@ impl CallInput {
             checkpoints: None,
             outbox: control.outbox,
             recipient: None,
+            header_keys: control.header_keys,
         }
     }
 
@@ -213,7 +216,7 @@ impl Call {
         // Only test cases and dry runs bring their own gateway. They get no warnings about order.
         let is_dry_run = !Arc::ptr_eq(&gateway, &setup.gateway);
         let order_check = if is_dry_run { None } else { setup.order_check.clone() };
-        let CallInput { claim, batch, bounds, checkpoints, outbox, recipient } = input;
+        let CallInput { claim, batch, bounds, checkpoints, outbox, recipient, header_keys } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
         egress.set_call_deadline(bounds.deadline.clone());
         egress.set_memory(bounds.memory.clone());
@@ -233,7 +236,7 @@ impl Call {
             follow_ups: FollowUps::new(setup.publish.clone()),
             signing: Signing::new(setup.secrets.clone(), &setup.limits),
             send_ids: SendIds::default(),
-            default_keys: DefaultKeys::new(setup.key_rule),
+            default_keys: DefaultKeys::new(setup.key_rule, header_keys),
             order_check,
             requests: Requests::new(&setup.limits),
             wasi_http: EgressHooks::new(egress.clone()),

@@ -158,16 +158,12 @@ impl GuestCode {
         Ok(code)
     }
 
-    /// Warns if an attempt sends one idempotency key twice, or if it sends other idempotency keys
-    /// than the message's previous attempt on this relay.
+    /// Warns if an attempt sends other idempotency keys than the message's previous attempt on this
+    /// relay.
     pub(crate) fn compare_keys(&self, claim: &Claim, keys: &SentKeys, outcome: &Outcome) {
         let will_be_retried = matches!(outcome, Outcome::Retry { .. } | Outcome::Fault { .. });
         let is_only_attempt = claim.attempt.0 <= 1 && !will_be_retried;
-        // An only attempt has nothing to be compared with, so it matters only if it reuses a key.
-        if self.setup.silenced.idempotency_key
-            || keys.is_empty()
-            || (is_only_attempt && !keys.reuses_a_key())
-        {
+        if self.setup.silenced.idempotency_key || keys.is_empty() || is_only_attempt {
             return;
         }
         let plugin = &self.setup.plugin;

@@ -53,6 +53,8 @@ pub(crate) struct Observations {
     pub(crate) message_is_to_blame: bool,
     /// The last network error.
     pub(crate) failure: Option<String>,
+    /// Why the handler's success is false.
+    pub(crate) unhandled_failure: Option<String>,
     /// The file and line at which an interpreter last reported itself.
     pub(crate) location: Option<String>,
     /// The last lines of stderr.
@@ -100,7 +102,9 @@ pub(crate) fn judge(ended: CallEnd, observed: &Observations, limits: &Limits) ->
 fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict {
     // The relay lacked something for a request, such as a token. That is not the message's fault,
     // however the guest reports it, even by cancelling.
-    if matches!(ended, CallEnd::Returned(Err(_)) | CallEnd::Failed(_) | CallEnd::TimedOut) {
+    if matches!(ended, CallEnd::Returned(Err(_)) | CallEnd::Failed(_) | CallEnd::TimedOut)
+        || matches!(ended, CallEnd::Returned(Ok(())) if observed.unhandled_failure.is_some())
+    {
         if let Some(why) = &observed.memory_shortage {
             return host_fault(Reason::Overload, why.clone());
         }
@@ -109,9 +113,18 @@ fn classify(ended: CallEnd, observed: &Observations, limits: &Limits) -> Verdict
         }
     }
     match ended {
-        CallEnd::Returned(Ok(())) => {
-            Verdict { outcome: Outcome::Success, evidence: Evidence::Success }
-        }
+        CallEnd::Returned(Ok(())) => match &observed.unhandled_failure {
+            None => Verdict { outcome: Outcome::Success, evidence: Evidence::Success },
+            // The message backs off as if the handler had asked for it, and a canary rolls back.
+            Some(error) => Verdict {
+                outcome: Outcome::Retry { error: observed.with_host_errors(error), after: None },
+                evidence: if observed.message_is_to_blame {
+                    Evidence::None
+                } else {
+                    Evidence::Fault
+                },
+            },
+        },
         CallEnd::Returned(Err(Failure::Retry(retry))) => {
             let after = retry.after_ms.map(Duration::from_millis);
             // A retry with a delay is deliberate.

@@ -7,27 +7,15 @@ use crate::imports::halt::Halt;
 
 /// Returns the warnings, one per line.
 pub(super) fn of_call(state: &CallState, ended: &CallEnd, setup: &CallSetup) -> Option<String> {
-    let failure = unhandled_failure(state, ended).filter(|_| !setup.silenced.unhandled_failure);
-    let failure = failure.map(|text| {
-        text + "; if it is intended, set warnings.unhandled_failure = false in the manifest"
-    });
     let limit = reached_limit(state, ended, setup).map(|name| {
         format!(
             "a call ran into limits.{name}; raise it in the manifest, or do less for each message"
         )
     });
-    [state.call.diagnostics.warning.clone(), failure, limit]
+    [state.call.diagnostics.warning.clone(), limit]
         .into_iter()
         .flatten()
         .reduce(|lines, line| lines + "\n" + &line)
-}
-
-fn unhandled_failure(CallState { call, .. }: &CallState, ended: &CallEnd) -> Option<String> {
-    call.diagnostics.unhandled_failure.clone().or_else(|| {
-        let is_delivered = matches!(ended, CallEnd::Returned(Ok(()))) && !call.diagnostics.has_reported_failure;
-        let failure = is_delivered.then(|| call.egress.last_write_failure())??;
-        Some(format!("the handler returned after {failure}, so the message counts as delivered: retry, or cancel to give up"))
-    })
 }
 
 /// Returns the limit's key in `[limits]`, even if the handler has caught the error.

@@ -450,6 +450,7 @@ impl Member {
             contacts: call_report.contacts.clone(),
             log,
             transcript: call_report.transcripts.of(self.claim.message.id),
+            header_keys: call_report.header_keys.clone(),
             had_effects: call_report.had_effects,
             paced: call_report.paced,
             ..handled.into()

@@ -138,6 +138,7 @@ impl VersionHandler {
                         contacts,
                         log,
                         transcript,
+                        header_keys: report.header_keys,
                         had_effects,
                         doubt,
                         paced,

@@ -332,6 +332,7 @@ impl Attempts {
             pacing,
             batch_gate,
             joining,
+            header_keys: leased.previous.carryover.header_keys.clone(),
         }
     }
 
@@ -390,7 +391,11 @@ impl Attempts {
         };
         let CallResult { handled, log, transcript, doubt, returning, .. } = result;
         let has_next_attempt = wait.is_some();
-        let carryover = if has_next_attempt { carryover } else { Carryover::default() };
+        let carryover = match transition {
+            _ if has_next_attempt => carryover,
+            Transition::Delivered => Carryover::default(),
+            _ => carryover.for_redrive(),
+        };
         let overdue_by = match transition {
             Transition::Released { reason: Reason::Interrupted, .. } => {
                 ahead_of_backlog(previous.due_for + requested_at.elapsed())
@@ -500,8 +505,14 @@ impl Attempts {
             took: report.took,
         };
         let batch_max = result.batch_max.or(previous.carryover.batch_max);
-        let mut carryover =
-            Carryover { held_back: report.held_back.is_some(), batch_max, ..previous.carryover };
+        let mut carryover = Carryover {
+            held_back: report.held_back.is_some(),
+            batch_max,
+            ..previous.carryover.clone()
+        };
+        if !result.header_keys.is_empty() {
+            carryover.header_keys = result.header_keys.clone();
+        }
         let draw_jitter = &*self.draw_jitter;
         let (mut conclusion, would_flood_log) = match (report.held_back, &report.called_plugin) {
             (Some((cause, due_in)), _) => {

@@ -199,7 +199,12 @@ impl DeliveryStore for ExternalStore {
         // store cannot count those repeats, so report them as used up.
         let carryover = Carryover { throttled: u8::MAX, ..Carryover::default() };
         // It doesn't say whether messages wait for a key either, so assume that they do.
-        let previous = |past| Previous { past, carryover, blocks_key: true, ..Previous::default() };
+        let previous = |past| Previous {
+            past,
+            carryover: carryover.clone(),
+            blocks_key: true,
+            ..Previous::default()
+        };
         Ok(delivery::Claimed {
             claims: claims.into_iter().zip(pasts.into_iter().map(previous)).collect(),
             more,

@@ -470,7 +470,7 @@ fn write_change(row: &mut Row, state: State, change: Change, now: i64) {
     }
     row.history.push(change.entry.to_stored(now));
     row.wait = change.entry.wait;
-    row.carryover = change.entry.carryover;
+    row.carryover = change.entry.carryover.clone();
 }
 
 /// Builds the claim of a leased row. The caller sets `lapsed`, `order` and `key_failures`.

@@ -355,7 +355,7 @@ mod tests {
         };
         for (text, expected) in [
             (
-                "database = 'sqlite:a'\n[outboxes.a]\ndatabase = 'sqlite:b'".to_owned(),
+                "database = 'sqlite:app.db'\n[outboxes.a]\ndatabase = 'sqlite:b'".to_owned(),
                 "cannot be combined",
             ),
             ("[outboxes]\na = 'postgres://u:canary@db/a'".into(), "must be a table"),

@@ -31,7 +31,7 @@ declare module 'outboxd' {
   export interface HttpResponse extends Answer {
     /** Whether the status is 200 to 299. */
     readonly ok: boolean;
-    /** Parses the body. Retries the message if it is not JSON. */
+    /** Parses the body, with a `bigint` for an integer beyond 2^53. Retries the message if it is not JSON. */
     // biome-ignore lint/suspicious/noExplicitAny: like JSON.parse, since the handler knows what it reads
     json(): any;
   }
@@ -75,7 +75,7 @@ declare module 'outboxd' {
 
   export interface SendOptions extends KafkaOptions {
     /** Kafka chooses the partition by it. Only Kafka takes bytes that are not UTF-8. */
-    key?: string | number | Uint8Array;
+    key?: string | number | bigint | Uint8Array;
     /** The ID for deduplication. Defaults to the step's idempotency key KEY, then KEY-2 and KEY-3. */
     id?: string;
     headers?: Headers | [string, string][];
@@ -97,7 +97,7 @@ declare module 'outboxd' {
   }
 
   export interface PublishOptions {
-    key?: string | number;
+    key?: string | number | bigint;
     headers?: Headers | [string, string][];
     /** The delay before the first attempt, such as `'5m'`. */
     delay?: Delay;
@@ -117,7 +117,10 @@ declare module 'outboxd' {
   /** Throw the result to dead-letter the message, with `reason` as its error. */
   export function cancel(reason: unknown): Failure;
 
-  /** Parses the payload. Cancels the message if it is not JSON. */
+  /**
+   * Parses the payload. Cancels the message if it is not JSON. An integer beyond 2^53 is a `bigint`, as with `JSON.parse` in a
+   * handler, and `JSON.stringify` writes its digits.
+   */
   // biome-ignore lint/suspicious/noExplicitAny: like JSON.parse, since the handler knows what it reads
   export function jsonOf(message: Message): any;
   /** Returns a value of `[settings]` in the manifest, always as a string. Retries the message if it is missing. */
@@ -176,7 +179,7 @@ declare module 'outboxd' {
   export function publish(topic: string, payload: unknown, options?: PublishOptions): void;
   /** Saves a checkpoint as JSON, for `saved` in a later attempt. It begins a new step, which has its own default idempotency keys. */
   export function save(value: unknown): void;
-  /** Returns the message's latest checkpoint, or `undefined`. Call it before the first request. */
+  /** Returns the message's latest checkpoint, parsed as by `jsonOf`, or `undefined`. Call it before the first request. */
   // biome-ignore lint/suspicious/noExplicitAny: like JSON.parse, since the handler knows what it saved
   export function saved<T = any>(): T | undefined;
 }
@@ -224,8 +227,10 @@ declare module 'outboxd/testing' {
     confirms?: { error?: 'denied' | 'refused' | 'unavailable' | 'unknown' }[];
     /** The checkpoint of an earlier attempt. */
     saved?: unknown;
-    /** As in `outboxd.toml`. It selects the default idempotency keys, and is `'0.6'` if you leave it out. */
-    defaults?: '0.6' | '0.7';
+    /** The manifest's `[warnings]`. With `false`, a failed last write or a reused idempotency key doesn't fail the attempt. */
+    warnings?: { unhandled_failure?: boolean; idempotency_key?: boolean };
+    /** Has no effect. */
+    defaults?: '0.7';
   }
 
   export interface Verdict {

@@ -24,7 +24,7 @@ export const handle = (message) => cases[message.key](message, jsonOf(message), 
 export const handleBatch = (messages) => cases[messages[0].key](messages, undefined, setting('url'));
 const cases = {};
 """
-PYTHON_START = """import asyncio, json, os, pathlib, urllib.request, httpx, requests
+PYTHON_START = """import asyncio, http.client, json, os, pathlib, urllib.request, httpx, requests, urllib3
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 from outboxd import *
@@ -82,7 +82,7 @@ class Case:
 
     def given_to_fake(self) -> dict[str, Any]:
         given = self.given()
-        return given | {"settings": SETTINGS | given["settings"], "secrets": {"KEY": SECRET}, "defaults": "0.7"}
+        return given | {"settings": SETTINGS | given["settings"], "secrets": {"KEY": SECRET}}
 
     def given(self) -> dict[str, Any]:
         """Returns the keys that a test case of the sandbox and `deliver` have in common."""

@@ -11,8 +11,7 @@ from typing import Any
 from cases import HERE, ORIGIN, SECRET, SETTINGS
 
 TOOLS = Path(os.environ["OUTBOXD_TOOLS"])
-CONFIG = """defaults = "0.7"
-sandbox = { private_networks = ["127.0.0.0/8"], read_secrets = ["KEY"] }
+CONFIG = """sandbox = { private_networks = ["127.0.0.0/8"], read_secrets = ["KEY"] }
 secrets.KEY = { file = "key" }
 """
 SETTINGS_TOML = "\n".join(f"{name} = {json.dumps(value)}" for name, value in SETTINGS.items())

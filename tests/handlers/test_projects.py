@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from cases import HERE
+from cases import HERE, ORIGIN
 from projects import blocks, in_sandbox, new_project, run
 
 INVALID = {"message": {"payload": {"id": 7, "total": "12"}}, "expect": {"outcome": "cancel", "error": "total"}}
@@ -46,7 +46,7 @@ def test_the_fake_host_serves_http_clients_without_the_network(tmp_path: Path) -
     folder = new_project(tmp_path, "js")
     shutil.copy(HERE / "inside/fake.test.js", folder)
 
-    assert "pass 8" in run(folder, "npm test fake.test.js")
+    assert "pass 10" in run(folder, "npm test fake.test.js")
 
 
 def test_the_search_for_discarded_failures_follows_the_syntax(tmp_path: Path) -> None:
@@ -94,3 +94,20 @@ def test_time_zones_are_those_of_node_without_any_locale_data(tmp_path: Path) ->
     invoked = json.loads(run(folder, "outboxd plugin invoke orders.wasm --payload {} --json 2>/dev/null"))
 
     assert json.loads(invoked["saved"]) == json.loads(run(folder, "TZ=UTC node print.js"))
+
+
+def test_a_status_of_node_http_must_be_read(tmp_path: Path) -> None:
+    folder = new_project(tmp_path, "js")
+    (folder / "plugin.js").write_text(f"""import http from 'node:http';
+        export async function handle({{ key }}) {{
+          const response = await new Promise((resolve) => http.request('{ORIGIN}', {{ method: 'PUT' }}, resolve).end());
+          if (key) console.log(response.statusCode);
+        }}""")
+    run(folder, "OUTBOXD_DEV=1 ./build")
+    replies = [{"status": 409}]
+
+    assert_passes(
+        folder / "orders.wasm",
+        read={"message": {"key": "read"}, "replies": replies, "expect": {"outcome": "success"}},
+        ignored={"replies": replies, "expect": {"outcome": "retry", "error": "ignored HTTP 409"}},
+    )

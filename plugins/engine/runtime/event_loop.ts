@@ -14,8 +14,6 @@ interface Timer {
   hasRef: boolean;
   isCleared: boolean;
   delayMs: number;
-  /** The value of `requestsEnded` when it was started. */
-  requestsEnded: number;
 }
 
 /** How many timers may start after the handler has returned. */
@@ -31,7 +29,6 @@ let lastTimerId = 0;
 let lastEarlierTimerId = 0;
 /** The callbacks of the requests in flight, by ID. */
 const requests = new Map<number, (result: Exchanged | Error) => void>();
-let requestsEnded = 0;
 /** Unhandled errors, keyed by the rejected promise or the callback that threw. */
 const unhandled = new Map<unknown, unknown>();
 
@@ -107,7 +104,6 @@ export function startTimer(run: () => void, delay: unknown, kind: 'once' | 'inte
     hasRef: kind !== 'background',
     isCleared: false,
     delayMs,
-    requestsEnded,
   };
   schedule(timer);
   return new Timeout(timer);
@@ -136,7 +132,6 @@ export function awaitRequest(id: number, callback: (result: Exchanged | Error) =
 export function endRequest(id: number, result: Exchanged | Error): void {
   const callback = requests.get(id);
   requests.delete(id);
-  requestsEnded += 1;
   callback?.(result);
 }
 
@@ -238,8 +233,6 @@ function nextTimer(): Timer | undefined {
 function fire(timer: Timer): void {
   if (timer.repeats) schedule(timer);
   else timers.delete(timer.id);
-  // This timer raced a request, so the order of later requests may differ on a retry. See src/keys.rs.
-  if (requests.size > 0 || timer.requestsEnded !== requestsEnded) host.setOverlapping();
   runDetached(timer.run);
   host.runJobs();
 }

@@ -62,12 +62,9 @@ export interface Host {
     headers: Pairs | PackedHeaders,
     body: Uint8Array | string,
     timeoutMs: number | undefined,
-    key: string | undefined,
   ): number;
   waitForRequest(timeoutMs: number | undefined): [id: number, result: Exchanged | Error] | undefined;
   abortRequest(id: number): void;
-  setOverlapping(): void;
-  nextKey(method: string, url: string, body: Uint8Array): string;
   packHeaders(headers: object, defaultType: string | undefined): PackedHeaders | undefined;
   unpackHeaders(headers: PackedHeaders): Pairs;
 
@@ -89,14 +86,20 @@ export interface Host {
   zoneName(name: string): string | undefined;
   zoneOffset(name: string, epochMs: number): [seconds: number, abbreviation: string];
 
+  // src/json.rs
+  /** Returns whether JSON contains `{}` or `{"0":`, which is what `JSON.stringify` makes of a Map or of bytes. */
+  mayLackContent(json: string): boolean;
+  /** Returns whether valid JSON may have a number that a double doesn't keep. */
+  mayRound(json: string): boolean;
+  /** Returns whether a value may contain NaN or an infinity. */
+  mayHaveNonFinite(value: unknown): boolean;
+
   // src/natives.rs
   runJobs(): void;
   declareModule(name: string, source: string, exports: object): void;
   loadTypeScript(): typeof import('./typescript.ts');
   bytecode(name: string, source: string): Uint8Array;
   decodeMappings(mappings: string, libraries: Uint8Array): Uint8Array | undefined;
-  /** Returns whether JSON contains `{}` or `{"0":`, which is what `JSON.stringify` makes of a Map or of bytes. */
-  mayLackContent(json: string): boolean;
   encodeUtf8(text: string): Uint8Array<ArrayBuffer>;
   decodeUtf8(bytes: Uint8Array, isFatal: boolean): string;
   digest(algorithm: string, data: Uint8Array): Uint8Array<ArrayBuffer> | undefined;
@@ -131,7 +134,11 @@ export const state = {
   /** How many of `failures` were followed by a successful request, send or follow-up. Those count as handled by a fallback. */
   failuresHandled: 0,
   /** Describes this call's error responses whose status nothing has read. */
-  unchecked: undefined as Map<object, string> | undefined,
+  unchecked: undefined as Map<object, { result: string; isWrite: boolean }> | undefined,
+  /** Whether this call has started a send, a follow-up, or a request that may change something. */
+  hasWritten: false,
+  /** The long decimals that this call has parsed, by their doubles. See web/json.ts. */
+  decimals: undefined as Map<number, string | undefined> | undefined,
   /** The names that were not found in `process.env`. */
   missingVariables: undefined as Set<string> | undefined,
 };

@@ -55,7 +55,7 @@ export function valueText(value: unknown): string {
   try {
     text = JSON.stringify(value);
   } catch {
-    // It is circular, or has a BigInt.
+    // It is circular.
   }
   return (text ?? String(value)).slice(0, 200);
 }

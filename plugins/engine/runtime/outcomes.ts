@@ -1,7 +1,7 @@
 // Turns what a handler returned or threw into the message's outcome.
 //
 // If the handler reports a delivery, this also checks for failures that it overlooked. A discarded `retry` or `cancel` fails the
-// call. An unchecked error response or a caught failure only causes a warning.
+// call. An unchecked error response or a caught failure is reported to the host, which retries the message.
 import type { Message } from 'outboxd';
 import type { Outcome } from './batches.ts';
 import { outcomesOf } from './batches.ts';
@@ -12,8 +12,6 @@ import { returnedText, thrownText } from './mistakes.ts';
 import { framesOf, frameText, traceOf } from './places.ts';
 import { failureOf } from './sdk/failures.ts';
 
-const DELIVERED = 'so the message counts as delivered';
-
 /** Resets the state of the call. `messageId` is empty in a batch. */
 export function beginCall(messageId: string, messages: Message[]): void {
   state.messageId = messageId;
@@ -21,6 +19,8 @@ export function beginCall(messageId: string, messages: Message[]): void {
   state.failures = undefined;
   state.failuresHandled = 0;
   state.unchecked = undefined;
+  state.hasWritten = false;
+  state.decimals = undefined;
 }
 
 export function outcomeOfOne(ending: Ending, fates: Fates | undefined): Outcome {
@@ -45,21 +45,22 @@ function checkDelivery(fates: Fates | undefined, delivered: 'all' | 'some'): voi
     host.exit([`${call} was discarded: throw it, or return it from the handler`, ...places].join('\n    at '));
   }
   // If some messages of a batch have failed, the handler has passed a failure on.
-  const warning = ignoredResponse() ?? (delivered === 'all' ? caughtFailure(fates) : undefined);
-  if (warning) host.log('error', 'outboxd:warning', warning);
+  const oversight = ignoredResponse() ?? (delivered === 'all' ? caughtFailure(fates) : undefined);
+  if (oversight) host.log('error', 'outboxd:warning', oversight);
 }
 
+/** A read counts only in a call without writes, where it must be the delivery, as with a gateway that takes GET. */
 function ignoredResponse(): string | undefined {
-  const response = state.unchecked?.values().next().value;
-  return response && `the handler ignored ${response}, ${DELIVERED}: check the response's status`;
+  const ignored = state.unchecked && [...state.unchecked.values()].find(({ isWrite }) => isWrite || !state.hasWritten);
+  return ignored && `the handler ignored ${ignored.result}: check the response's status`;
 }
 
-/** Warns of a failure that was thrown and caught. The text omits its reason, since the relay logs each distinct warning. */
+/** Describes a failure that was thrown and caught. A `cancel` counts too, or a message that was given up would be delivered. */
 function caughtFailure(fates: Fates | undefined): string | undefined {
   const caught = fates && state.failures?.slice(state.failuresHandled).find((failure) => wasCreatedAt(fates.thrown, failure));
   if (!caught) return undefined;
   const [place] = ownFrames(caught).map(frameText);
-  return `the handler caught its own ${caught.name}(…) from ${place}, ${DELIVERED}: throw it again`;
+  return `the handler caught its own ${caught.name}(…) from ${place}: throw it again, or don't throw it if that work is optional`;
 }
 
 function ownFrames(failure: Error): ReturnType<typeof framesOf> {

@@ -6,7 +6,7 @@
 mod code;
 mod contract;
 mod heap;
-mod keys;
+mod json;
 mod natives;
 mod requests;
 mod secrets;
@@ -96,6 +96,7 @@ fn runtime_bytecode() -> rquickjs::Result<Vec<u8>> {
 fn start_runtime<'js>(ctx: &Ctx<'js>, bytecode: &[u8]) -> rquickjs::Result<Object<'js>> {
     let host = Object::new(ctx.clone())?;
     contract::define(&host)?;
+    json::define(&host)?;
     natives::define(&host)?;
     requests::define(&host)?;
     secrets::define(&host)?;
@@ -183,11 +184,6 @@ fn require_loaded(ctx: &Ctx<'_>) {
     }
 }
 
-fn begin_call() {
-    keys::begin_call();
-    secrets::begin_call();
-}
-
 fn invalid(message: String) -> Rejection {
     Rejection::Invalid(Problem { line: 0, column: 0, message })
 }
@@ -224,7 +220,7 @@ impl handler::Guest for Engine {
     fn handle(message: Message) -> Result<(), Failure> {
         context().with(|ctx| {
             require_loaded(&ctx);
-            begin_call();
+            secrets::begin_call();
             let message = or_exit(&ctx, contract::message(&ctx, message));
             outcome(&ctx, call(&ctx, "handle", (message,)))
         })
@@ -242,7 +238,7 @@ impl batch_handler::Guest for Engine {
     fn handle_batch(messages: Vec<Message>) -> Vec<Result<(), Failure>> {
         context().with(|ctx| {
             require_loaded(&ctx);
-            begin_call();
+            secrets::begin_call();
             let messages =
                 messages.into_iter().map(|message| or_exit(&ctx, contract::message(&ctx, message)));
             let failures: Vec<Option<Object>> =

@@ -21,7 +21,6 @@ pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "decodeMappings", |mappings: Text, libraries: Bytes| {
         source_map::table(&mappings.0, &libraries.0).map(Bytes)
     })?;
-    values::define(host, "mayLackContent", may_lack_content)?;
     values::define(host, "encodeUtf8", |text: Text| Bytes(text.0.into_bytes()))?;
     values::define(host, "decodeUtf8", decode_utf8)?;
     values::define(host, "digest", digest)?;
@@ -56,14 +55,6 @@ fn load_typescript(ctx: Ctx<'_>) -> Result<Object<'_>> {
     let (module, evaluated) = Module::declare(ctx, "outboxd:typescript", TYPESCRIPT)?.eval()?;
     evaluated.finish::<()>()?;
     module.namespace()
-}
-
-/// Returns whether JSON contains `{}` or `{"0":`, which is what `JSON.stringify` makes of a `Map`
-/// or of bytes.
-fn may_lack_content(json: rquickjs::String<'_>) -> Result<bool> {
-    let json = json.to_cstring()?;
-    let mut objects = json.as_bytes().split(|byte| *byte == b'{').skip(1);
-    Ok(objects.any(|object| object.starts_with(b"}") || object.starts_with(b"\"0\":")))
 }
 
 fn decode_utf8(ctx: Ctx<'_>, bytes: Bytes, is_fatal: bool) -> Result<Value<'_>> {

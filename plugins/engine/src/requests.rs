@@ -4,7 +4,6 @@
 //! Headers are passed to and from JavaScript *packed*: as one string in which a NUL follows each
 //! name and each value.
 
-use std::cell::Cell;
 use std::io::Read as _;
 
 use flate2::bufread::{DeflateDecoder, GzDecoder, ZlibDecoder};
@@ -12,31 +11,19 @@ use rquickjs::convert::{Coerced, List};
 use rquickjs::{Ctx, FromJs, IntoJs, Object, Result, Value};
 
 use crate::bindings::outboxd::plugin::{context, http};
+use crate::bindings::wasi::config::store;
 use crate::contract::throw_http_error;
-use crate::keys;
 use crate::values::{self, Bytes, Pairs, Text};
 
 /// A response as JavaScript gets it: the status, the packed headers, the body, and the reason if
 /// the body can't be read.
 type Exchanged = List<(u16, String, Bytes, Option<String>)>;
 
-thread_local! {
-    /// How many requests have started and not yet ended.
-    static IN_FLIGHT: Cell<u32> = const { Cell::new(0) };
-}
-
 pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "exchange", exchange)?;
     values::define(host, "startRequest", start)?;
     values::define(host, "waitForRequest", wait)?;
-    values::define(host, "abortRequest", |id: u32| {
-        http::abort(id);
-        end_request();
-    })?;
-    values::define(host, "nextKey", |method: Text, url: Text, body: Bytes| {
-        keys::next(&method.0, &url.0, &body.0)
-    })?;
-    values::define(host, "setOverlapping", || keys::set_overlapping(true))?;
+    values::define(host, "abortRequest", http::abort)?;
     values::define(host, "packHeaders", pack_headers)?;
     values::define(host, "unpackHeaders", |packed: Text| Pairs(unpack(&packed.0)))
 }
@@ -49,7 +36,6 @@ fn request<'js>(
     url: Text,
     headers: Value<'js>,
     body: Value<'js>,
-    key: Option<Text>,
 ) -> Result<http::Request> {
     let mut headers = if headers.is_string() {
         unpack(&Text::from_js(ctx, headers)?.0)
@@ -61,9 +47,9 @@ fn request<'js>(
     } else {
         Bytes::from_js(ctx, body)?.0
     };
-    let key = key.map_or_else(|| keys::next(&method.0, &url.0, &body), |key| key.0);
-    for (name, default) in [("idempotency-key", Some(key)), ("traceparent", context::traceparent())]
-    {
+    // The relay replaces this placeholder by the request's default key.
+    let key = store::get("outboxd:default-key").ok().flatten();
+    for (name, default) in [("idempotency-key", key), ("traceparent", context::traceparent())] {
         let is_set = headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
         headers.extend(
             default.filter(|value| !is_set && !value.is_empty()).map(|value| (name.into(), value)),
@@ -80,7 +66,7 @@ fn exchange<'js>(
     headers: Value<'js>,
     body: Value<'js>,
 ) -> Result<Exchanged> {
-    let request = request(&ctx, method, url, headers, body, None)?;
+    let request = request(&ctx, method, url, headers, body)?;
     http::send(&request).map(to_exchanged).map_err(|error| throw_http_error(&ctx, error))
 }
 
@@ -92,10 +78,8 @@ fn start<'js>(
     headers: Value<'js>,
     body: Value<'js>,
     timeout_ms: Option<f64>,
-    key: Option<Text>,
 ) -> Result<u32> {
-    let request = request(&ctx, method, url, headers, body, key)?;
-    IN_FLIGHT.set(IN_FLIGHT.get() + 1);
+    let request = request(&ctx, method, url, headers, body)?;
     Ok(http::start(&http::Request { timeout_ms: timeout_ms.map(|ms| ms as u64), ..request }))
 }
 
@@ -105,7 +89,6 @@ fn wait(ctx: Ctx<'_>, timeout_ms: Option<f64>) -> Result<Option<List<(u32, Value
     let Some((id, sent)) = http::wait(timeout_ms.map(|ms| ms.ceil() as u64)) else {
         return Ok(None);
     };
-    end_request();
     let result = match sent {
         Ok(response) => to_exchanged(response).into_js(&ctx)?,
         Err(error) => {
@@ -114,11 +97,6 @@ fn wait(ctx: Ctx<'_>, timeout_ms: Option<f64>) -> Result<Option<List<(u32, Value
         }
     };
     Ok(Some(List((id, result))))
-}
-
-fn end_request() {
-    IN_FLIGHT.set(IN_FLIGHT.get() - 1);
-    keys::set_overlapping(IN_FLIGHT.get() > 0);
 }
 
 /// Converts a response, and decompresses its body. It then removes `content-encoding`, or a library

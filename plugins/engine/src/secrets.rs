@@ -67,10 +67,6 @@ pub fn with_marker(setting: String) -> String {
     [before, &placeholder(name), &with_marker(after.into())].concat()
 }
 
-pub fn without_marker(text: &str) -> String {
-    MARKER.with_borrow(|marker| text.replace(marker.as_deref().unwrap_or_default(), ""))
-}
-
 fn placeholder(name: &str) -> String {
     MARKER.with_borrow_mut(|marker| {
         let Some(marker) = marker else { return [OPEN, name, CLOSE].concat() };

@@ -1,6 +1,5 @@
 // Assigns default idempotency keys as a relay does.
 import { createHash } from 'node:crypto';
-import type { Given } from 'outboxd/testing';
 import type { Host } from '../runtime/host.ts';
 import { headerOf } from '../runtime/sdk/requests.ts';
 
@@ -18,7 +17,6 @@ interface IssuedKey {
 
 /** Wraps a function that sends a request, so that it gets a key in place of `DEFAULT_KEY`. */
 export function withDefaultKeys(
-  defaults: Given['defaults'],
   stepKey: () => string,
   send: Send,
 ): (request: Parameters<Send>[0], isAsync?: boolean) => ReturnType<Send> {
@@ -26,8 +24,7 @@ export function withDefaultKeys(
   let issued: IssuedKey[] = [];
   const inFlight = new Set<IssuedKey>();
   return (request, isAsync) => {
-    const isFirst = step !== stepKey();
-    if (isFirst) [step, issued] = [stepKey(), []];
+    if (step !== stepKey()) [step, issued] = [stepKey(), []];
     // A library may have escaped a placeholder's braces.
     const url = request.url.replace(/%7B%7Bsecret(?::|%3A)(.+?)%7D%7D/g, '{{secret:$1}}');
     if (headerOf(request.headers, 'idempotency-key') !== DEFAULT_KEY) return send({ ...request, url });
@@ -39,9 +36,7 @@ export function withDefaultKeys(
     if (!own) {
       const content = createHash('sha256').update(action).update(url).digest('hex').slice(0, 16);
       const number = similar.filter((each) => each.url === url).length + 1;
-      const name = `${step}-${content}-${number}`;
-      const earlierKey = isFirst ? step : name;
-      own = { key: defaults === '0.7' ? uuidOf(name) : earlierKey, action, url, hasFailed: true, redirect: '' };
+      own = { key: uuidOf(`${step}-${content}-${number}`), action, url, hasFailed: true, redirect: '' };
       issued.push(own);
     }
     if (isAsync) {
@@ -49,7 +44,8 @@ export function withDefaultKeys(
       setImmediate((key: IssuedKey) => inFlight.delete(key), own);
     }
     Object.assign(own, { hasFailed: true, redirect: '' });
-    const response = send({ ...request, url, headers: [...request.headers, ['idempotency-key', own.key]] });
+    const others = request.headers.filter(([, value]) => value !== DEFAULT_KEY);
+    const response = send({ ...request, url, headers: [...others, ['idempotency-key', own.key]] });
     own.hasFailed = response.status >= 400;
     if ([307, 308].includes(response.status)) own.redirect = headerOf(response.headers, 'location') ?? '';
     return response;

@@ -15,6 +15,7 @@ import { failureOf } from '../runtime/sdk/failures.ts';
 import { completeMessage } from '../runtime/sdk/incoming.ts';
 import { CONTENT_TYPE_HEADER, JSON_TYPE, rejectUnknown } from '../runtime/sdk/messages.ts';
 import { declareModules } from '../runtime/sdk/modules.ts';
+import { keepLongNumbers } from '../runtime/web/json.ts';
 import { complete } from './completion.ts';
 import type { Call } from './fake_host.ts';
 import { createCall, encoded } from './fake_host.ts';
@@ -42,6 +43,7 @@ for (const name of Object.keys(createCall({}, { id: '', headers: [] }).functions
 declareModules();
 modules.set('outboxd/testing', { deliver });
 replaceNetwork();
+keepLongNumbers();
 useLocator((name, line) => {
   const path = name.startsWith('file:') ? fileURLToPath(name) : name;
   if (!isAbsolute(path) || path.startsWith(SDK_FOLDER)) return undefined;
@@ -50,8 +52,11 @@ useLocator((name, line) => {
 
 async function deliver(handler: Handler, given: Given = {}): Promise<Delivery> {
   if (current) throw new Error('another call of deliver is still running: await it, and do not run these tests concurrently');
-  checkKeys(given, 'message, messages, settings, secrets, replies, confirms, saved, defaults');
-  if (![undefined, '0.6', '0.7'].includes(given.defaults)) throw new TypeError("`defaults` must be '0.7' or '0.6'");
+  checkKeys(given, 'message, messages, settings, secrets, replies, confirms, saved, warnings, defaults');
+  checkKeys(given.warnings ?? {}, 'unhandled_failure, idempotency_key');
+  if (given.defaults !== undefined && given.defaults !== '0.7')
+    throw new TypeError(`defaults: "${given.defaults}" is not supported: remove it; see docs/guides/upgrading.md`);
+  for (const confirm of given.confirms ?? []) checkKeys(confirm, 'error');
   for (const reply of given.replies ?? []) checkKeys(reply, 'status, headers, body, error');
   const messages = given.messages?.map((message, at) => messageOf(message, at + 1)) ?? [messageOf(given.message ?? {}, 0)];
   if (!messages[0]) throw new TypeError('`messages` is empty: add a message');
@@ -60,7 +65,10 @@ async function deliver(handler: Handler, given: Given = {}): Promise<Delivery> {
   current = call;
   process.env = createEnvironment();
   try {
-    const outcomes = await attempt(call, await handler, messages, given.messages !== undefined);
+    const returned = await attempt(call, await handler, messages, given.messages !== undefined);
+    const hasFailures = returned.some(({ outcome }) => outcome !== 'success');
+    const error = call.falseSuccess.error(given.warnings, hasFailures);
+    const outcomes = returned.map((each): Verdict => (error && each.outcome === 'success' ? { outcome: 'retry', error } : each));
     const failed = outcomes.find(({ outcome }) => outcome !== 'success');
     return { outcome: 'success', ...call.effects, ...(failed && { ...failed, published: [] }), outcomes };
   } finally {

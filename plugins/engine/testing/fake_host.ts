@@ -10,6 +10,7 @@ import type { Exchanged, Host, HostOutgoing, Pairs } from '../runtime/host.ts';
 import { CONTENT_TYPE_HEADER } from '../runtime/sdk/messages.ts';
 import { headerOf } from '../runtime/sdk/requests.ts';
 import { DEFAULT_KEY, withDefaultKeys } from './default_keys.ts';
+import { FalseSuccess } from './false_success.ts';
 import { Exit } from './natives.ts';
 
 export interface Call {
@@ -18,6 +19,7 @@ export interface Call {
   /** Why the host has ended the call, which a handler can't catch. */
   halt?: Exit;
   requestsInFlight: number;
+  falseSuccess: FalseSuccess;
 }
 
 const DEADLINE_MS = 30_000;
@@ -128,6 +130,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     reserved.set(`outboxd:setting-type:${name}`, typeOf(name, value));
   // In a relay, placeholders are random, so data can't contain one.
   const data = JSON.stringify([given.message, given.messages, given.replies, given.saved]);
+  const falseSuccess = new FalseSuccess();
   const sentIds = new Set<string>();
   const traceparent = given.messages ? undefined : headerOf(headers, 'traceparent');
   const counts = new Map<number, number>();
@@ -184,12 +187,15 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
   const hmacSha256: Host['hmacSha256'] = (name, bytes) =>
     new Uint8Array(createHmac('sha256', readSecret(name)).update(bytes).digest());
 
-  const sendRequest = withDefaultKeys(given.defaults, stepKey, ({ method, url, headers, body }) => {
+  const sendRequest = withDefaultKeys(stepKey, (request) => {
+    const { method, url, headers, body } = request;
     const reply = given.replies?.[effects.requests.length] ?? { error: 'connect' };
+    falseSuccess.noteRequest(stepKey(), request, undefined);
     checkRequest(method, url, headers);
     checkSecrets(url, headers, body);
     effects.requests.push({ method, url, headers: Object.fromEntries(lowercase(headers)), body: decoded(body) });
     if (reply.error) throw contractError(reply.error);
+    falseSuccess.noteRequest(stepKey(), request, reply.status ?? 200);
     return { status: reply.status ?? 200, headers: lowercase(Object.entries(reply.headers ?? {})), body: encoded(reply.body) };
   });
 
@@ -203,6 +209,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
   const sendToBroker: Host['sendToBroker'] = (broker, message) => {
     if (given.messages && message.id === undefined) halt(NEEDS_ID);
     const { destination, key, id = nextSendId(), headers, body } = message;
+    falseSuccess.noteWrite('a failed send to a broker');
     const why = whyUnfilled('inside a broker message', headers, body);
     if (why) throw contractError('denied', why);
     if (sentIds.has(`${broker} ${id}`))
@@ -211,6 +218,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     const error = given.confirms?.[effects.sends.length]?.error;
     effects.sends.push({ broker, destination, key, id, headers: Object.fromEntries(headers), body: body ? decoded(body) : null });
     if (error) throw contractError(error);
+    falseSuccess.noteWrite();
     sentIds.add(`${broker} ${id}`);
   };
 
@@ -223,8 +231,9 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     pauseKey: () => rejectInBatch('pause a key'),
     setting: (name) => reserved.get(name) ?? settings.get(name),
     settings: () => [...settings],
-    log(_, context, text) {
+    log(level, context, text) {
       if (context === 'outboxd:throttled') effects.throttled = true;
+      else if (context === 'outboxd:warning' && level === 'error') falseSuccess.reported = text;
       else (context === 'outboxd:warning' ? effects.warnings : effects.logs).push(text);
     },
     readSecret,
@@ -236,7 +245,6 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     },
     sendRequest,
     exchange,
-    nextKey: () => DEFAULT_KEY,
     startRequest(method, url, headers, body) {
       const result = caught(() => exchange(method, url, headers as Pairs, body, true));
       const requestId = ++lastRequestId;
@@ -259,6 +267,7 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
       rejectInBatch('publish');
       const why = whyUnfilled('in a later call', headers, payload) ?? whyUnpublishable(message);
       if (why) halt(`cannot publish to topic "${message.topic}": ${why}`);
+      falseSuccess.noteWrite();
       effects.published.push({ ...rest, payload: decoded(payload), headers: Object.fromEntries(headers) });
     },
     save(bytes) {
@@ -283,6 +292,6 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
       return checkpoint === undefined ? undefined : Uint8Array.fromHex(checkpoint);
     },
   };
-  const call: Call = { functions, effects, requestsInFlight: 0 };
+  const call: Call = { functions, effects, requestsInFlight: 0, falseSuccess };
   return call;
 }

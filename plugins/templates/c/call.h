@@ -12,9 +12,6 @@ const char *own_text(uint8_t *bytes, size_t length);
 
 plugin_string_t borrowed(const char *text);
 
-// Leaves the next request's idempotency key to the relay. If that assigns none, each step counts: KEY, KEY-2, KEY-3.
-const char *next_key(void);
-
 // Headers as the contract takes them, with room for two more.
 plugin_list_tuple2_string_string_t pairs(const outboxd_header *given);
 

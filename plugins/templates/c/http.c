@@ -133,7 +133,10 @@ const outboxd_answer *request(const char *method, const char *url, const outboxd
     }
     outboxd_plugin_http_request_t request = {
         .method = borrowed(method), .url = borrowed(url), .headers = traced(headers), .body = body};
-    add_default(&request.headers, "idempotency-key", next_key());
+    // The relay replaces this placeholder by the request's default key.
+    const char *key = setting("outboxd:default-key");
+    if (key != NULL)
+        add_default(&request.headers, "idempotency-key", key);
     outboxd_plugin_http_response_t response;
     outboxd_plugin_http_http_error_t error;
     if (!outboxd_plugin_http_send(&request, &response, &error)) {

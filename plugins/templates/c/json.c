@@ -130,6 +130,9 @@ static bool find(plugin_list_u8_t json, const char *name, const char **found, co
 {
     const char *at = (const char *)json.ptr, *end = at + json.len;
     *found = NULL;
+    const char *after_byte_order_mark = word(at, end, "\xEF\xBB\xBF");
+    if (after_byte_order_mark != NULL)
+        at = after_byte_order_mark;
     at = space(at, end);
     if (at == end || *at != '{')
         return false;
@@ -137,19 +140,22 @@ static bool find(plugin_list_u8_t json, const char *name, const char **found, co
     return at != NULL && space(at, end) == end && *found != NULL;
 }
 
-bool json_number(plugin_list_u8_t json, const char *name, double *number)
+const char *json_digits(plugin_list_u8_t json, const char *name)
 {
     const char *begin, *end;
-    char text[64];
     if (!find(json, name, &begin, &end) || (*begin != '-' && (*begin < '0' || *begin > '9')))
+        return NULL;
+    return textf("%.*s", (int)(end - begin), begin);
+}
+
+bool json_number(plugin_list_u8_t json, const char *name, double *number)
+{
+    const char *text = json_digits(json, name);
+    if (text == NULL || strlen(text) >= 64)
         return false;
-    size_t length = (size_t)(end - begin);
-    if (length >= sizeof text)
-        return false;
-    memcpy(text, begin, length);
-    text[length] = 0;
     *number = strtod(text, NULL);
-    return true;
+    // A double would turn a 64-bit ID into another one.
+    return strpbrk(text, ".eE") != NULL || (*number > -0x1p53 && *number < 0x1p53);
 }
 
 bool json_string(plugin_list_u8_t json, const char *name, plugin_string_t *string)

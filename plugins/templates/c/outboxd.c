@@ -20,10 +20,6 @@ static owned *all_owned;
 static outboxd_failure *handed;
 static bool is_failure_kept;
 
-// The key of the step, which is the part of a call between two checkpoints, and its requests so far.
-static const char *step;
-static unsigned requests;
-
 // A failure's tag before anything failed.
 #define NOTHING_FAILED 0xFF
 
@@ -53,19 +49,6 @@ plugin_string_t borrowed(const char *text)
     plugin_string_t string;
     plugin_string_set(&string, text);
     return string;
-}
-
-const char *next_key(void)
-{
-    const char *from_relay = setting("outboxd:default-key");
-    if (from_relay != NULL)
-        return from_relay;
-    plugin_string_t given;
-    outboxd_plugin_context_idempotency_key(&given);
-    const char *key = own_text(given.ptr, given.len);
-    requests = strcmp(key, step) == 0 ? requests + 1 : 1;
-    step = key;
-    return requests == 1 ? key : textf("%s-%u", key, requests);
 }
 
 static void forget(outboxd_failure *failure)
@@ -105,7 +88,6 @@ static void seed(void)
 bool exports_outboxd_plugin_handler_handle(outboxd_message *message, outboxd_failure *failure)
 {
     seed();
-    step = "";
     is_failure_kept = false;
     handed = failure;
     failure->tag = NOTHING_FAILED;

@@ -114,7 +114,10 @@ plugin_list_u8_t bodyf(const char *format, ...) __attribute__((format(printf, 1,
 // Reads a member of a JSON object. Returns false if the payload is not valid JSON, or has no such member of that kind. A string comes
 // as it is written: escapes stay, so it fits into other JSON. For more than this, put a JSON library
 // beside this file.
+// json_number also returns false for an integer beyond 2^53. Read such a number with json_digits, which returns it as it is
+// written, or NULL.
 bool json_number(plugin_list_u8_t json, const char *name, double *number);
+const char *json_digits(plugin_list_u8_t json, const char *name);
 bool json_string(plugin_list_u8_t json, const char *name, plugin_string_t *string);
 // The same as a string of C's, or NULL.
 const char *json_text(plugin_list_u8_t json, const char *name);

@@ -5,7 +5,6 @@ import { handle } from './plugin.{{lang}}';
 
 test('an order is retried while the target is unavailable', async () => {
   const delivery = await deliver(handle, {
-    defaults: '0.7',
     message: { payload: { id: 7, total: 12.5 } },
     settings: { url: 'https://hooks.example.com/orders' },
     replies: [{ status: 503 }],

@@ -5,7 +5,6 @@ from outboxd.testing import deliver
 def test_an_order_is_retried_while_the_target_is_unavailable() -> None:
     delivery = deliver(
         handle,
-        defaults="0.7",
         message={"payload": {"id": 7, "total": 12.5}},
         settings={"url": "https://hooks.example.com/orders"},
         replies=[{"status": 503}],

@@ -6,7 +6,7 @@ import { connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import axios from 'axios';
 import ky from 'ky';
-import { secret } from 'outboxd';
+import { post, secret } from 'outboxd';
 import { deliver } from 'outboxd/testing';
 import Stripe from 'stripe';
 
@@ -71,5 +71,22 @@ test('a misspelled key is rejected', async () => {
   await assert.rejects(
     deliver(() => {}, { responses: [] }),
     /unknown option "responses"; known: .*replies/,
+  );
+});
+
+test("the manifest's opt-outs apply, except to a status that was never read", async () => {
+  const warnings = { unhandled_failure: false, idempotency_key: false };
+  const send = (body) => post(api, body, { 'idempotency-key': 'a' });
+  const outcomeOf = async (handle) => (await deliver(handle, { warnings, replies: [{}, {}, { status: 503 }] })).outcome;
+
+  assert.equal(await outcomeOf(() => void [1, 2, 3].map((body) => send(body).ok)), 'success');
+  assert.equal(await outcomeOf(() => void [1, 2, 3].map(send)), 'retry');
+});
+
+test('only the present defaults are accepted', async () => {
+  assert.equal((await deliver(() => {}, { defaults: '0.7' })).outcome, 'success');
+  await assert.rejects(
+    deliver(() => {}, { defaults: '0.6' }),
+    /upgrading.md/,
   );
 });

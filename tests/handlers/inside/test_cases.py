@@ -10,6 +10,7 @@ import pytest
 import requests
 
 from app import handle, handle_batch
+from outboxd import Answer, post
 from outboxd.testing import deliver
 
 
@@ -38,3 +39,19 @@ def test_nothing_reaches_a_server() -> None:
 def test_a_misspelled_key_is_rejected() -> None:
     with pytest.raises(TypeError, match="unknown key 'status_code'"):
         deliver(handle, replies=[{"status_code": 503}])
+
+
+def test_the_opt_outs_of_the_manifest_apply_except_to_a_status_that_was_never_read() -> None:
+    def send() -> list[Answer]:
+        return [post("https://a.example", body, {"idempotency-key": "a"}) for body in range(3)]
+
+    given = {"warnings": {"unhandled_failure": False, "idempotency_key": False}, "replies": [{}, {}, {"status": 503}]}
+
+    assert deliver(lambda _: print(send()[-1].ok), **given).outcome == "success"
+    assert deliver(lambda _: print(len(send())), **given).outcome == "retry"
+
+
+def test_only_the_present_defaults_are_accepted() -> None:
+    assert deliver(lambda _: None, defaults="0.7").outcome == "success"
+    with pytest.raises(TypeError, match=r"upgrading\.md"):
+        deliver(handle, defaults="0.6")

@@ -19,6 +19,9 @@ const ALL = '';
 const ARTIFACTS = ['undefined', '[object Object]', '[object Promise]'];
 /** URLs and headers are searched for more, since a body may contain these on purpose. */
 const HEAD_ARTIFACTS = [...ARTIFACTS, '[object%20', 'Bearer null', '${', '$%7B'];
+/** What nobody means: a converted object, and `undefined` as a whole value in a URL or a header. */
+const CONVERTED_OBJECT = /\[object( |%20)(Object|Promise)]/;
+const MISSING_VALUE = /(^|[/=]|Bearer )undefined($|[/?&#])/;
 
 /** The early reads by name, each with the text to report if the variable turns out to exist. */
 const earlyReads = new Map<string, { text: string; isOwn: boolean }>();
@@ -55,7 +58,7 @@ export function createEnvironment(): Variables {
     },
     set(_, name, value): boolean {
       if (name === 'TZ' && !/^(Etc\/)?(UTC|GMT)$/.test(value))
-        warn(withPlace('process.env.TZ has no effect: pass { timeZone } when you format a date'));
+        throw new TypeError('process.env.TZ cannot change the time zone: pass { timeZone } when you format a date');
       return Reflect.set(variables, name, String(value));
     },
     has: (_, name) => name in loaded(name),
@@ -78,8 +81,11 @@ function noteEarlyRead(name: string): void {
  */
 export function checkEarlyReads(): void {
   earlyReads.forEach(({ text, isOwn }, name) => {
-    if (name === ALL) warn(text);
-    else if (host.setting(name) !== undefined || (isOwn && secretNames().includes(name))) (isOwn ? host.exit : warn)(text);
+    const exists =
+      name === ALL
+        ? host.settings().length + secretNames().length > 0
+        : host.setting(name) !== undefined || (isOwn && secretNames().includes(name));
+    if (exists) (isOwn ? host.exit : warn)(text);
   });
 }
 
@@ -89,20 +95,29 @@ export function earlyReadsHint(): string {
   return last ? `\n(${last.text})` : '';
 }
 
-/** Warns if a request contains an artifact, unless the message itself contains the same text. */
+/**
+ * Reports an artifact in a request, unless the message itself contains the same text. It only warns if the text may be meant, or
+ * may be a library's.
+ */
 export function checkForArtifacts(url: string, headers: Pairs | PackedHeaders, body: Uint8Array | string): void {
   const inBody = typeof body === 'string' ? artifactIn(body, ARTIFACTS) : undefined;
   if (!inBody && !artifactIn(`${url} ${headers}`, HEAD_ARTIFACTS)) return;
   const pairs = typeof headers === 'string' ? host.unpackHeaders(headers) : headers;
   const head: Pairs = [['URL', url], ...pairs.map(([name, value]): [string, string] => [`header "${name}"`, value])];
-  const found = [...head.map(([part, text]) => [part, artifactIn(text, HEAD_ARTIFACTS)] as const), ['body', inBody] as const];
-  for (const [part, artifact] of found) {
+  for (const [part, text] of inBody ? [...head, ['body', body as string] as const] : head) {
+    const artifact = part === 'body' ? inBody : artifactIn(text, HEAD_ARTIFACTS);
+    if (!artifact || isInMessage(artifact.replace('%20', ' '))) continue;
+    const problem = `a request's ${part} contains "${artifact}": ${adviceFor(artifact)}`;
+    const isOwn = isCalledByOwnCode();
+    const isCertain = artifact === 'undefined' ? part !== 'body' && MISSING_VALUE.test(text) : CONVERTED_OBJECT.test(text);
+    if (isOwn && isCertain) throw new TypeError(problem);
     // A library may report its platform as "undefined".
-    if (!artifact || !(/URL|auth|key|token/i.test(part) || isCalledByOwnCode())) continue;
-    if (state.messages.some((message) => textOf(message).includes(artifact))) continue;
-    warn(withPlace(`a request's ${part} contains "${artifact}": ${adviceFor(artifact)}`));
-    return;
+    if (isOwn || /URL|auth|key|token/i.test(part)) warn(withPlace(problem));
   }
+}
+
+export function isInMessage(text: string): boolean {
+  return state.messages.some((message) => textOf(message).includes(text));
 }
 
 /** Returns a message's key, headers and payload as text. The handler may have replaced the payload with any value. */

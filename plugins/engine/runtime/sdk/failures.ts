@@ -90,12 +90,16 @@ export function millisecondsOf(delay: unknown, unit: 'bare' | 'named' = 'bare'):
     });
     return delay && !rest ? Math.round(ms) : undefined;
   }
-  if (typeof delay !== 'number') return undefined;
-  if (delay > 1e12 && delay < 4e12) warn(withPlace('the delay is a point in time: subtract Date.now()'));
+  if (typeof delay !== 'number' || isPointInTime(delay)) return undefined;
   // The warning leaves the number out, or the relay would log it again for each one.
   if (unit === 'bare' && ((delay > 0 && delay < 1000) || USUAL_SECONDS.includes(delay)))
     warn(withPlace(`the delay looks like seconds, but a number is milliseconds: ${DELAY_ADVICE}`));
   return delay;
+}
+
+/** As a delay, a time since the epoch would hold a message for decades. */
+export function isPointInTime(delay: unknown): boolean {
+  return typeof delay === 'number' && delay > 1e12 && delay < 4e12;
 }
 
 function delayOf(afterMs: unknown): number | undefined {
@@ -127,7 +131,7 @@ export function readable(value: unknown): string {
   try {
     return JSON.stringify(value) ?? text;
   } catch {
-    // It is circular, or has a BigInt.
+    // It is circular.
     return text;
   }
 }

@@ -1,9 +1,10 @@
 // The SDK's synchronous requests: `get`, `post` and `request`.
 import type { Answer, Headers, HttpResponse } from 'outboxd';
 import type { Exchanged, Pairs } from '../host.ts';
-import { host, state, warn } from '../host.ts';
-import { isCalledByOwnCode, withPlace } from '../places.ts';
+import { host, state } from '../host.ts';
+import { isCalledByOwnCode } from '../places.ts';
 import { bytesOf, decode, isBufferSource } from '../web/bytes.ts';
+import { isInMessage } from './environment.ts';
 import { noResponse, retry } from './failures.ts';
 import { HEADERS } from './incoming.ts';
 import { isEncoded, JSON_TYPE, pairsOf, stringify } from './messages.ts';
@@ -12,6 +13,7 @@ import { exchange, expectCheck, headerOf, retryAfterMs } from './requests.ts';
 /** Options of other HTTP clients, which would be sent as headers. */
 const OPTIONS = ['contentType', 'idempotencyKey', 'method', 'retries', 'timeoutMs'];
 const USUAL_HEADER = /^(authorization|content-type|idempotency-key)$/i;
+const HEADER_VALUE = /Bearer |Basic |application\//;
 
 /** The prototype of a response. Members that users know from `fetch`, node:http and axios either work or explain the fix. */
 const RESPONSE = Object.create(Object.prototype, {
@@ -69,16 +71,19 @@ export function post(url: string | URL, value: unknown, headers?: Headers): Http
   }
   if (typeof value === 'string' && isEncoded(value))
     throw new TypeError('the body is already JSON, and post would encode it again: leave out JSON.stringify');
-  if (typeof value === 'object' && value !== null && 'body' in value && isFetchOptions(value))
-    warn(withPlace('post takes the body, not the options of fetch: write post(url, value, headers)'));
-  else if (headers && typeof value === 'object' && value && isHeaders(value))
-    warn(withPlace('the body of post looks like its headers: write post(url, value, headers)'));
+  if (typeof value === 'object' && value !== null) {
+    if (!headers && 'body' in value && isFetchOptions(value) && !isInMessage('"body"'))
+      throw new TypeError('post takes the body, not the options of fetch: write post(url, value, headers)');
+    if (headers && isHeaders(value))
+      throw new TypeError('the body of post looks like its headers: write post(url, value, headers)');
+  }
   return send('POST', url, pairs, stringify('body', value) ?? '');
 }
 
 function isHeaders(value: object): boolean {
   const names = Array.isArray(value) ? [] : Object.keys(value);
-  return names.length > 0 && names.every((name) => USUAL_HEADER.test(name));
+  // An `authorization` may be a payment's.
+  return names.length > 0 && names.every((name) => USUAL_HEADER.test(name)) && HEADER_VALUE.test(`${Object.values(value)}`);
 }
 
 function isFetchOptions(value: { body: unknown }): boolean {
@@ -100,8 +105,9 @@ function headersOf(headers: Headers | undefined): Pairs {
   if (!Array.isArray(headers) && (typeof headers['timeout'] === 'number' || 'body' in headers)) {
     throw new TypeError('get, post and request have no options: pass the headers themselves, or use fetch');
   }
-  const option = pairs.find((pair) => OPTIONS.includes(pair[0]))?.[0];
-  if (option) warn(withPlace(`"${option}" is sent as a header, not taken as an option: write a header's name, or use fetch`));
+  // A handler may forward the headers of its message.
+  const option = pairs.find((pair) => OPTIONS.includes(pair[0]) && !isInMessage(`${pair}`))?.[0];
+  if (option) throw new TypeError(`"${option}" is not an option: use fetch, or capitalize it if it is a header's name`);
   return pairs;
 }
 
@@ -119,7 +125,7 @@ function send(method: string, url: string | URL, headers: Pairs, body: string | 
   state.hasAnswer = true;
   const whyUnreadable = exchanged[3];
   if (status >= 300) {
-    expectCheck(response, status, String(url));
+    expectCheck(response, status, method, String(url));
     Object.defineProperty(response, 'status', {
       get(): number {
         state.unchecked?.delete(response);

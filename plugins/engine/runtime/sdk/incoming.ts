@@ -4,8 +4,7 @@
 // headers make such a property work, or throw an error that says what to write instead.
 import type { Message } from 'outboxd';
 import type { Pairs } from '../host.ts';
-import { warn } from '../host.ts';
-import { isCalledByOwnCode, withPlace } from '../places.ts';
+import { isCalledByOwnCode } from '../places.ts';
 import { decode } from '../web/bytes.ts';
 import { cancel } from './failures.ts';
 import { CONTENT_TYPE_HEADER, JSON_TYPE } from './messages.ts';
@@ -19,10 +18,6 @@ const ADVICE: [RegExp, string][] = [
   [/^(messageId|MessageId)$/, 'use message.id'],
   [/^(retry|nack)$/, 'throw retry(reason)'],
   [/^ack$/, 'return from handle'],
-];
-
-/** These only warn, since a handler may try them before a default. */
-const HINTS: [RegExp, string][] = [
   [/^(event|eventType|subject|type)$/, 'use message.topic'],
   [/^(config|env|secrets|settings)$/, 'use setting(name) or secret(name)'],
 ];
@@ -55,8 +50,6 @@ const MESSAGE = withFallback(Object.prototype, (message: Message, name) => {
   if (name === 'payload') return;
   const advice = adviceForField(message.payload, name) ?? ADVICE.find(([names]) => names.test(name))?.[1];
   if (advice && isCalledByOwnCode()) throw new TypeError(`a message has no "${name}": ${advice}`);
-  const hint = HINTS.find(([names]) => names.test(name))?.[1];
-  if (hint && isCalledByOwnCode()) warn(withPlace(`a message has no "${name}": ${hint}`));
 });
 
 const PAYLOAD = withFallback(Uint8Array.prototype, (payload: Uint8Array, name) => {
@@ -108,33 +101,8 @@ export function jsonOf(message: Message): unknown {
 
 function parsePayload(payload: Uint8Array): unknown {
   try {
-    const text = decode(payload);
-    const value: unknown = JSON.parse(text);
-    if (/\d{16}/.test(text)) watchRounded(value);
-    return value;
+    return JSON.parse(decode(payload));
   } catch (error) {
     throw cancel(`the payload is in an unexpected format: ${error}`);
-  }
-}
-
-/**
- * Adds a warning to each integer that parsing may have rounded. It is logged only when that field is read, since a handler may
- * need only other fields and forward the payload.
- */
-function watchRounded(value: unknown): void {
-  const objects = [value];
-  for (const object of objects) {
-    if (typeof object !== 'object' || object === null) continue;
-    for (const [name, inner] of Object.entries(object)) {
-      objects.push(inner);
-      if (!Number.isInteger(inner) || Number.isSafeInteger(inner)) continue;
-      Object.defineProperty(object, name, {
-        get() {
-          warn(withPlace('an integer of the payload was rounded: publish it as a string, or forward message.payload'));
-          return inner;
-        },
-        set: (value: unknown) => Object.defineProperty(object, name, { value, writable: true }),
-      });
-    }
   }
 }

@@ -1,11 +1,10 @@
 // The SDK's functions that send to brokers, publish follow-ups and save checkpoints, and the conversion of their arguments.
 import type { BrokerMessage, PublishOptions, RedisCommand, RedisOptions, SendOptions } from 'outboxd';
 import type { HostOutgoing, Pairs } from '../host.ts';
-import { host, requireMessage, warn } from '../host.ts';
-import { withPlace } from '../places.ts';
+import { host, requireMessage } from '../host.ts';
 import { decode, encode } from '../web/bytes.ts';
 import type { Failure } from './failures.ts';
-import { DELAY_ADVICE, millisecondsOf, notSent, retry } from './failures.ts';
+import { DELAY_ADVICE, isPointInTime, millisecondsOf, notSent, retry } from './failures.ts';
 import { kafkaHeaders, withBinaryKey } from './kafka.ts';
 import { idempotencyKey, noteStart, traced } from './requests.ts';
 
@@ -78,7 +77,7 @@ export function publish(topic: string, payload: unknown, options: PublishOptions
   const pairs = pairsOf(headers).filter(([name]) => name !== CONTENT_TYPE_HEADER);
   if (contentType !== JSON_TYPE) pairs.push([CONTENT_TYPE_HEADER, contentType]);
   else if (isEncoded(payload))
-    warn(withPlace('the payload is already JSON, and publish encodes it again: leave out JSON.stringify'));
+    throw new TypeError('the payload is already JSON, and publish would encode it again: leave out JSON.stringify');
   host.publish({
     topic,
     key: textOf('key', key),
@@ -90,6 +89,7 @@ export function publish(topic: string, payload: unknown, options: PublishOptions
 }
 
 export function requireDelay(delay: unknown, unit: 'bare' | 'named'): number {
+  if (isPointInTime(delay)) throw new TypeError('the delay is a point in time: subtract Date.now()');
   const ms = millisecondsOf(delay, unit);
   if (ms === undefined) throw new TypeError(`the delay is ${JSON.stringify(delay)}: ${DELAY_ADVICE}`);
   return ms;
@@ -144,28 +144,24 @@ function json(what: string, value: unknown): Uint8Array {
   return encode(text);
 }
 
-/** `JSON.stringify`, except that it rejects the values whose content it would replace by `{}`. */
+/** `JSON.stringify`, except that it rejects the values that it would replace by `{}` or null. */
 export function stringify(what: string, value: unknown): string | undefined {
   const text: string | undefined = JSON.stringify(value);
   // A replacer is slow, and most values need none.
-  if (text === undefined || !(host.mayLackContent(text) || mayHideNaN(text))) return text;
+  if (text === undefined || !(host.mayLackContent(text) || (text.includes('null') && host.mayHaveNonFinite(value)))) return text;
   if (text.includes('{"0":123,"1":34,')) throw new TypeError(`the ${what} contains a payload's bytes: use jsonOf(message)`);
   return JSON.stringify(value, (_, inner: unknown) => {
-    if (Number.isNaN(inner)) warn(withPlace(`the ${what} contains NaN, which JSON turns into null: check its calculation`));
-    if (inner instanceof Error)
-      warn(withPlace(`the ${what} contains an Error, whose message JSON leaves out: pass String(error)`));
+    if (typeof inner === 'number' && !Number.isFinite(inner))
+      throw new TypeError(`the ${what} contains ${inner}, which JSON would turn into null: check its calculation, or pass null`);
+    if (inner instanceof Error && Object.keys(inner).length === 0)
+      throw new TypeError(`the ${what} contains an Error, which JSON would turn into {}: pass String(error)`);
     if (inner instanceof Uint8Array)
-      warn(withPlace(`the ${what} contains bytes, which JSON turns into an object: pass toBase64()`));
+      throw new TypeError(`the ${what} contains bytes, which JSON would turn into an object: pass toBase64()`);
     const tag = Object(inner)[Symbol.toStringTag];
     if (!OPAQUE.includes(tag) && !BODIES.includes(tag)) return inner;
     const advice = inner === value && BODIES.includes(tag) ? ', or send it with fetch' : '';
     throw new TypeError(`the ${what} contains a ${tag}, which JSON would turn into {}: convert it first${advice}`);
   });
-}
-
-/** JSON turns NaN into null. A long text is not worth the slow check, since most nulls are intended. */
-function mayHideNaN(json: string): boolean {
-  return json.length < 1024 && json.includes('null');
 }
 
 /** Returns whether a value is the JSON text of an object or an array. */

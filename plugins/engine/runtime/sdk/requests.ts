@@ -13,32 +13,31 @@ export interface Outgoing {
   url: string;
   headers: Pairs | PackedHeaders;
   body: Uint8Array | string;
-  /** Replaces the next default idempotency key. */
-  key?: string;
 }
 
 /** Sends one request with the default headers, and waits for it. A header that the handler sets replaces the default. */
 export function exchange(method: string, url: string, headers: Pairs, body: Uint8Array | string): Exchanged {
   requireMessage('sending a request');
   checkForArtifacts(url, headers, body);
-  const noteEnd = noteStart();
+  const noteEnd = noteStart(method);
   const response = host.exchange(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body);
   noteEnd(response[0]);
   return response;
 }
 
 /** Like `exchange`, without waiting. Returns the request's ID. */
-export function start({ method, url, headers, body, key }: Outgoing, timeoutMs: number | undefined): number {
+export function start({ method, url, headers, body }: Outgoing, timeoutMs: number | undefined): number {
   requireMessage('sending a request');
   checkForArtifacts(url, headers, body);
-  return host.startRequest(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body, timeoutMs, key);
+  return host.startRequest(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body, timeoutMs);
 }
 
 /**
  * Records the start of a request, a broker send or a follow-up. It counts as failed until the returned
  * function is called with its status. From this, outcomes.ts tells whether the handler recovered from its failures.
  */
-export function noteStart(): (status?: number) => void {
+export function noteStart(method?: string): (status?: number) => void {
+  state.hasWritten ||= isWrite(method);
   const earlierFailures = state.failures?.length ?? 0;
   return (status = 200) => {
     if (status >= 500 || (status >= 300 && FAILURE_STATUSES.includes(status))) return;
@@ -46,13 +45,18 @@ export function noteStart(): (status?: number) => void {
   };
 }
 
-/** Records an error response as unchecked, until the handler reads its status. */
-export function expectCheck(response: object, status: number, url: string): void {
-  state.unchecked ??= new Map();
-  state.unchecked.set(response, resultText(status, url));
+/** A send or a follow-up has no method. */
+export function isWrite(method: string | undefined): boolean {
+  return method !== 'GET' && method !== 'HEAD' && method !== 'OPTIONS';
 }
 
-/** Describes a request's result for a warning. It names only the host, since the rest of a URL may be confidential. */
+/** Records an error response as unchecked, until the handler reads its status. */
+export function expectCheck(response: object, status: number, method: string, url: string): void {
+  state.unchecked ??= new Map();
+  state.unchecked.set(response, { result: resultText(status, url), isWrite: isWrite(method) });
+}
+
+/** Describes a request's result for an error. It names only the host, since the rest of a URL may be confidential. */
 function resultText(status: number, url: string): string {
   const target = host.parseUrl(url, undefined)?.host;
   const result = `HTTP ${status}`;

@@ -1,7 +1,7 @@
 // Request, Response and `fetch`.
 import type { Exchanged, PackedHeaders } from '../host.ts';
-import { host, state, warn } from '../host.ts';
-import { isCalledByOwnCode, withPlace } from '../places.ts';
+import { host, state } from '../host.ts';
+import { isCalledByOwnCode } from '../places.ts';
 import type { Outgoing } from '../sdk/requests.ts';
 import { expectCheck } from '../sdk/requests.ts';
 import { AbortSignal } from './abort.ts';
@@ -213,7 +213,7 @@ export class Response extends Body {
 
 export async function fetch(input: unknown, init?: RequestInit): Promise<Response> {
   if (init && !(init instanceof Request) && (init.json ?? init.data) && init.body === undefined && isCalledByOwnCode())
-    warn(withPlace('fetch ignores the options `json` and `data`: write body: JSON.stringify(value), or use post'));
+    throw new TypeError('fetch has no option `json` or `data`: write body: JSON.stringify(value), or use post');
   const plain = plainRequest(input, init);
   if (plain) return responseOf(plain, await send(plain, init?.signal ?? undefined), false);
 
@@ -226,7 +226,7 @@ export async function fetch(input: unknown, init?: RequestInit): Promise<Respons
   // Unlike in the standard, redirects are not followed by default: a redirect to a login page would count as a delivery.
   if (redirectOf(request) === 'follow') {
     const [last, response] = await follow(outgoing, signalOf(request));
-    return responseOf(last, response, last.url !== outgoing.url);
+    return responseOf({ ...last, method: outgoing.method }, response, last.url !== outgoing.url);
   }
   const response = await send(outgoing, signalOf(request));
   if (redirectOf(request) === 'error' && REDIRECTS.includes(response[0])) {
@@ -241,7 +241,7 @@ function responseOf({ method, url }: Outgoing, response: Exchanged, isRedirected
   const hasBody = method !== 'HEAD' && !WITHOUT_BODY.includes(status);
   const body = whyUnreadable === undefined ? response[2] : () => Promise.reject(failed(whyUnreadable));
   const result = createResponse(status, response[1], hasBody ? body : null, url, isRedirected);
-  if (status >= 300) expectCheck(result, status, url);
+  if (status >= 300) expectCheck(result, status, method, url);
   return result;
 }
 

@@ -12,6 +12,7 @@ import { CustomEvent, Event, EventTarget } from './events.ts';
 import { fetch, Request, Response } from './fetch.ts';
 import { FormData } from './form_data.ts';
 import { Headers } from './headers.ts';
+import { keepLongNumbers } from './json.ts';
 import { defineLocaleMethods } from './locale.ts';
 import { defineStack } from './stack.ts';
 import { TextDecoder, TextEncoder } from './text.ts';
@@ -75,6 +76,7 @@ export function defineGlobals(): void {
   }
   defineLocaleMethods();
   correctDateParsing();
+  keepLongNumbers();
   rejectLegacyMatches();
   Object.assign(Error, { stackTraceLimit: STACK_FRAMES_MAX });
 

@@ -1,7 +1,7 @@
 // Sends the requests of `fetch` through the event loop, and follows their redirects if the caller asks for that.
 import { abortRequest, awaitRequest, now, startTimer } from '../event_loop.ts';
 import type { Exchanged, Pairs } from '../host.ts';
-import { host, requireMessage, state } from '../host.ts';
+import { host, state } from '../host.ts';
 import { noResponse, retry, tagOf } from '../sdk/failures.ts';
 import type { Outgoing } from '../sdk/requests.ts';
 import { headerOf, noteStart, start } from '../sdk/requests.ts';
@@ -28,7 +28,7 @@ export function send(outgoing: Outgoing, signal: AbortSignal | undefined): Promi
   if (deadline && (timeoutMs as number) <= 0) deadline.expire();
   if (signal?.aborted) throw signal.reason;
   const id = start(outgoing, timeoutMs);
-  const noteEnd = noteStart();
+  const noteEnd = noteStart(outgoing.method);
 
   return new Promise((resolve, reject) => {
     const abort = (): void => {
@@ -65,8 +65,7 @@ function withCause(reason: unknown): unknown {
 
 /** Follows redirects, and returns the last request with its response. The host checks each request against the grants. */
 export async function follow(first: Followed, signal: AbortSignal | undefined): Promise<[Followed, Exchanged]> {
-  requireMessage('sending a request');
-  let request: Followed = { ...first, key: host.nextKey(first.method, first.url, first.body) };
+  let request = first;
   for (let count = 0; count <= REDIRECTS_MAX; count += 1) {
     const response = await send(request, signal);
     const location = REDIRECTS.includes(response[0]) ? headerOf(host.unpackHeaders(response[1]), 'location') : undefined;
@@ -89,7 +88,7 @@ function redirected(request: Followed, status: number, location: string): Follow
     if (body.length > 0 && state.hasSecrets) throw failed(`a body that may contain a secret is not redirected to ${to.origin}`);
     headers = headers.filter(([name, value]) => CROSS_ORIGIN_HEADERS.includes(name) && host.findPlaceholder(value) === undefined);
   }
-  return { method, url: to.href, headers, body, key: request.key };
+  return { method, url: to.href, headers, body };
 }
 
 export function failed(why: string): TypeError {

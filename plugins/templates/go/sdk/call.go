@@ -5,35 +5,14 @@ import (
 	"os"
 	"runtime"
 	"strings"
-
-	context "outboxd/gen/outboxd_plugin_context"
 )
 
 // inHand holds the state of the message in hand. A plugin has one at a time.
 var inHand struct {
-	// step is the idempotency key of the part of the call since the last checkpoint.
-	step string
-	// requests that the step has sent so far: each has an idempotency key of its own.
-	requests int
 	// settled: its handler has returned. A request after that would be lost to it.
 	settled bool
 	// received counts the bytes of payloads and answers since memory was last collected, over several messages.
 	received int
-}
-
-// nextKey leaves the idempotency key to the relay. If that assigns none, each step counts: KEY, KEY-2, KEY-3.
-func nextKey() string {
-	if key := Setting("outboxd:default-key"); key != "" {
-		return key
-	}
-	if key := context.IdempotencyKey(); key != inHand.step {
-		inHand.step, inHand.requests = key, 0
-	}
-	inHand.requests++
-	if inHand.requests == 1 {
-		return inHand.step
-	}
-	return fmt.Sprintf("%s-%d", inHand.step, inHand.requests)
 }
 
 // requireInHand ends the attempt if the handler has returned: nobody would look at the result of the deed.
@@ -55,7 +34,7 @@ const yields = 100
 
 // run calls the handler for one message. A mistake that would pass for a delivery ends the attempt instead.
 func run(deliver func() error) error {
-	inHand.requests, inHand.settled = 0, false
+	inHand.settled = false
 	if inHand.received > receivedMax {
 		runtime.GC()
 		inHand.received = 0

@@ -51,7 +51,11 @@ func Request(method, url string, headers []Header, body []byte) (Answer, error) 
 // RequestWithin is Request with a time for the whole exchange, unless that is zero. The call's own deadline stands above it.
 func RequestWithin(timeout time.Duration, method, url string, headers []Header, body []byte) (Answer, error) {
 	requireInHand("sent a request")
-	headers = traced(withDefault(headers, "idempotency-key", nextKey()))
+	// The relay replaces this placeholder by the request's default key.
+	if key := Setting("outboxd:default-key"); key != "" {
+		headers = withDefault(headers, "idempotency-key", key)
+	}
+	headers = traced(headers)
 	request := http.Request{Method: method, Url: url, Headers: pairs(headers), Body: body, TimeoutMs: wit.None[uint64]()}
 	if timeout > 0 {
 		request.TimeoutMs = wit.Some(uint64(max(timeout.Milliseconds(), 1)))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"outboxd/exactjson"
 	brokers "outboxd/gen/outboxd_plugin_brokers"
 	context "outboxd/gen/outboxd_plugin_context"
 	outbox "outboxd/gen/outboxd_plugin_outbox"
@@ -112,7 +113,7 @@ func Saved(value any) (found bool, err error) {
 		return false, nil
 	}
 	receive(checkpoint.Some())
-	if err := json.Unmarshal(checkpoint.Some(), value); err != nil {
+	if err := exactjson.Unmarshal(checkpoint.Some(), value); err != nil {
 		return true, Retry(0, "the checkpoint has an unexpected format: %v", err)
 	}
 	return true, nil

@@ -4,7 +4,6 @@ package outboxd
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -13,6 +12,7 @@ import (
 	"time"
 	_ "time/tzdata" // A plugin has no files to read time zones from.
 
+	"outboxd/exactjson"
 	_ "outboxd/gen"
 	exported "outboxd/gen/export_outboxd_plugin_handler"
 	context "outboxd/gen/outboxd_plugin_context"
@@ -75,7 +75,7 @@ func Handle[T any](deliver func(T, Message) error) {
 		if bytes.Equal(bytes.TrimSpace(message.Payload), []byte("null")) && reflect.TypeFor[T]().Kind() == reflect.Struct {
 			return Cancel("the payload is in an unexpected format: it is null")
 		}
-		if err := json.Unmarshal(message.Payload, &payload); err != nil {
+		if err := exactjson.Unmarshal(message.Payload, &payload); err != nil {
 			return Cancel("the payload is in an unexpected format: %v", err)
 		}
 		return deliver(payload, message)

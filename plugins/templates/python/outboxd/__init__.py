@@ -1,6 +1,7 @@
 """Requests, messages, checkpoints, secrets, settings and the log."""
 
 import json
+import re
 import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -9,7 +10,7 @@ from typing import Any
 from componentize_py_types import Err
 from wit_world.imports import context, store
 
-from . import places, unchecked
+from . import environment, exact_json, places, unchecked
 from .answers import Failure, cancel, no_answer, retry, throttled
 from .headers import ResponseHeaders
 from .host_log import log
@@ -65,6 +66,8 @@ PARSERS = {"boolean": {"true": True, "false": False}.__getitem__, "integer": int
 # Options of other HTTP clients, which would be sent as headers.
 OPTIONS = {"content_type", "idempotency_key", "method", "retries", "timeout"}
 USUAL_HEADERS = {"authorization", "content-type", "idempotency-key"}
+HEADER_VALUE = re.compile("Bearer |Basic |application/")
+CHARSET = re.compile(r'charset="?([\w.:-]+)', re.IGNORECASE)
 # `json.dumps` would write NaN, which is not JSON.
 ENCODER = json.JSONEncoder(allow_nan=False)
 
@@ -90,7 +93,7 @@ class Answer:
     def json(self) -> Any:
         """The body as JSON. If it is none the message is tried again."""
         try:
-            return json.loads(self.text)
+            return exact_json.loads(self.text)
         except ValueError as error:
             raise retry(f"the response is not JSON: {error}: {self.text}") from None
 
@@ -112,7 +115,7 @@ def json_of(message: Message) -> Any:
     if not hasattr(message, "payload"):
         raise TypeError("json_of takes the message: write json_of(message), or response.json()")
     try:
-        return json.loads(message.payload)
+        return exact_json.loads(message.payload)
     except ValueError as error:
         raise cancel(f"the payload is in an unexpected format: {error}") from None
 
@@ -167,9 +170,14 @@ def post(url: str, value: Any, headers: Headers | None = None, *, timeout: float
         raise TypeError(f'post sends JSON, not {types[0]}: encode the body, and use request("POST", url, headers, body)')
     if is_encoded(value):
         raise TypeError("the body is already JSON, and post would encode it again: leave out json.dumps")
-    if headers and isinstance(value, dict) and value and all(str(name).lower() in USUAL_HEADERS for name in value):
-        places.warn(places.with_place("the body of post looks like its headers: write post(url, value, headers)"))
+    if headers and isinstance(value, dict) and is_headers(value):
+        raise TypeError("the body of post looks like its headers: write post(url, value, headers)")
     return exchange("POST", url, pairs, ENCODER.encode(value).encode(), timeout)
+
+
+def is_headers(value: dict[object, object]) -> bool:
+    # An `authorization` may be a payment's.
+    return all(str(name).lower() in USUAL_HEADERS for name in value) and bool(HEADER_VALUE.search(str(value)))
 
 
 def request(
@@ -177,8 +185,8 @@ def request(
 ) -> Answer:
     """Sends a request and returns the answer, whatever its status. If none comes the message is tried again.
 
-    Unless you set `idempotency-key`, a request gets a default key. For a message's first request, that is the message's ID.
-    Use `idempotency_key(name)` if an attempt may skip a request. `timeout` is in seconds.
+    Unless you set `idempotency-key`, a request gets a default key, which follows its method, URL and body.
+    `timeout` is in seconds.
     """
     if not isinstance(method, str) or "/" in method:
         raise TypeError("the method is missing: write request(method, url, headers, body)")
@@ -191,9 +199,10 @@ def request(
 
 def exchange(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> Answer:
     require_strings(url=url)
-    for option in (name for name, _ in headers if name in OPTIONS):
-        advice = "write a header's name, or pass timeout= as a keyword"
-        places.warn(places.with_place(f'"{option}" is sent as a header, not taken as an option: {advice}'))
+    for name, value in headers:
+        # A handler may forward the headers of its message.
+        if name in OPTIONS and not any((name, value) in list(each.headers) for each in environment.messages):
+            raise TypeError(f'"{name}" is not an option: pass timeout= as a keyword, or capitalize a header\'s name')
     try:
         answer = send(method, url, headers, body, timeout)
     except Err as error:
@@ -209,7 +218,17 @@ def exchange(method: str, url: str, headers: list[tuple[str, str]], body: bytes,
     # The start of an error's text still explains its status.
     if problem and answer.status < 300:
         return Unreadable(answer.status, ResponseHeaders(came), problem, retry_after_ms(came))
-    result = Answer(answer.status, ResponseHeaders(came), content.decode("utf-8", "replace"), retry_after_ms(came))
+    result = Answer(answer.status, ResponseHeaders(came), text_of(content, came.get("content-type", "")), retry_after_ms(came))
     if answer.status >= 300:
-        unchecked.expect_check(result, answer.status, url)
+        unchecked.expect_check(result, answer.status, method, url)
     return result
+
+
+def text_of(content: bytes, content_type: str) -> str:
+    """Decodes a body as httpx does, by its charset or as UTF-8, and drops a byte order mark."""
+    charset = CHARSET.search(content_type)
+    try:
+        text = content.decode(charset[1] if charset else json.detect_encoding(content), "replace")
+    except LookupError:
+        text = content.decode("utf-8", "replace")
+    return text.removeprefix("\ufeff")

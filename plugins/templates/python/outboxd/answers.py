@@ -121,15 +121,18 @@ def milliseconds_of(delay: object, *, is_bare: bool) -> float | None:
         if not delay[:1].isdigit() or DELAY_PART.sub("", delay):
             return None
         return round(sum(float(part[1]) * UNITS_MS[(part.lastindex or 0) - 2] for part in DELAY_PART.finditer(delay)))
-    if not isinstance(delay, numbers.Number):
+    if not isinstance(delay, numbers.Number) or is_point_in_time(delay):
         return None
     ms = cast(float, delay)
-    if 1e12 < ms < 4e12:
-        places.warn(places.with_place("the delay is a point in time: subtract the current time"))
     # The warning leaves the number out, or the relay would log it again for each one.
     if is_bare and (0 < ms < 1000 or ms in USUAL_SECONDS):
         places.warn(places.with_place(f"the delay looks like seconds, but a number is milliseconds: {DELAY_ADVICE}"))
     return ms
+
+
+def is_point_in_time(delay: object) -> bool:
+    """As a delay, a time since the epoch would hold a message for decades."""
+    return isinstance(delay, int | float) and 1e12 < delay < 4e12
 
 
 def no_answer(error: Err[Any]) -> Failure:

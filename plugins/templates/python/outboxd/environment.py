@@ -57,7 +57,7 @@ class AtTopLevel(Base):
 
     def __iter__(self) -> Iterator[str]:
         if is_read_by_project():
-            early_reads[ALL] = places.with_place(f"os.environ {TOO_EARLY}"), False
+            early_reads[ALL] = places.with_place(f"os.environ {TOO_EARLY}"), True
         return super().__iter__()
 
     def __setitem__(self, name: str, value: str) -> None:
@@ -115,7 +115,8 @@ def connect() -> None:
 def check_early_reads() -> None:
     """Reports a variable that the top level has taken for missing. A library may have been given its value in another way."""
     for name, (text, is_own) in early_reads.items():
-        if name == ALL or store.get(name) is not None or (is_own and name in secret_names()):
+        has_any = name == ALL and (store.get_all() or secret_names())
+        if has_any or store.get(name) is not None or (is_own and name in secret_names()):
             if is_own:
                 raise RuntimeError(text)
             places.warn(text)

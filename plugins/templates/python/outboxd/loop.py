@@ -8,9 +8,6 @@ from typing import Any, NoReturn
 
 from . import discards, places, sender
 
-# In seconds.
-CLOCK_STEP = 0.001
-
 # The tasks and executor results of all loops in this call, and the errors of their callbacks.
 futures: list[asyncio.Future[Any]] = []
 errors: list[BaseException] = []
@@ -31,8 +28,6 @@ class Loop(asyncio.BaseEventLoop):
         super().__init__()
         self._selector = self
         self._skipped = 0.0
-        # The timers that were waiting beside a request.
-        self._racing: set[asyncio.TimerHandle] = set()
 
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
         task = super().create_task(coro, **options)
@@ -61,15 +56,11 @@ class Loop(asyncio.BaseEventLoop):
 
     def select(self, timeout: float | None) -> list[Any]:
         if sender.in_flight:
-            self._racing.update(self._scheduled)
             sender.wait(timeout)
         elif timeout is None:
             raise Unsettled
         elif timeout > 0:
             time.sleep(timeout)
-        due = {timer for timer in self._racing if timer.when() <= self.time() + CLOCK_STEP}
-        self._racing -= due
-        sender.is_overlapping |= any(not timer.cancelled() for timer in due)
         return []
 
     def _process_events(self, events: list[Any]) -> None:

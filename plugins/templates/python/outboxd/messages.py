@@ -10,8 +10,8 @@ from typing import Any
 from componentize_py_types import Err
 from wit_world.imports import brokers, context, messages, outbox
 
-from . import places, sender, unchecked
-from .answers import AFTER_MS_MAX, DELAY_ADVICE, Delay, Failure, milliseconds_of, not_sent, retry, tracked
+from . import exact_json, sender, unchecked
+from .answers import AFTER_MS_MAX, DELAY_ADVICE, Delay, Failure, is_point_in_time, milliseconds_of, not_sent, retry, tracked
 from .headers import MessageHeaders
 from .kafka import KafkaOptions, KeyConverter, ValueConverter, key_and_headers
 from .sender import traced
@@ -83,7 +83,8 @@ def write_to_redis(
     """
     require_strings(broker=broker)
     lists = list(commands)
-    if not all(isinstance(words, list | tuple) and all(type(word) in (str, int, float) for word in words) for words in lists):
+    kinds = str, int, float, exact_json.LongFloat
+    if not all(isinstance(words, list | tuple) and all(type(word) in kinds for word in words) for words in lists):
         raise TypeError('write_to_redis needs commands of strings and numbers, as in [("SET", key, json.dumps(order))]')
     if id is None and sender.message_id == "":
         raise TypeError("in a batch, write_to_redis needs an id")
@@ -148,10 +149,12 @@ def publish(
             raise TypeError(f"a payload with a content_type must be bytes, not {type(payload).__name__}")
         pairs.append((CONTENT_TYPE, content_type))
     elif is_encoded(payload):
-        places.warn(places.with_place("the payload is already JSON, and publish encodes it again: leave out json.dumps"))
+        raise TypeError("the payload is already JSON, and publish would encode it again: leave out json.dumps")
     require_strings(topic=topic)
     if delay is not None and delay_ms:
         raise TypeError("publish has both delay and delay_ms: leave one out")
+    if is_point_in_time(delay or delay_ms):
+        raise TypeError("the delay is a point in time: subtract the current time")
     ms = milliseconds_of(delay_ms, is_bare=False) if delay is None else milliseconds_of(delay, is_bare=True)
     if ms is None:
         raise TypeError(f"the delay is {delay_ms if delay is None else delay!r}: {DELAY_ADVICE}")
@@ -169,7 +172,7 @@ def saved() -> Any:
     """The last checkpoint of this message, or None. Read it before the first request."""
     checkpoint = context.saved()
     try:
-        return None if checkpoint is None else json.loads(checkpoint)
+        return None if checkpoint is None else exact_json.loads(checkpoint)
     except ValueError as error:
         raise retry(f"the checkpoint has an unexpected format: {error}") from None
 

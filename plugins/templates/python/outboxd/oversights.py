@@ -7,8 +7,6 @@ from wit_world.imports import logging
 from . import answers, discards, loop, traps, unchecked
 from .answers import Failure
 
-DELIVERED = "so the message counts as delivered"
-
 
 def check_delivery(*, has_failures: bool = False) -> None:
     """If some messages of a batch have failures, the handler has passed one on."""
@@ -25,19 +23,22 @@ def check_delivery(*, has_failures: bool = False) -> None:
 
 
 def ignored_response() -> str | None:
-    for _, response in unchecked.responses.values():
-        return f"the handler ignored {response}, {DELIVERED}: check the response's status"
+    """A read counts only in a call without writes, where it must be the delivery, as with a gateway that takes GET."""
+    for _, result, method in unchecked.responses.values():
+        if method not in unchecked.READS or not unchecked.has_written:
+            return f"the handler ignored {result}: check the response's status"
     return None
 
 
 def caught_failure() -> str | None:
-    """The reason is left out, or the relay would log the warning again for each one."""
+    """A `cancel` counts too, or a message that was given up would be delivered."""
     if unchecked.failures == unchecked.failures_handled:
         return None
     kept = [(each.number, each.kind(), each.site) for each in answers.alive if each.site and each.__traceback__]
     for number, kind, site in sorted(discards.caught + kept, key=lambda each: each[0]):
         if number > unchecked.failures_handled:
-            return f"the handler caught its own {kind}(…) from {site.place()}, {DELIVERED}: raise it again"
+            advice = "raise it again, or don't raise it if that work is optional"
+            return f"the handler caught its own {kind}(…) from {site.place()}: {advice}"
     return None
 
 

@@ -1,7 +1,6 @@
 """Requests through the contract's `http`, each with an idempotency key of its own."""
 
 import asyncio
-import hashlib
 import math
 import time
 import uuid
@@ -10,24 +9,16 @@ from email.utils import parsedate_to_datetime
 from componentize_py_types import Err
 from wit_world.imports import context, http, messages, store
 
-from . import environment, placeholders, unchecked
+from . import environment, unchecked
 
 # Empty in a batch, and None outside a call.
 message_id: str | None = None
-# The key of the step, which is the part of a call between two checkpoints, and its requests so far.
-step = ""
-requests = 0
-# The hashes of the step's requests whose order depends on how fast their targets were.
-unordered: list[str] = []
 in_flight: dict[int, asyncio.Future[http.Response]] = {}
-# The code that runs now has raced a request: it follows a response while others are in flight, or a timer.
-is_overlapping = False
 
 
 def begin_call(id: str) -> None:
-    """Counts anew: a message that comes again sends the same keys, also in an instance that is used again."""
-    global message_id, step, is_overlapping
-    message_id, step, is_overlapping = id, "", False
+    global message_id
+    message_id = id
 
 
 def idempotency_key(name: str, message: messages.Message | None = None) -> str:
@@ -50,7 +41,7 @@ def idempotency_key(name: str, message: messages.Message | None = None) -> str:
 
 def send(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None = None) -> http.Response:
     """Sends one request, and waits for it."""
-    note_status = unchecked.note_start()
+    note_status = unchecked.note_start(method)
     response = http.send(request_of(method, url, headers, body, timeout))
     note_status(response.status)
     return response
@@ -58,7 +49,7 @@ def send(method: str, url: str, headers: list[tuple[str, str]], body: bytes, tim
 
 async def send_async(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> http.Response:
     """The same while the event loop continues. Cancelling it aborts the request."""
-    note_status = unchecked.note_start()
+    note_status = unchecked.note_start(method)
     id = http.start(request_of(method, url, headers, body, timeout))
     in_flight[id] = asyncio.get_running_loop().create_future()
     try:
@@ -68,7 +59,6 @@ async def send_async(method: str, url: str, headers: list[tuple[str, str]], body
     finally:
         if in_flight.pop(id, None):
             http.abort(id)
-            note_end()
 
 
 def wait(seconds: float | None) -> None:
@@ -78,7 +68,6 @@ def wait(seconds: float | None) -> None:
         return
     id, result = finished
     future = in_flight.pop(id)
-    note_end()
     if future.cancelled():
         return
     if isinstance(result, Err):
@@ -94,15 +83,11 @@ class Unsent(Exception):
         self.error = error
 
 
-def note_end() -> None:
-    global is_overlapping
-    is_overlapping = bool(in_flight)
-
-
 def request_of(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> http.Request:
     """Adds the default headers. A header that the handler sets itself, in any case, replaces ours."""
     environment.check_for_blanks(url, headers, body)
-    key = store.get("outboxd:default-key") or next_key(method, url, body)
+    # The relay replaces this placeholder by the request's default key.
+    key = store.get("outboxd:default-key")
     headers = traced(with_default(headers, "idempotency-key", key))
     return http.Request(method, url, headers, body, None if timeout is None else timeout_ms(timeout))
 
@@ -114,28 +99,6 @@ def why_incomplete(response: http.Response) -> str | None:
 def timeout_ms(seconds: float) -> int:
     """SDKs wait for minutes by default. A request ends before the call's deadline, so that the handler can report its failure."""
     return max(math.ceil(min(seconds * 1000, context.deadline_ms() * 0.9)), 1)
-
-
-def next_key(method: str, url: str, body: bytes) -> str:
-    """For a relay that assigns no keys: KEY, KEY-2, KEY-3. Each step counts from 1, since a retry skips earlier steps.
-
-    Once the order can differ between attempts, a number could name another request on a retry, which the target would drop as a
-    duplicate. The request's content replaces the number then.
-    """
-    global step, requests
-    key = context.idempotency_key()
-    if key != step:
-        step, requests = key, 0
-        unordered.clear()
-    if is_overlapping or unordered:
-        line = f"{method} {url.replace(placeholders.marker or '', '')}\n"
-        if body.startswith(b"--"):
-            # A multipart body starts with its boundary, which is random.
-            body = body.replace(body.partition(b"\r\n")[0], b"")
-        unordered.append(hashlib.blake2s(line.encode() + body).hexdigest()[:16])
-        return f"{key}-{unordered[-1]}-{unordered.count(unordered[-1])}"
-    requests += 1
-    return key if requests == 1 else f"{key}-{requests}"
 
 
 def traced(headers: list[tuple[str, str]]) -> list[tuple[str, str]]:

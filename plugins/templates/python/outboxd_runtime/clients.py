@@ -134,34 +134,55 @@ def patch_aiohttp(aiohttp: Any) -> None:
     replace(aiohttp.ClientRequest, "update_expect_continue", lambda *_, **__: None)
     start_reading = aiohttp.ClientResponse.start
     replace(aiohttp.ClientResponse, "start", start)
-    watch_responses(aiohttp.ClientSession, "_request", "status")
+    watch_responses(aiohttp.ClientSession, "_request", "status", lambda response, *_, **__: line_of(first_of(response)))
 
 
-def watch_responses(client: Any, method: str, status: str) -> None:
-    """Covers a client that returns an error response instead of raising. `status` names that attribute of its responses."""
+def first_of(response: Any) -> Any:
+    """A write stays one if it is redirected to a GET."""
+    return response.history[0] if response.history else response
+
+
+def line_of(request: Any) -> tuple[str, object]:
+    return request.method, request.url
+
+
+def watch_responses(client: Any, method: str, status: str, request_line: Callable[..., tuple[str, object]]) -> None:
+    """Covers a client that returns an error response instead of raising. `status` names that attribute of its responses.
+
+    `request_line` gets the response and the method's arguments, and returns the request's method and URL.
+    """
     send = getattr(client, method)
 
-    def watched(response: Any) -> Any:
+    def watched(response: Any, *arguments: Any, **named: Any) -> Any:
         if (code := getattr(response, status) or 0) >= 300:
-            unchecked.expect_check(response, code, str(response.url))
+            verb, url = request_line(response, *arguments, **named)
+            unchecked.expect_check(response, code, verb.upper(), str(url))
         return response
 
     def send_sync(*arguments: Any, **named: Any) -> Any:
-        return watched(send(*arguments, **named))
+        return watched(send(*arguments, **named), *arguments, **named)
 
     async def send_async(*arguments: Any, **named: Any) -> Any:
-        return watched(await send(*arguments, **named))
+        return watched(await send(*arguments, **named), *arguments, **named)
 
     replace(client, method, functools.wraps(send)(send_async if inspect.iscoroutinefunction(send) else send_sync))
 
 
+def line_of_send(_response: object, _client: object, request: Any, **_: object) -> tuple[str, object]:
+    return line_of(request)
+
+
 def patch_requests(sessions: Any) -> None:
-    watch_responses(sessions.Session, "send", "status_code")
+    watch_responses(sessions.Session, "send", "status_code", line_of_send)
 
 
 def patch_httpx(clients: Any) -> None:
-    watch_responses(clients.Client, "send", "status_code")
-    watch_responses(clients.AsyncClient, "send", "status_code")
+    watch_responses(clients.Client, "send", "status_code", line_of_send)
+    watch_responses(clients.AsyncClient, "send", "status_code", line_of_send)
+
+
+def patch_urllib3_pools(pools: Any) -> None:
+    watch_responses(pools.PoolManager, "urlopen", "status", lambda _response, _pools, method, url, *_, **__: (method, url))
 
 
 def patch_cryptography(backends: Any) -> None:
@@ -182,11 +203,13 @@ def preload(name: str) -> Callable[[Any], None]:
 def patch_http_client(client: Any) -> None:
     replace(client.HTTPConnection, "connect", connect)
     replace(client.HTTPSConnection, "connect", connect)
+    watch_responses(client.HTTPConnection, "getresponse", "status", lambda response, to: (response._method, f"http://{to.host}"))
 
 
 # By the name of the module.
 PATCHES: dict[str, Callable[[Any], None]] = {
     "urllib3.connection": patch_urllib3,
+    "urllib3.poolmanager": patch_urllib3_pools,
     "urllib3.util.wait": patch_urllib3_wait,
     "requests.sessions": patch_requests,
     "httplib2": patch_httplib2,

@@ -35,18 +35,24 @@ function Agent(this: Agent, options: object = {}): Agent {
 Object.setPrototypeOf(Agent.prototype, EventEmitter.prototype);
 Agent.prototype.destroy = (): void => {};
 
+function defineLazily(object: object, name: string, get: () => unknown): void {
+  const set = (value: unknown): void => void Object.defineProperty(object, name, { value, writable: true });
+  Object.defineProperty(object, name, { get, set, enumerable: true, configurable: true });
+}
+
 class IncomingMessage extends Readable {
   httpVersion = '1.1';
   complete = true;
-  statusCode: number;
-  statusMessage: string;
+  declare statusCode: number;
+  declare statusMessage: string;
   headers: Record<string, string | string[]>;
   rawHeaders: string[];
 
   constructor(response: Response, body: ArrayBuffer) {
     super({ read: () => {} });
-    this.statusCode = response.status;
-    this.statusMessage = response.statusText || (STATUS_CODES[response.status as 200] ?? '');
+    // The engine fails a call that never reads the status of a failed write.
+    defineLazily(this, 'statusCode', () => response.status);
+    defineLazily(this, 'statusMessage', () => response.statusText || (STATUS_CODES[response.status as 200] ?? ''));
     this.rawHeaders = [...response.headers].flat();
     this.headers = Object.fromEntries(response.headers);
     if (response.headers.has('set-cookie')) this.headers['set-cookie'] = response.headers.getSetCookie();

@@ -13,10 +13,9 @@ from outboxd_runtime.handler import call_batch, call_one
 from .. import sender
 from ..answers import Failure
 from ..messages import CONTENT_TYPE, bytes_of
-from .default_keys import DefaultKeys
 from .fake_host import SETTING_TYPES, FakeHost, Fault, encoded
 from .isolation import isolated
-from .records import Confirm, Delivery, GivenMessage, Reply, Verdict
+from .records import Confirm, Delivery, GivenMessage, Reply, Verdict, Warnings
 
 __all__ = ["Delivery", "deliver"]
 
@@ -31,31 +30,32 @@ def deliver(
     replies: Sequence[Reply] = (),
     confirms: Sequence[Confirm] = (),
     saved: object = None,
-    defaults: Literal["0.6", "0.7"] = "0.6",
+    warnings: Warnings | None = None,
+    defaults: Literal["0.7"] = "0.7",
 ) -> Delivery:
     """Makes one attempt with `handle` and a message, or with `handle_batch` and messages. It never reaches the network.
 
     Each request gets the next of `replies`, or fails to connect. Each broker message gets the next of `confirms`, or is
     confirmed. `secrets` has the values for `read_secret` and signatures, and `saved` is an earlier attempt's checkpoint.
-    `defaults` selects the default idempotency keys, as in outboxd.toml.
+    `warnings` has the manifest's `[warnings]`. `defaults` has no effect.
     """
     if not callable(handler):
         raise TypeError("deliver needs the handler: write deliver(handle, message=…)")
     if messages is not None and not messages:
         raise TypeError("`messages` is empty: add a message")
-    if defaults not in ("0.6", "0.7"):
-        raise TypeError('`defaults` must be "0.7" or "0.6"')
+    if defaults != "0.7":
+        raise TypeError(f'defaults: "{defaults}" is not supported: remove it; see docs/guides/upgrading.md')
     given = messages or [message or GivenMessage()]
     check_keys(given, GivenMessage)
     check_keys(replies, Reply)
     check_keys(confirms, Confirm)
+    check_keys([warnings or {}], Warnings)
     for name in (name for name, value in (settings or {}).items() if not isinstance(value, tuple(SETTING_TYPES))):
         raise TypeError(f"the setting {name!r} must be a string, a number or a bool")
     batch = [message_of(each, number) for number, each in enumerate(given, 1 if messages else 0)]
     data = repr((given, replies, saved))
     delivery = Delivery(saved=saved)
-    keys = DefaultKeys(defaults)
-    host = FakeHost(batch[0], bool(messages), settings or {}, secrets, data, iter(replies), iter(confirms), delivery, keys)
+    host = FakeHost(batch[0], bool(messages), settings or {}, secrets, data, iter(replies), iter(confirms), delivery)
 
     failures: list[Failure | None] = []
     with isolated(host), contextlib.suppress(Fault):
@@ -64,6 +64,8 @@ def deliver(
         if not failures:
             host.halt("the batch was cancelled as a whole, so a relay would split it")
     outcomes = [Verdict("fault", host.fault) for _ in batch] if host.fault else [verdict_of(each) for each in failures]
+    if error := host.false_success.error(warnings or {}, has_failures=any(failures)):
+        outcomes = [Verdict("retry", error) if each.outcome == "success" else each for each in outcomes]
     host.delivery.outcomes = outcomes
     failed = next((each for each in outcomes if each.outcome != "success"), None)
     return dataclasses.replace(host.delivery, **vars(failed), published=[]) if failed else host.delivery

@@ -27,15 +27,12 @@ class IssuedKey:
 
 @dataclass
 class DefaultKeys:
-    # The value of that key in outboxd.toml.
-    defaults: str
     step: str = ""
     issued: list[IssuedKey] = field(default_factory=list)
 
     def assign(self, step: str, url: str, request: http.Request, in_flight: Container[int | None]) -> IssuedKey | None:
         """Returns None if the request has a key of its own."""
-        is_first = step != self.step
-        if is_first:
+        if step != self.step:
             self.step, self.issued = step, []
         if ("idempotency-key", DEFAULT_KEY) not in request.headers:
             return None
@@ -52,10 +49,6 @@ class DefaultKeys:
                 return each
             number += each.url == url
         content = hashlib.sha256(action + url.encode()).hexdigest()[:16]
-        key = f"{step}-{content}-{number}"
-        if self.defaults == "0.7":
-            key = str(uuid.uuid5(uuid.UUID(int=0), key))
-        elif is_first:
-            key = step
+        key = str(uuid.uuid5(uuid.UUID(int=0), f"{step}-{content}-{number}"))
         self.issued.append(IssuedKey(key, action, url))
         return self.issued[-1]

@@ -18,9 +18,11 @@ from typing import Any, NoReturn, get_args
 from componentize_py_types import Err, Ok, Result
 from wit_world.imports import brokers, context, http, logging, messages, outbox, secrets, store
 
+from .. import exact_json
 from ..messages import CONTENT_TYPE, as_json
 from ..signing import Algorithm
 from .default_keys import DEFAULT_KEY, DefaultKeys
+from .false_success import FalseSuccess
 from .records import Confirm, Delivery, FollowUp, Reply, Request, Send
 
 DEADLINE_MS = 30_000
@@ -41,7 +43,7 @@ def encoded(value: object) -> bytes:
 
 def decoded(data: bytes) -> Any:
     try:
-        return json.loads(data.decode())
+        return exact_json.loads(data.decode())
     except UnicodeDecodeError:
         return data
     except ValueError:
@@ -121,7 +123,8 @@ class FakeHost:
     replies: Iterator[Reply]
     confirms: Iterator[Confirm]
     delivery: Delivery
-    keys: DefaultKeys
+    keys: DefaultKeys = field(default_factory=DefaultKeys)
+    false_success: FalseSuccess = field(default_factory=FalseSuccess)
     # Why the call has ended, even if the handler has caught that.
     fault: str | None = None
     step: int = 0
@@ -239,18 +242,21 @@ class FakeHost:
         # A library may have escaped a placeholder's braces.
         url = re.sub(r"%7B%7Bsecret(?::|%3A)(.+?)%7D%7D", r"{{secret:\1}}", request.url)
         issued = self.keys.assign(self.step_key(), url, request, self.finished)
-        check_request(request.method, url, request.headers)
         headers = {name.lower(): value for name, value in request.headers}
         if issued:
             headers["idempotency-key"] = issued.key
             issued.request_id = id
+        sent = Request(request.method, url, headers, decoded(request.body))
+        self.false_success.note_request(self.step_key(), sent, request.body, None)
+        check_request(request.method, url, request.headers)
         self.check_secrets(url, headers, request.body)
-        self.delivery.requests.append(Request(request.method, url, headers, decoded(request.body)))
+        self.delivery.requests.append(sent)
         reply = next(self.replies, Reply(error="connect"))
         if "error" in reply:
             raise Err(getattr(http, f"HttpError_{reply['error'].title()}")())
         pairs = [(name.lower(), str(value)) for name, value in reply.get("headers", {}).items()]
         response = http.Response(reply.get("status", 200), pairs, encoded(reply.get("body", b"")))
+        self.false_success.note_request(self.step_key(), sent, request.body, response.status)
         if issued:
             issued.end(response)
         return response
@@ -271,6 +277,7 @@ class FakeHost:
                 self.halt(NEEDS_ID)
             self.sends_by_step[self.step] += 1
             id = f"{self.step_key()}-{self.sends_by_step[self.step]}".removesuffix("-1")
+        self.false_success.note_write("a failed send to a broker")
         if why := self.why_unfilled("inside a broker message", message.headers, message.body):
             raise Err(brokers.SendError_Denied(why))
         if (broker, id) in self.sent_ids:
@@ -280,6 +287,7 @@ class FakeHost:
         self.delivery.sends.append(Send(broker, message.destination, message.key, id, dict(message.headers), body))
         if error := next(self.confirms, Confirm()).get("error"):
             raise Err(getattr(brokers, f"SendError_{error.title()}")("as the test has asked"))
+        self.false_success.note_write()
         self.sent_ids.add((broker, id))
 
     def send_all(self, broker: str, batch: list[brokers.Outgoing]) -> list[Result[Any, Any]]:
@@ -293,10 +301,13 @@ class FakeHost:
         self.reject_in_batch("publish")
         if why := self.why_unfilled("in a later call", new.headers, new.payload) or why_unpublishable(new):
             self.halt(f'cannot publish to topic "{new.topic}": {why}')
+        self.false_success.note_write()
         self.delivery.published.append(FollowUp(new.topic, new.key, decoded(new.payload), dict(new.headers), new.delay_ms))
 
-    def log(self, _level: logging.Level, source: str, text: str) -> None:
+    def log(self, level: logging.Level, source: str, text: str) -> None:
         if source == "outboxd:throttled":
             self.delivery.throttled = True
-            return
-        (self.delivery.warnings if source == "outboxd:warning" else self.delivery.logs).append(text)
+        elif source == "outboxd:warning" and level == logging.Level.ERROR:
+            self.false_success.reported = text
+        else:
+            (self.delivery.warnings if source == "outboxd:warning" else self.delivery.logs).append(text)

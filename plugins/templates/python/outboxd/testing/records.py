@@ -29,6 +29,13 @@ class Confirm(TypedDict, total=False):
     error: Literal["denied", "refused", "unavailable", "unknown"]
 
 
+class Warnings(TypedDict, total=False):
+    """The manifest's `[warnings]`."""
+
+    unhandled_failure: bool
+    idempotency_key: bool
+
+
 @dataclass
 class Request:
     method: str

@@ -1,0 +1,92 @@
+// Makes `JSON.parse` and `JSON.stringify` keep long numbers, so that an ID or an amount arrives as it was published.
+//
+// An integer beyond 2^53 is parsed as a bigint. A long decimal becomes the nearest double, and its text is remembered for the
+// rest of the call. Both pass through the built-in functions as strings that start with a random marker, because the unit tests
+// also run on versions of Node.js without `JSON.rawJSON`.
+import { host, state } from '../host.ts';
+
+type Replacer = (this: object, name: string, value: unknown) => unknown;
+
+const builtIn = { parse: JSON.parse, stringify: JSON.stringify };
+
+const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+/** A shorter number has at most 15 digits, which a double always keeps. */
+const LONG_NUMBER_LENGTH_MIN = 16;
+
+/** The texts of the long decimals in a parsed object or array, by their names. */
+const decimalsOf = new WeakMap<object, Map<string, string>>();
+
+export function keepLongNumbers(): void {
+  Object.assign(JSON, { parse, stringify });
+}
+
+function parse(input: unknown, reviver?: Replacer): unknown {
+  const text = `${input}`;
+  const value = builtIn.parse(text, reviver);
+  // A reviver may treat long numbers in its own way, and doesn't expect a bigint.
+  return typeof reviver !== 'function' && host.mayRound(text) ? parseExactly(text) : value;
+}
+
+function parseExactly(text: string): unknown {
+  const marker = newMarker();
+  const isLong = (token: string): boolean => token[0] !== '"' && token.length >= LONG_NUMBER_LENGTH_MIN;
+  const marked = text.replace(STRING_OR_NUMBER, (token) => (isLong(token) ? `"${marker}${token}"` : token));
+  return builtIn.parse(marked, function (this: object, name, value: unknown) {
+    if (typeof value !== 'string' || !value.startsWith(marker)) return value;
+    const digits = value.slice(marker.length);
+    const double = Number(digits);
+    if (/^-?\d+$/.test(digits)) return Number.isSafeInteger(double) ? double : BigInt(digits);
+    remember(this, name, digits);
+    return double;
+  });
+}
+
+/**
+ * A decimal that is copied to another object, as by `{ ...order }`, is recognized by its double. That is safe only if the double
+ * is too long to be a coincidence, and stands for one text.
+ */
+function remember(holder: object, name: string, digits: string): void {
+  decimalsOf.set(holder, (decimalsOf.get(holder) ?? new Map()).set(name, digits));
+  const double = Number(digits);
+  state.decimals ??= new Map();
+  const isAmbiguous = state.decimals.has(double) && state.decimals.get(double) !== digits;
+  state.decimals.set(double, isAmbiguous || String(double).length < LONG_NUMBER_LENGTH_MIN ? undefined : digits);
+}
+
+function stringify(value: unknown, replacer?: Replacer | string[] | null, space?: string | number): string | undefined {
+  // A replacer may have state, so it must not run twice.
+  if (!state.decimals && typeof replacer !== 'function') {
+    try {
+      return builtIn.stringify(value, replacer, space);
+    } catch (error) {
+      if (!/bigint/i.test(Object(error).message)) throw error;
+    }
+  }
+  return stringifyExactly(value, replacer, space);
+}
+
+function stringifyExactly(value: unknown, replacer?: Replacer | string[] | null, space?: string | number): string | undefined {
+  let marker: string | undefined;
+  function mark(this: object, name: string, original: unknown): unknown {
+    const inner = typeof replacer === 'function' ? replacer.call(this, name, original) : original;
+    const digits = digitsOf(this, name, inner);
+    if (digits === undefined) return inner;
+    marker ??= newMarker();
+    return marker + digits;
+  }
+  let text: string | undefined = builtIn.stringify(value, mark, space);
+  if (text && Array.isArray(replacer)) text = builtIn.stringify(builtIn.parse(text), replacer, space);
+  return marker ? text?.replace(new RegExp(`"${marker}([^"]+)"`, 'g'), '$1') : text;
+}
+
+/** Returns the text of a number that the built-in function would reject or shorten. */
+function digitsOf(holder: object, name: string, value: unknown): string | undefined {
+  if (typeof value === 'bigint') return String(value);
+  if (typeof value !== 'number' || !state.decimals?.has(value)) return undefined;
+  const digits = decimalsOf.get(holder)?.get(name);
+  return Number(digits) === value ? digits : state.decimals.get(value);
+}
+
+function newMarker(): string {
+  return `number${Math.random().toString(36).slice(2)}${Math.random().toString(36).slice(2)}:`;
+}

@@ -34,7 +34,7 @@ jobs:
           fi
       - uses: actions/setup-node@v7
         with:
-          node-version: '22'
+          node-version: '26'
           package-manager-cache: false
       - run: host/packaging/clients dist
       - uses: actions/upload-artifact@v7
@@ -61,10 +61,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
-          python-version: '3.11'
+          python-version: '3.15'
       - uses: actions/setup-node@v7
         with:
-          node-version: '22'
+          node-version: '26'
           package-manager-cache: false
       - name: Install the Rust of rust-toolchain.toml
         run: rustup toolchain install --no-self-update

@@ -44,7 +44,7 @@ jobs:
     timeout-minutes: ${{ github.event_name == 'schedule' && 240 || 60 }}
     # Root on Debian, where a part installs what it needs. Some tests create namespaces and mounts, and an init reaps orphans.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size=2g --tmpfs /tmp:exec,size=6g
     env:
       CARGO_INCREMENTAL: '0'
@@ -58,8 +58,11 @@ jobs:
       - run: rustup toolchain install --no-self-update
       - uses: actions/setup-node@v7
         with:
-          node-version: '20'
+          node-version: '26'
           package-manager-cache: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -94,7 +97,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --user 1001
     env:
       CARGO_INCREMENTAL: '0'

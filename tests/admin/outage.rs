@@ -59,9 +59,8 @@ impl FaultyStore {
     }
 
     fn statement(&self) -> Result<(), StoreError> {
-        let counted = self
-            .good
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |good| good.checked_sub(1));
+        let counted =
+            self.good.try_update(Ordering::Relaxed, Ordering::Relaxed, |good| good.checked_sub(1));
         counted.map(drop).map_err(|_| (self.error)("the disk is full".into()))
     }
 }

@@ -54,7 +54,7 @@ thread_local! {
 }
 
 /// Starts QuickJS and the runtime. The build calls this once, and then takes the snapshot.
-#[unsafe(export_name = "wizer.initialize")]
+#[unsafe(export_name = "wizer-initialize")]
 extern "C" fn initialize() {
     let bytecode = runtime_bytecode().expect("the runtime compiles");
     let runtime = Runtime::new().expect("memory for QuickJS");

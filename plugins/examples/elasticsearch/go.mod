@@ -1,6 +1,6 @@
 module outboxd-elasticsearch
 
-go 1.25
+go 1.27
 
 require outboxd v0.0.0
 

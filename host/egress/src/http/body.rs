@@ -38,7 +38,7 @@ pub(crate) fn full(bytes: Bytes) -> RequestBody {
 /// Subtracts `bytes` from the budget `left`. If the budget is too small, leaves it unchanged and
 /// returns false.
 pub fn take(left: &AtomicU64, bytes: usize) -> bool {
-    left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes as u64))
+    left.try_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes as u64))
         .is_ok()
 }
 

@@ -175,7 +175,7 @@ impl TotalLimit {
 
     fn take(&self, bytes: usize) -> bool {
         self.left
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes))
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(bytes))
             .is_ok()
     }
 

@@ -1,15 +1,15 @@
 // Makes `JSON.parse` and `JSON.stringify` keep long numbers, so that an ID or an amount arrives as it was published.
 //
 // An integer beyond 2^53 is parsed as a bigint. A long decimal becomes the nearest double, and its text is remembered for the
-// rest of the call. Both pass through the built-in functions as strings that start with a random marker, because the unit tests
-// also run on versions of Node.js without `JSON.rawJSON`.
+// rest of the call.
 import { host, state } from '../host.ts';
 
 type Replacer = (this: object, name: string, value: unknown) => unknown;
+type Reviver = (this: object, name: string, value: unknown, context: { source: string }) => unknown;
 
-const builtIn = { parse: JSON.parse, stringify: JSON.stringify };
+const builtIn = { parse: JSON.parse as (text: string, reviver?: Reviver) => unknown, stringify: JSON.stringify };
+const { rawJSON } = JSON as unknown as { rawJSON(text: string): object };
 
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /** A shorter number has at most 15 digits, which a double always keeps. */
 const LONG_NUMBER_LENGTH_MIN = 16;
 
@@ -28,16 +28,11 @@ function parse(input: unknown, reviver?: Replacer): unknown {
 }
 
 function parseExactly(text: string): unknown {
-  const marker = newMarker();
-  const isLong = (token: string): boolean => token[0] !== '"' && token.length >= LONG_NUMBER_LENGTH_MIN;
-  const marked = text.replace(STRING_OR_NUMBER, (token) => (isLong(token) ? `"${marker}${token}"` : token));
-  return builtIn.parse(marked, function (this: object, name, value: unknown) {
-    if (typeof value !== 'string' || !value.startsWith(marker)) return value;
-    const digits = value.slice(marker.length);
-    const double = Number(digits);
-    if (/^-?\d+$/.test(digits)) return Number.isSafeInteger(double) ? double : BigInt(digits);
-    remember(this, name, digits);
-    return double;
+  return builtIn.parse(text, function (name, value, { source }) {
+    if (typeof value !== 'number' || source.length < LONG_NUMBER_LENGTH_MIN) return value;
+    if (/^-?\d+$/.test(source)) return Number.isSafeInteger(value) ? value : BigInt(source);
+    remember(this, name, source);
+    return value;
   });
 }
 
@@ -66,17 +61,16 @@ function stringify(value: unknown, replacer?: Replacer | string[] | null, space?
 }
 
 function stringifyExactly(value: unknown, replacer?: Replacer | string[] | null, space?: string | number): string | undefined {
-  let marker: string | undefined;
-  function mark(this: object, name: string, original: unknown): unknown {
+  function keepDigits(this: object, name: string, original: unknown): unknown {
     const inner = typeof replacer === 'function' ? replacer.call(this, name, original) : original;
     const digits = digitsOf(this, name, inner);
-    if (digits === undefined) return inner;
-    marker ??= newMarker();
-    return marker + digits;
+    return digits === undefined ? inner : rawJSON(digits);
   }
-  let text: string | undefined = builtIn.stringify(value, mark, space);
-  if (text && Array.isArray(replacer)) text = builtIn.stringify(builtIn.parse(text), replacer, space);
-  return marker ? text?.replace(new RegExp(`"${marker}([^"]+)"`, 'g'), '$1') : text;
+  const text: string | undefined = builtIn.stringify(value, keepDigits, space);
+  if (!text || !Array.isArray(replacer)) return text;
+  // A list of names can't be combined with a function.
+  const raw = builtIn.parse(text, (_, inner, { source }) => (typeof inner === 'number' ? rawJSON(source) : inner));
+  return builtIn.stringify(raw, replacer, space);
 }
 
 /** Returns the text of a number that the built-in function would reject or shorten. */
@@ -85,8 +79,4 @@ function digitsOf(holder: object, name: string, value: unknown): string | undefi
   if (typeof value !== 'number' || !state.decimals?.has(value)) return undefined;
   const digits = decimalsOf.get(holder)?.get(name);
   return Number(digits) === value ? digits : state.decimals.get(value);
-}
-
-function newMarker(): string {
-  return `number${Math.random().toString(36).slice(2)}${Math.random().toString(36).slice(2)}:`;
 }

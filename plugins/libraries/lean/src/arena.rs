@@ -32,7 +32,7 @@ impl Arena {
             |used: usize| (base.addr() + used).next_multiple_of(layout.align()) - base.addr();
         let end = |used| start(used).checked_add(layout.size()).filter(|end| *end <= ARENA_BYTES);
         self.used
-            .fetch_update(Relaxed, Relaxed, end)
+            .try_update(Relaxed, Relaxed, end)
             .ok()
             .map(|used| base.wrapping_add(start(used)))
     }

@@ -4,7 +4,7 @@
 //! variables. The host links every import again for each fresh instance, even one that is never
 //! called.
 
-use std::ffi::{c_char, c_int};
+use std::ffi::{c_char, c_int, c_void};
 
 /// The position of `error` among the levels of `wasi:logging`.
 const ERROR: u32 = 4;
@@ -24,9 +24,9 @@ unsafe extern "C" {
 
 /// Logs the text of a panic. These plugins write nothing else.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn write(_file: c_int, bytes: *const u8, length: usize) -> isize {
+unsafe extern "C" fn write(_file: c_int, bytes: *const c_void, length: usize) -> isize {
     // SAFETY: the caller lends `length` bytes.
-    let text = String::from_utf8_lossy(unsafe { std::slice::from_raw_parts(bytes, length) });
+    let text = String::from_utf8_lossy(unsafe { std::slice::from_raw_parts(bytes.cast(), length) });
     let text = text.trim();
     // SAFETY: both strings are UTF-8, and the host only reads them.
     unsafe { log_line(ERROR, "".as_ptr(), 0, text.as_ptr(), text.len()) };

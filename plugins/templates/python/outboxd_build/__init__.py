@@ -1,1 +1,1 @@
-"""Builds the plugin. `./build` runs it with your own Python, which is 3.10 or later."""
+"""Builds the plugin. `./build` runs it with your own Python."""

@@ -93,8 +93,7 @@ impl Pool {
         let others_are_sending = own_and_free_slots < self.size.load(Ordering::Relaxed);
         let may_wait = error.is_transient() && (others_are_sending || !self.idle.lock().is_empty());
         let shrink = |size: usize| if may_wait && size > 1 { Some(size - 1) } else { None };
-        let has_shrunk =
-            self.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, shrink).is_ok();
+        let has_shrunk = self.size.try_update(Ordering::Relaxed, Ordering::Relaxed, shrink).is_ok();
         if !has_shrunk {
             self.is_lost.store(true, Ordering::Relaxed);
             return Err(error);
@@ -115,7 +114,7 @@ impl Pool {
             self.idle.lock().extract_if(.., |(since, _)| since.elapsed() >= IDLE_MAX).collect();
         old.into_iter().for_each(|(_, connection)| close(connection));
         let grow = |size: usize| (size < self.size_max).then_some(size + 1);
-        if self.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow).is_ok() {
+        if self.size.try_update(Ordering::Relaxed, Ordering::Relaxed, grow).is_ok() {
             self.slots.add_permits(1);
         }
     }

@@ -2,7 +2,7 @@
 import type { AsyncConnection, SyncConnection } from './connections.js';
 import { Invalid } from './errors.js';
 import { checkId, checkText } from './message.js';
-import { warnOfUnknownOptions } from './options.js';
+import { checkOptions } from './options.js';
 import { callRoutine } from './routines.js';
 
 /** The messages that a cancel found. Each is counted once, and none gets a new attempt after the commit. */
@@ -29,7 +29,7 @@ export function cancel(
   key: string,
   options: CancelOptions = {},
 ): Cancelled | Promise<Cancelled> {
-  warnOfUnknownOptions('cancel', options, ['table']);
+  checkOptions('cancel', options, ['table']);
   if (topic === '') throw new Invalid('the topic is empty');
   const values = { topic: checkText('topic', topic), key: checkText('key', key) };
   return callRoutine(connection, options.table ?? 'outbox', 'cancel', values, parse);
@@ -39,7 +39,7 @@ export function cancel(
 export function cancelId(connection: SyncConnection, id: string, options?: CancelOptions): Cancelled;
 export function cancelId(connection: AsyncConnection, id: string, options?: CancelOptions): Promise<Cancelled>;
 export function cancelId(connection: object, id: string, options: CancelOptions = {}): Cancelled | Promise<Cancelled> {
-  warnOfUnknownOptions('cancelId', options, ['table']);
+  checkOptions('cancelId', options, ['table']);
   return callRoutine(connection, options.table ?? 'outbox', 'cancel_id', { id: checkId(id) }, parse);
 }
 

@@ -10,7 +10,7 @@ import type { AsyncConnection, Connection, SyncConnection } from './connections.
 import { type Endpoint, parseEndpoints, selectEndpoints } from './endpoint-rows.js';
 import { causes, EndpointNotFound, Invalid, InvalidEndpoint } from './errors.js';
 import { checkText, milliseconds } from './message.js';
-import { warnOfUnknownOptions } from './options.js';
+import { checkOptions } from './options.js';
 import { callRoutine, withAdvice } from './routines.js';
 import { derivedName } from './table.js';
 import { builtinType } from './values.js';
@@ -66,7 +66,7 @@ const REFUSAL =
 
 /** Adds an endpoint. By default it receives all topics and gets a new secret. */
 export function add<On extends InTransaction>(connection: On, endpoint: NewEndpoint): Result<On, AddedEndpoint> {
-  warnOfUnknownOptions('endpoints.add', endpoint, ['tenant', 'url', 'topics', 'headers', 'secret', 'table']);
+  checkOptions('endpoints.add', endpoint, ['tenant', 'url', 'topics', 'headers', 'secret', 'table']);
   const secret = chooseSecret(endpoint.secret);
   const values = { tenant: text('tenant', endpoint.tenant), ...settings(endpoint), url: text('URL', endpoint.url), secret };
   const parse = (result: string) => ({ id: result.replace(/,.*/, ''), secret });
@@ -112,13 +112,13 @@ export function sendTest<On extends InTransaction>(connection: On, endpoint: End
 
 /** The tenant's endpoints, oldest first. It needs no transaction. */
 export function list<On extends Connection>(connection: On, of: TableOption & { tenant: string }): Result<On, Endpoint[]> {
-  warnOfUnknownOptions('endpoints.list', of, ['tenant', 'table']);
+  checkOptions('endpoints.list', of, ['tenant', 'table']);
   return read(connection, of, (endpoints) => endpoints);
 }
 
 /** One of the tenant's endpoints. It needs no transaction. */
 export function get<On extends Connection>(connection: On, endpoint: EndpointRef): Result<On, Endpoint | undefined> {
-  warnOfUnknownOptions('endpoints.get', endpoint, ['tenant', 'id', 'table']);
+  checkOptions('endpoints.get', endpoint, ['tenant', 'id', 'table']);
   return read(connection, endpoint, (endpoints) => endpoints.find(({ id }) => id === endpoint.id));
 }
 
@@ -144,7 +144,7 @@ function call<On extends object, Value>(
   parse: (result: string) => Value,
 ): Result<On, Value> {
   const options = Object.keys(more).map((name) => name.replace('_ms', 'Ms'));
-  warnOfUnknownOptions(`endpoints.${action === 'test' ? 'sendTest' : action}`, endpoint, ['tenant', 'id', ...options, 'table']);
+  checkOptions(`endpoints.${action === 'test' ? 'sendTest' : action}`, endpoint, ['tenant', 'id', ...options, 'table']);
   const values = { tenant: text('tenant', endpoint.tenant), id: text('ID', endpoint.id), ...more };
   return translated(() => callRoutine(connection, endpoint.table ?? 'outbox', `endpoint_${action}`, values, parse));
 }

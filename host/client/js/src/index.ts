@@ -8,7 +8,7 @@ import type { AsyncConnection, SyncConnection } from './connections.js';
 import { Plan, type Published } from './flow.js';
 import { type MessageOptions, type NewMessage, PAYLOAD_BYTES_MAX_DEFAULT } from './message.js';
 import { withTableAdvice } from './missing-table.js';
-import { MESSAGE_OPTIONS, OUTBOX_OPTIONS, type OutboxOptions, warnOfUnknownOptions } from './options.js';
+import { checkOptions, MESSAGE_OPTIONS, OUTBOX_OPTIONS, type OutboxOptions } from './options.js';
 
 export { fromQuery } from './adapters/query-function.js';
 export { type Cancelled, type CancelOptions, cancel, cancelId } from './cancel.js';
@@ -55,7 +55,7 @@ export function publish(
   payload: unknown,
   options: PublishOptions = {},
 ): Published | Promise<Published> {
-  warnOfUnknownOptions('publish', options, [...MESSAGE_OPTIONS, ...OUTBOX_OPTIONS]);
+  checkOptions('publish', options, [...MESSAGE_OPTIONS, ...OUTBOX_OPTIONS]);
   const published = publishAll(connection, [{ ...options, topic, payload }], options);
   return Array.isArray(published) ? first(published) : published.then(first);
 }
@@ -74,8 +74,8 @@ export function publishMany(
 ): Published[] | Promise<Published[]> {
   const list = [...messages];
   const fields = ['topic', 'payload', ...MESSAGE_OPTIONS];
-  warnOfUnknownOptions('publishMany', options, OUTBOX_OPTIONS);
-  for (const message of list) warnOfUnknownOptions('a message of publishMany', message, fields);
+  checkOptions('publishMany', options, OUTBOX_OPTIONS);
+  for (const message of list) checkOptions('a message of publishMany', message, fields);
   return publishAll(connection, list, options);
 }
 

@@ -1,7 +1,7 @@
 /** The options that all calls share, and a check for misspelled ones, which the compiler misses in JavaScript and in objects that are not literals. */
+import { Invalid } from './errors.js';
 import type { Encode } from './payload.js';
 import { kind } from './values.js';
-import { warnOnce } from './warnings.js';
 
 export interface OutboxOptions {
   /** The outbox table, written as in outboxd's configuration. Default: `outbox`. */
@@ -16,17 +16,13 @@ export const MESSAGE_OPTIONS = ['key', 'headers', 'delayMs', 'expiresMs', 'dedup
 export const OUTBOX_OPTIONS = ['table', 'payloadMax', 'encode'];
 
 /** `owner` names what the options were passed to. */
-export function warnOfUnknownOptions(owner: string, options: unknown, known: string[]): void {
-  const warn = (subject: string, message: string) => warnOnce('OUTBOXD_UNKNOWN_OPTION', `${owner} ${subject}`, message);
-  if (typeof options !== 'object') {
-    warn(typeof options, `${owner} ignores options ${kind(options)}; pass an object`);
-    return;
-  }
+export function checkOptions(owner: string, options: unknown, known: string[]): void {
+  if (typeof options !== 'object') throw new Invalid(`the options of ${owner} are ${kind(options)}; pass an object`);
   for (const [name, value] of Object.entries(options ?? {})) {
     if (value === undefined || known.includes(name)) continue;
     const similar = known.find((each) => isSimilar(name, each));
     const advice = similar ? `did you mean "${similar}"?` : `it takes ${known.join(', ')}`;
-    warn(name, `${owner} ignores the unknown option ${JSON.stringify(name)}; ${advice}`);
+    throw new Invalid(`${owner} has no option ${JSON.stringify(name)}; ${advice}`);
   }
 }
 

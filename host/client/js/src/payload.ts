@@ -1,7 +1,6 @@
-/** Encodes a payload as JSON. Whatever `JSON.stringify` would silently drop or change is converted, refused or reported in a warning. */
+/** Encodes a payload as JSON. Whatever `JSON.stringify` would silently drop or change is converted or refused. */
 import { Invalid } from './errors.js';
 import { builtinType, kind } from './values.js';
-import { warnOnce } from './warnings.js';
 
 /** Built-in types that `JSON.stringify` encodes completely, even without enumerable properties. */
 const TRANSPARENT = /^(Object|Arguments|Number|String|Boolean|BigInt|\w*Array)$/;
@@ -15,6 +14,12 @@ export type Encode = (value: object | bigint) => unknown;
 /** Returns the payload as JSON text of at most `payloadMax` bytes. */
 export function payloadText(payload: unknown, payloadMax: number, hook?: Encode): string {
   if (hook != null && typeof hook !== 'function') throw new Invalid(`encode is ${kind(hook)}; pass a function`);
+  if (typeof payload === 'string' && isEncoded(payload)) {
+    throw new Invalid(
+      'the payload is a string that contains JSON, and would be encoded twice; ' +
+        'pass the value itself, or Buffer.from(JSON.stringify(text)) if you mean a string',
+    );
+  }
   let text: string | undefined;
   try {
     text = builtinType(payload) === 'Uint8Array' ? decode(payload as Uint8Array) : encode(payload, hook);
@@ -43,21 +48,13 @@ function decode(bytes: Uint8Array): string {
 }
 
 function encode(payload: unknown, hook: Encode | undefined): string | undefined {
-  if (typeof payload === 'string') warnIfJson(payload);
   let isRoot = true;
   return JSON.stringify(payload, function (this: Record<string, unknown>, field: string, plain: unknown) {
     const replacement = hook && replace(this[field], field, hook);
     const value = replacement === undefined ? plain : replacement;
     const converted = convert(value);
-    if (isRoot && isOpaque(converted) && builtinType(converted) !== 'Error') {
-      throw new TypeError(`a value ${kind(value)} would be written as {}; ${advice(value)}`);
-    }
     const change = describeChange(replacement === undefined ? this : {}, field, converted);
-    // A function or a symbol as the whole payload has no JSON, and is refused.
-    if (change && (!isRoot || typeof converted === 'object')) {
-      const place = isRoot ? 'the payload' : `the payload's field ${JSON.stringify(field)}`;
-      warnOnce('OUTBOXD_PAYLOAD_CHANGED', change, `${place} ${change}; ${advice(value)}`);
-    }
+    if (change) throw new TypeError(`${isRoot ? 'it' : `the field ${JSON.stringify(field)}`} ${change}; ${advice(value)}`);
     isRoot = false;
     return converted;
   });
@@ -108,13 +105,12 @@ function mapToObject(map: Map<unknown, unknown>): object {
 /** Says what JSON loses of `parent[field]`, if anything. `value` is what remains of it after `toJSON`. */
 function describeChange(parent: Record<string, unknown>, field: string, value: unknown): string | undefined {
   if (typeof value === 'function' || typeof value === 'symbol') return `is a ${typeof value}, which JSON leaves out`;
-  if (value === undefined && Array.isArray(parent)) return 'is undefined in an array, and is written as null';
-  if (value === null) return builtinType(parent[field]) === 'Date' ? 'is an invalid Date, and is written as null' : undefined;
+  if (value === null) return builtinType(parent[field]) === 'Date' ? 'is an invalid Date, and would be written as null' : undefined;
   if (typeof value !== 'object') return undefined;
   if (builtinType(value) === 'Error' && !Object.keys(value).includes('message')) {
-    return 'is an Error, and is written without its message';
+    return 'is an Error, and would be written without its message';
   }
-  return isOpaque(value) || hasOnlyGetters(value) ? `is ${kind(value)}, and is written as {}` : undefined;
+  return isOpaque(value) || hasOnlyGetters(value) ? `is ${kind(value)}, and would be written as {}` : undefined;
 }
 
 /** A built-in object whose contents are not properties, such as a promise, a `RegExp` or an `ArrayBuffer`. */
@@ -135,16 +131,12 @@ function advice(value: unknown): string {
   return builtinType(value) === 'Promise' ? 'await it' : 'convert it to plain data';
 }
 
-function warnIfJson(text: string): void {
-  if (!/^\s*[[{]/.test(text)) return;
+function isEncoded(text: string): boolean {
   try {
-    JSON.parse(text);
+    return /^\s*[[{]/.test(text) && JSON.parse(text) !== null;
   } catch {
-    return;
+    return false;
   }
-  const message =
-    'the payload is a string that contains JSON, so it is encoded twice; pass the value itself, or Buffer.from(text)';
-  warnOnce('OUTBOXD_DOUBLE_ENCODED', '', message);
 }
 
 function oneLine(error: unknown): string {

@@ -4,7 +4,7 @@ import { Invalid } from './errors.js';
 import type { Published } from './flow.js';
 import { newId } from './ids.js';
 import { checked, checkText, type MessageOptions, milliseconds, PAYLOAD_BYTES_MAX_DEFAULT } from './message.js';
-import { MESSAGE_OPTIONS, OUTBOX_OPTIONS, type OutboxOptions, warnOfUnknownOptions } from './options.js';
+import { checkOptions, MESSAGE_OPTIONS, OUTBOX_OPTIONS, type OutboxOptions } from './options.js';
 import { callRoutine } from './routines.js';
 
 export interface ReplaceOptions extends Omit<MessageOptions, 'dedupKey' | 'id' | 'tenant'>, OutboxOptions {
@@ -37,7 +37,7 @@ export function replace(
   payload: unknown,
   options: ReplaceOptions & MessageOptions = {},
 ): Published | Promise<Published> {
-  warnOfUnknownOptions('replace', options, [...MESSAGE_OPTIONS, 'maxWaitMs', ...OUTBOX_OPTIONS]);
+  checkOptions('replace', options, [...MESSAGE_OPTIONS, 'maxWaitMs', ...OUTBOX_OPTIONS]);
   if (checkText('replace key', replaceKey) === '') throw new Invalid('the replace key is empty');
   if (options.dedupKey != null) throw new Invalid('a replace key cannot be combined with a dedup key; use one of them');
   if (options.id != null) throw new Invalid('a replace key cannot be combined with an id; each replacement gets a new one');

@@ -1,18 +1,16 @@
-/** Content that JSON or a typo would silently lose either arrives or causes one warning. */
+/** Content that JSON or a typo would silently lose either arrives or is refused. */
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
 import { Decimal } from '@prisma/client/runtime/client';
 import { type NodeSqliteDatabase, type PublishOptions, publish, publishMany } from 'outboxd-client';
 
-/** A database that records the rows it is sent, and the warnings of the test. */
-function recorder(context: TestContext) {
+/** A database that records the rows it is sent. */
+function recorder() {
   const rows: { id: string; payload: string; headers: unknown }[] = [];
-  const warnings: string[] = [];
-  context.mock.method(process, 'emitWarning', (message: string) => warnings.push(message));
   const all = (json = '') => rows.slice(rows.length, rows.push(...JSON.parse(json)));
   const database: NodeSqliteDatabase = { isTransaction: true, prepare: () => ({ all }) };
-  return { database, rows, warnings };
+  return { database, rows };
 }
 
 class Ping {}
@@ -25,7 +23,7 @@ class Money {
   }
 }
 
-const PAYLOADS: [payload: unknown, json: string, warning?: RegExp][] = [
+const PAYLOADS: [payload: unknown, json: string][] = [
   [{ tags: new Set(['a', new Set([1])]) }, '{"tags":["a",[1]]}'],
   [new Map().set('__proto__', new Map([[7, true]])), '{"__proto__":{"7":true}}'],
   [runInNewContext('[new Map([["other", new Set(["realm"])]])]'), '[{"other":["realm"]}]'],
@@ -40,32 +38,42 @@ const PAYLOADS: [payload: unknown, json: string, warning?: RegExp][] = [
   [{ at: new Date('2030-01-02T03:04:05.678+01:00') }, '{"at":"2030-01-02T02:04:05.678Z"}'],
   ['[not JSON', '"[not JSON"'],
   ['42', '"42"'],
-  ['{"a":1}', String.raw`"{\"a\":1}"`, /^the payload is a string that contains JSON, so it is encoded twice; pass the value/],
-  [{ user: Promise.resolve() }, '{"user":{}}', /^the payload's field "user" is of type Promise, and is written as {}; await it$/],
-  [{ pattern: /a/ }, '{"pattern":{}}', /"pattern" is of type RegExp, and is written as {}; convert it to plain data$/],
-  [{ keys: new Map().keys() }, '{"keys":{}}', /"keys" is of type .*, and is written as {}/],
-  [{ price: new Money() }, '{"price":{}}', /"price" is of type Money, and is written as {}/],
-  [Object.assign(new Error('lost'), { code: 7 }), '{"code":7}', /^the payload is an Error, and is written without its message/],
-  [{ at: new Date('never') }, '{"at":null}', /"at" is an invalid Date, and is written as null/],
-  [[1, undefined], '[1,null]', /"1" is undefined in an array, and is written as null/],
-  [{ total: () => 7 }, '{}', /"total" is a function, which JSON leaves out/],
+  [[1, undefined], '[1,null]'],
 ];
 
-for (const [payload, json, warning] of PAYLOADS) {
-  test(`a payload is written as ${json}, with ${warning ? 'one warning' : 'no warning'}`, (context) => {
-    const { database, rows, warnings } = recorder(context);
+for (const [payload, json] of PAYLOADS) {
+  test(`a payload is written as ${json}`, () => {
+    const { database, rows } = recorder();
 
-    publish(database, 'orders.created', payload);
     publish(database, 'orders.created', payload);
 
     assert.equal(rows[0]?.payload, json);
-    assert.equal(warnings.length, warning ? 1 : 0, warnings.join());
-    if (warning) assert.match(String(warnings[0]), warning);
   });
 }
 
-test('a hook converts values before their toJSON, and leaves the others to the defaults', (context) => {
-  const { database, rows, warnings } = recorder(context);
+const REFUSED: [payload: unknown, error: RegExp][] = [
+  ['{"a":1}', /a string that contains JSON, and would be encoded twice; pass the value/],
+  [{ user: Promise.resolve() }, /the field "user" is of type Promise, and would be written as {}; await it$/],
+  [{ pattern: /a/ }, /"pattern" is of type RegExp, and would be written as {}; convert it to plain data$/],
+  [{ keys: new Map().keys() }, /"keys" is of type .*, and would be written as {}/],
+  [{ price: new Money() }, /"price" is of type Money, and would be written as {}/],
+  [Object.assign(new Error('lost'), { code: 7 }), /it is an Error, and would be written without its message/],
+  [{ at: new Date('never') }, /"at" is an invalid Date, and would be written as null/],
+  [{ total: () => 7 }, /"total" is a function, which JSON leaves out/],
+];
+
+for (const [payload, error] of REFUSED) {
+  test(`a payload is refused with ${error}`, () => {
+    const { database, rows } = recorder();
+
+    assert.throws(() => publish(database, 'orders.created', payload), error);
+
+    assert.deepEqual(rows, []);
+  });
+}
+
+test('a hook converts values before their toJSON, and leaves the others to the defaults', () => {
+  const { database, rows } = recorder();
   const encode = (value: object | bigint) => {
     if (value instanceof Money) return { cents: BigInt(value.cents) };
     if (value instanceof Decimal) return value.toFixed(2);
@@ -88,11 +96,10 @@ test('a hook converts values before their toJSON, and leaves the others to the d
     rows.map((row) => row.payload),
     ['{"price":{"cents":"7"},"total":"12.50","ping":"1970-01-01T00:00:00.000Z","at":null,"all":["YQ=="]}', '{"cents":"7"}'],
   );
-  assert.deepEqual(warnings, []);
 });
 
 test("an application's own toJSON for BigInt comes first", (context) => {
-  const { database, rows } = recorder(context);
+  const { database, rows } = recorder();
   Reflect.set(BigInt.prototype, 'toJSON', function (this: bigint) {
     return Number(this);
   });
@@ -103,8 +110,8 @@ test("an application's own toJSON for BigInt comes first", (context) => {
   assert.equal(rows[0]?.payload, '{"id":7}');
 });
 
-test('headers may be a Map or Headers', (context) => {
-  const { database, rows } = recorder(context);
+test('headers may be a Map or Headers', () => {
+  const { database, rows } = recorder();
 
   publish(database, 'orders.created', 1, { headers: new Map([['tenant', 'a']]) });
   publish(database, 'orders.created', 1, { headers: new Headers({ tenant: 'b' }) });
@@ -115,30 +122,16 @@ test('headers may be a Map or Headers', (context) => {
   );
 });
 
-test('each ignored option causes one warning', (context) => {
-  const { database, rows, warnings } = recorder(context);
-  const message = { topic: 'orders.created', payload: 1, table: 'other' };
+test('an unknown option is refused', () => {
+  const { database, rows } = recorder();
+  const message = { topic: 'orders.created', payload: 1 };
+  const publishWith = (options: unknown) => () => publish(database, 'orders.created', 1, options as PublishOptions);
 
-  publish(database, 'orders.created', 1, { dedup_key: 'k', delay: 5, key: 'k' } as PublishOptions);
-  publish(database, 'orders.created', 1, 'customer-9' as never);
-  publishMany(database, [message, message], { key: 'k' } as PublishOptions);
+  assert.throws(publishWith({ dedup_key: 'k' }), /publish has no option "dedup_key"; did you mean "dedupKey"\?/);
+  assert.throws(publishWith({ delay: 5 }), /did you mean "delayMs"\?/);
+  assert.throws(publishWith('customer-9'), /the options of publish are of type string; pass an object/);
+  assert.throws(() => publishMany(database, [message], { key: 'k' } as PublishOptions), /it takes table, payloadMax, encode/);
+  assert.throws(() => publishMany(database, [{ ...message, table: 'a' } as never]), /a message of publishMany has no option/);
 
-  assert.equal(rows.length, 4);
-  assert.deepEqual(warnings, [
-    'publish ignores the unknown option "dedup_key"; did you mean "dedupKey"?',
-    'publish ignores the unknown option "delay"; did you mean "delayMs"?',
-    'publish ignores options of type string; pass an object',
-    'publishMany ignores the unknown option "key"; it takes table, payloadMax, encode',
-    'a message of publishMany ignores the unknown option "table"; it takes topic, payload, key, headers, delayMs, expiresMs, dedupKey, id, contentType, tenant',
-  ]);
-});
-
-test('a tenant that cannot work is refused', (context) => {
-  const { database, rows } = recorder(context);
-  const id = '019b0000-0000-7000-8000-000000000001';
-
-  assert.throws(() => publish(database, 'orders', 1, { tenant: 42 }), /a tenant requires an outbox on Citus/);
-  assert.throws(() => publish(database, 'orders', 1, { tenant: 2 ** 53 }), /pass a string, a safe integer or a BigInt/);
-  assert.throws(() => publish(database, 'orders', 1, { tenant: 42, id }), /a tenant cannot be combined with an id/);
   assert.deepEqual(rows, []);
 });

@@ -28,7 +28,6 @@ const CONNECTIONS: [name: string, connection: unknown, line: string | RegExp][] 
     /, or fromQuery\(…\) for any other library$/,
   ],
   ['an older pg', { query() {}, connectionParameters: {} }, /: install pg 8.21 or newer$/],
-  ['an older node:sqlite', new (class DatabaseSync {})(), /: use Node.js 22.16 or newer$/],
   ['a promise', Promise.resolve(), 'the connection is a promise; await it'],
   ['a data source of TypeORM', typeorm, /^TypeORM needs a query function: pass fromQuery\(/],
   ['an entity manager of TypeORM', typeorm.manager, /^TypeORM needs a query function/],

@@ -1,6 +1,7 @@
 /** The stages of all drivers, and tests that run on each. */
 import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
+import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import BetterSqlite3 from 'better-sqlite3';
 import mysqlCallbacks from 'mysql2';
@@ -66,19 +67,15 @@ export const DRIVERS: Record<string, Driver> = {
   ...RECIPES,
 };
 
-// Since Node.js 22.16 it tells whether a transaction is open.
-const sqlite = await import('node:sqlite').catch(() => undefined);
-if (sqlite && 'isTransaction' in sqlite.DatabaseSync.prototype) {
-  const open = async () => {
-    const database = new sqlite.DatabaseSync(SQLITE_FILE, { timeout: 60_000 });
-    return plain(
-      database,
-      (sql) => database.prepare(sql).all(),
-      () => database.close(),
-    );
-  };
-  DRIVERS['node:sqlite'] = driver('sqlite', open, SYNCHRONOUS);
+async function openNodeSqlite() {
+  const database = new DatabaseSync(SQLITE_FILE, { timeout: 60_000 });
+  return plain(
+    database,
+    (sql) => database.prepare(sql).all(),
+    () => database.close(),
+  );
 }
+DRIVERS['node:sqlite'] = driver('sqlite', openNodeSqlite, SYNCHRONOUS);
 
 /** Each library once, and each database several times. */
 const SAMPLE = [

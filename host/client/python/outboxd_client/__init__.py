@@ -13,7 +13,7 @@ from uuid import UUID
 
 from . import drivers, endpoints, routines
 from .encoding import Default
-from .errors import DedupKeyUnsettled, DoubleEncodingWarning, EndpointNotFound, Invalid, InvalidEndpoint, PublishError
+from .errors import DedupKeyUnsettled, EndpointNotFound, Invalid, InvalidEndpoint, PublishError
 from .flow import Insertion, Plan, Published
 from .message import PAYLOAD_BYTES_MAX_DEFAULT, NewMessage
 from .routines import Cancelled
@@ -23,7 +23,6 @@ __all__ = [
     "PAYLOAD_BYTES_MAX_DEFAULT",
     "Cancelled",
     "DedupKeyUnsettled",
-    "DoubleEncodingWarning",
     "EndpointNotFound",
     "Insertion",
     "Invalid",

@@ -19,10 +19,6 @@ class EndpointNotFound(InvalidEndpoint):
     """The tenant has no endpoint with this ID."""
 
 
-class DoubleEncodingWarning(UserWarning):
-    """The payload is a `str` that contains a JSON object or array, so the receiver gets a string and not that value."""
-
-
 class DedupKeyUnsettled(PublishError):
     """Each time, the row that held the dedup key was deleted before it could be looked up. Try the transaction again."""
 

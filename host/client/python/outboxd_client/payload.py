@@ -1,13 +1,11 @@
 """Encodes a payload as JSON, and rejects or reports what would arrive changed."""
 
-import inspect
 import json
-import warnings
 from contextlib import suppress
 from typing import NoReturn
 
 from .encoding import Default, check_keys, encodable
-from .errors import DoubleEncodingWarning, Invalid
+from .errors import Invalid
 
 
 def payload_text(payload: object, payload_max: int, default: Default | None = None) -> str:
@@ -28,11 +26,9 @@ def payload_text(payload: object, payload_max: int, default: Default | None = No
         raise Invalid("the payload is not JSON that can be read: it is nested too deeply") from error
     check_size(size, payload_max)
     if isinstance(payload, str) and _is_object_or_array(payload):
-        warnings.warn(
-            "the payload is a str that contains JSON, and is published as one JSON string; "
-            "pass the value itself, or payload.encode() to publish the JSON as it is",
-            DoubleEncodingWarning,
-            stacklevel=caller_level(),
+        raise Invalid(
+            "the payload is a str that contains JSON, and would be encoded twice; "
+            "pass the value itself, or json.dumps(payload).encode() if you mean a string"
         )
     return text
 
@@ -62,11 +58,3 @@ def _is_object_or_array(text: str) -> bool:
         return text.lstrip().startswith(("{", "[")) and json.loads(text, parse_int=str) is not None
     except (ValueError, RecursionError):
         return False
-
-
-def caller_level() -> int:
-    """The `stacklevel` that makes a warning point at the application's call."""
-    level, frame = 0, inspect.currentframe()
-    while frame is not None and frame.f_globals.get("__name__", "").partition(".")[0] == __package__:
-        level, frame = level + 1, frame.f_back
-    return level

@@ -18,7 +18,7 @@ import pytest
 import sqlmodel
 from stages import SQLITE_FILE
 
-from outboxd_client import DoubleEncodingWarning, Invalid, NewMessage, publish, publish_many
+from outboxd_client import Invalid, NewMessage, publish, publish_many
 
 
 @pytest.fixture
@@ -33,16 +33,15 @@ def stored(connection: sqlite3.Connection, payload: object, **options: Any) -> s
     return connection.execute("select payload from outbox where id = ?", [str(published.id)]).fetchone()[0]
 
 
-def test_a_str_that_contains_json_stays_a_string_and_warns_at_the_call(connection: sqlite3.Connection) -> None:
-    with pytest.warns(DoubleEncodingWarning, match=r"pass the value itself, or payload.encode\(\)") as caught:
-        assert stored(connection, '{"order": 7}') == r'"{\"order\": 7}"'
+def test_a_str_that_contains_json_is_refused_unless_it_is_encoded(connection: sqlite3.Connection) -> None:
+    with pytest.raises(Invalid, match="would be encoded twice"):
+        stored(connection, '{"order": 7}')
 
-    assert [warning.filename for warning in caught] == [__file__]
+    assert stored(connection, b'"[7]"') == '"[7]"'
 
 
-@pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("text", ["7", "null", "[urgent] call back", "{name}", ""])
-def test_an_ordinary_str_does_not_warn(connection: sqlite3.Connection, text: str) -> None:
+def test_an_ordinary_str_is_a_json_string(connection: sqlite3.Connection, text: str) -> None:
     assert stored(connection, text) == f'"{text}"'
 
 

@@ -20,9 +20,6 @@ export function adviceFor(connection: unknown): string {
   if (has('connectionParameters', 'query') && !has('native')) {
     return 'this version of pg does not tell whether a transaction is open: install pg 8.21 or newer';
   }
-  if (given.constructor?.name === 'DatabaseSync') {
-    return 'this version of node:sqlite does not tell whether a transaction is open: use Node.js 22.16 or newer';
-  }
   if (typeof given.then === 'function') return 'the connection is a promise; await it';
   const kind = connection == null ? String(connection) : `of type ${given.constructor?.name ?? 'object'}`;
   return `the connection is ${kind}; ${SUPPORTED}`;

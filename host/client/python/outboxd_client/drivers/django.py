@@ -1,11 +1,11 @@
 """Django's connections."""
 
 import warnings
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ..errors import no_transaction, quoted, transaction_ended
 from ..flow import Operation, Result, Rows, run
-from ..payload import caller_level
 from ..statements import PERCENT
 from . import mysql, sqlite
 
@@ -19,7 +19,7 @@ def on_connection(connection: "BaseDatabaseWrapper", plan: Operation[Result]) ->
     if _is_only_in_test_case(connection):
         error = no_transaction(_where(connection.alias))
         warning = f"only TestCase's own transaction is open, so this fails in production: {error}"
-        warnings.warn(warning, RuntimeWarning, stacklevel=caller_level())
+        warnings.warn(warning, RuntimeWarning, skip_file_prefixes=(str(Path(__file__).parents[1]),))
 
     if connection.vendor == "sqlite" and sqlite.is_autocommit(connection.connection):
         raise transaction_ended()

@@ -190,7 +190,8 @@ begin
 
     -- Intervals of days would depend on daylight saving time.
     new_id := {publish}(
-        new_topic, new_payload, coalesce(new_key, new_replace_key), new_headers, null,
+        new_topic, new_payload, coalesce(new_key, new_replace_key),
+        coalesce(new_headers, '{}') || jsonb_build_object('outboxd-replace-key', new_replace_key), null,
         make_interval(secs => extract(epoch from new_due_at) - extract(epoch from now())), new_expires
     );
     update {replacements} as r

@@ -283,4 +283,4 @@ begin
 end
 $outboxd_body$;
 
-comment on view {endpoint_deliveries} is 'outboxd revision 5';
+comment on view {endpoint_deliveries} is 'outboxd revision 6';

@@ -142,7 +142,8 @@ begin
     where topic = new.topic and replace_key = new.replace_key;
     insert into {table_unqualified} (topic, key, payload, headers, available_at, expires_at)
     select
-        new.topic, coalesce(new.key, new.replace_key), new.payload, coalesce(new.headers, '{}'), due_at,
+        new.topic, coalesce(new.key, new.replace_key), new.payload,
+        json_set(coalesce(new.headers, '{}'), '$."outboxd-replace-key"', cast(new.replace_key as text)), due_at,
         cast(round((julianday('now') - 2440587.5) * 86400000) as integer) + new.expires_ms
     from {replacements_unqualified}
     where topic = new.topic and replace_key = new.replace_key;

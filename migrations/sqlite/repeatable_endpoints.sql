@@ -26,7 +26,7 @@ create table if not exists {endpoint_call} (
 
 -- It checks the rules of host/core/src/endpoint_rules.rs, and then runs the action.
 create trigger {endpoint_call_trigger} after insert on {endpoint_call_unqualified}
-begin /* outboxd revision 5 */
+begin /* outboxd revision 6 */
     delete from {endpoint_call_unqualified};
     select raise(abort, 'endpoints are not enabled: stop all older relays, then run "outboxd migrate --enable-features"')
     where (select max(works_with) from {versions_unqualified}) < 7;

@@ -76,7 +76,7 @@ declare module 'outboxd' {
   export interface SendOptions extends KafkaOptions {
     /** Kafka chooses the partition by it. Only Kafka takes bytes that are not UTF-8. */
     key?: string | number | bigint | Uint8Array;
-    /** The ID for deduplication. Defaults to the step's idempotency key KEY, then KEY-2 and KEY-3. */
+    /** The ID for deduplication. The default follows the destination, key and body. */
     id?: string;
     headers?: Headers | [string, string][];
   }

@@ -236,6 +236,7 @@ fn claim() -> Arc<Claim> {
         lapsed: false,
         order: outboxd_core::Order::None,
         key_failures: 0,
+        replay: None,
         expired: false,
     })
 }

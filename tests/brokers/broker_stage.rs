@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-pub const MANIFEST: &str = "component = \"builtin:broker\"\ntopics = [\"*\"]\n[grants.brokers]\nevents = [\"*\"]\n\
+pub const MANIFEST: &str = "component = \"builtin:broker\"\ntopics = [\"*\"]\nordered = false\n[grants.brokers]\nevents = [\"*\"]\n\
     [limits]\nconcurrency = 16\n[retry]\nmax_attempts = 10000\n[settings]\nbroker = \"events\"\n";
 
 impl BrokerStage for Stage {

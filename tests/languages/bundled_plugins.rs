@@ -190,6 +190,7 @@ fn invoke_slack(component: &Path, receiver: &Receiver, text: &str, payload: &[u8
         expired: false,
         order: Order::None,
         key_failures: 0,
+        replay: None,
     };
     let component = std::fs::read(component).expect("the component");
     let content = Content::new(component.into(), Some(manifest));

@@ -458,5 +458,6 @@ fn claim(attempts: u8, lapses: u8) -> Claim {
         expired: false,
         order: Order::None,
         key_failures: 0,
+        replay: None,
     }
 }

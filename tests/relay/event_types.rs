@@ -206,23 +206,35 @@ fn a_cloud_event_has_the_type() {
 }
 
 #[test]
-fn an_ordered_plugin_warns_once_about_a_key_in_two_topics() {
+fn plugin_check_reports_what_each_manifest_must_choose_at_once() {
     let stage = Stage::any();
-    write(&stage, "crm.toml", "component = 'builtin:print'\ntopics = ['orders.*']\nordered = true");
-    write(&stage, "lake.toml", "component = 'builtin:print'\ntopics = ['users.*']");
-    let topics = LIFE.iter().chain(&["users.created", "users.deleted"]);
-    let messages = topics
-        .flat_map(|topic| ["k1", "k2"].map(|key| NewMessage::from_json(*topic, "{}").key(key)));
-    publish_all(&stage, messages.collect());
+    let manifests = [
+        ("owner", "topics = ['orders.*']\nordered = true", Some("order_per_topic")),
+        ("two", "subscribe = ['a', 'b']\nordered = true", Some("order_per_topic")),
+        ("misplaced", "[settings]\nordered = true", Some("under [settings]")),
+        ("variable", "settings.url = '${URL}'", Some("not expanded")),
+        ("step", "schedule.cron = '*/90 * * * *'", Some("every 90 minutes")),
+        ("chosen", "topics = ['c', 'd']\nordered = true\norder_per_topic = true", None),
+        ("single", "subscribe = ['e']\nordered = true", None),
+        ("meant", "settings.ordered = true\nwarnings.settings = false", None),
+    ];
+    for (name, manifest, _) in manifests {
+        write(&stage, &format!("{name}.toml"), manifest);
+        write(&stage, &format!("{name}.js"), "export function handle() {}");
+    }
 
-    let log = stage.outboxd(&["run", "--once"]).stderr;
+    let checked = stage.outboxd(&["plugin", "check", "plugins", "--json"]).stdout;
 
-    let warnings =
-        Vec::from_iter(log.lines().filter(|line| line.contains("order holds only within a topic")));
-    assert!(
-        warnings.len() == 1 && warnings[0].contains("event_type = \"{header.type}\" in crm.toml"),
-        "{log}"
-    );
+    let plugins = &serde_json::from_str::<serde_json::Value>(&checked).unwrap()["plugins"];
+    for (name, _, advice) in manifests {
+        let plugin =
+            plugins.as_array().unwrap().iter().find(|it| it["name"] == name).expect(&checked);
+        let error = plugin["error"].as_str();
+        assert!(
+            advice.map_or(error.is_none(), |advice| error.unwrap().contains(advice)),
+            "{plugin}"
+        );
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ crate::on_every_database! {
 }
 
 fn on_events(stage: &Stage, args: &[&str]) -> Finished {
+    stage.configure("[retention]\ndelivered = 'never'");
     stage.outboxd(&[args, &["--table", "events"]].concat())
 }
 
@@ -93,6 +94,9 @@ fn a_table_that_fits_needs_adopt_once() {
 
     assert!(on_events(&stage, &["migrate"]).fails(1).contains("--adopt"));
     assert!(on_events(&stage, &["run", "--once"]).fails(1).contains("--adopt"));
+    stage.configure("");
+    let without_retention = stage.outboxd(&["migrate", "--adopt", "--table", "events"]);
+    assert!(without_retention.fails(2).contains("retention.delivered"));
     assert!(run_exported(&stage, &[]).unwrap_err().contains("--adopt"));
 
     on_events(&stage, &["migrate", "--adopt"]).ok();

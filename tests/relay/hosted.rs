@@ -72,6 +72,7 @@ fn a_new_outbox_gives_browsers_nothing_and_the_guides_trigger_publishes_for_a_si
         &stage.database,
         "create table adopted (id uuid primary key, topic text not null, payload jsonb not null)",
     );
+    stage.configure("[retention]\ndelivered = 'never'");
     assert!(
         stage
             .outboxd(&["migrate", "--adopt", "--table", "adopted"])

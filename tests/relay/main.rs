@@ -64,6 +64,7 @@ mod publish_mysql;
 mod readme;
 mod records;
 mod redaction;
+mod replacements;
 mod replay;
 mod restores;
 mod rounds;

@@ -129,6 +129,7 @@ fn a_relay_exits_with_an_error_for_a_missing_or_foreign_database() {
             assert!(told.lines().last().is_some_and(|last| last.contains(said)), "{told}");
         }
     }
+    stage.configure("[retention]\ndelivered = 'never'");
     let error = stage.outboxd(&["migrate", "--adopt", "--database", &foreign]).fails(1);
     assert!(error.contains("cannot be adopted"), "{error}");
 }

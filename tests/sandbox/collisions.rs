@@ -151,7 +151,7 @@ async fn a_problem_is_logged_once_for_each_content() {
 }
 
 #[tokio::test]
-async fn a_subscriber_outlasts_ten_minutes_without_its_manifest_and_then_ends() {
+async fn a_subscriber_without_its_manifest_gets_copies_until_it_is_disabled() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(
         dir.path().join("lake.toml"),
@@ -170,8 +170,8 @@ async fn a_subscriber_outlasts_ten_minutes_without_its_manifest_and_then_ends() 
     std::fs::remove_file(dir.path().join("mail.toml")).unwrap();
 
     assert_eq!(copies().await, 2);
-    skip_time(540).await;
+    skip_time(3600).await;
     assert_eq!(copies().await, 2);
-    skip_time(60).await;
+    std::fs::write(dir.path().join("_mail.toml"), "").unwrap();
     crate::folder::wait_until("the subscriber is gone", async || copies().await == 1).await;
 }

@@ -82,6 +82,7 @@ pub(crate) fn claim(payload: &str) -> Arc<Claim> {
         expired: false,
         order: Order::None,
         key_failures: 0,
+        replay: None,
     })
 }
 

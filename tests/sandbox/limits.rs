@@ -252,7 +252,7 @@ async fn a_request_that_a_guest_left_running_ends_with_its_call() {
     );
     let plugin = patient_guest(&leaves, &silent).await;
 
-    assert_eq!(call(&plugin, "{}").await.outcome, Outcome::Success);
+    assert_eq!(outcome_name(&call(&plugin, "{}").await.outcome), "retry");
 
     assert!(!gave_up.load(Ordering::SeqCst), "the call waited for its requests");
 }

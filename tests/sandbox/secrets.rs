@@ -282,7 +282,7 @@ async fn a_secret_that_a_target_echoed_to_a_reused_instance_is_redacted_in_later
   (call $ok))"#
     );
     let manifest = format!(
-        "[instances]\nreuse = 100\n[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]"
+        "warnings.unhandled_failure = false\n[instances]\nreuse = 100\n[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]"
     );
     let plugin = load(&guest, &manifest).await.unwrap();
 

@@ -178,7 +178,7 @@ async fn a_folder_that_cannot_be_listed_changes_no_subscription() {
 #[tokio::test]
 async fn a_rename_is_one_swap_and_the_old_name_still_delivers_its_last_copies() {
     let dir = folder();
-    put(dir.path(), "crm", ORDERS);
+    put(dir.path(), "crm", &format!("renamed_from = 'crm'\n{ORDERS}"));
     let host = scanned(dir.path()).await;
 
     for extension in ["toml", "wasm"] {
@@ -196,7 +196,7 @@ async fn a_manifest_that_is_rewritten_under_another_name_is_one_swap_too() {
     let manifest = put(dir.path(), "crm", ORDERS);
     let host = scanned(dir.path()).await;
 
-    put(dir.path(), "sales", &format!("# Formerly crm.\n{ORDERS}"));
+    put(dir.path(), "sales", &format!("renamed_from = 'crm'\n{ORDERS}"));
     fs::remove_file(manifest).unwrap();
 
     let swapped = async || match &*recipients(&host, "orders").await {

@@ -19,7 +19,7 @@ const PAYLOAD: &str =
 fn manifest(moto: &Moto, queue: &str) -> String {
     let manifest =
         block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &moto.account.endpoint);
-    let manifest = manifest.replace("ordered = true", "");
+    let manifest = manifest.replace("ordered = true", "ordered = false");
     manifest.replace("orders.fifo", queue) + "region = \"eu-west-1\"\n" + NUMBER
 }
 
@@ -98,7 +98,7 @@ fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_duplicates() {
     let ids = stage.publish_lines_of_key("orders", "c-7", &vec!["{}".to_owned(); 4]);
     let _relay = relay(
         &stage,
-        &format!("ordered = true\n{}", manifest(moto, "ordered.fifo")),
+        &manifest(moto, "ordered.fifo").replace("ordered = false", "ordered = true"),
         &moto.account.user,
     );
     stage.wait_until_delivered(4);
@@ -106,7 +106,7 @@ fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_duplicates() {
     // This is the state after a relay died before it could settle the messages.
     execute(
         &stage.database,
-        "update outbox set state = 'pending', delivered_at = null, available_at = 0",
+        "update outbox set state = 'pending', delivered_at = null, available_at = 0, history = '[]'",
     );
     stage.wait_until_delivered(4);
 
@@ -116,6 +116,22 @@ fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_duplicates() {
     };
     assert_eq!(all("MessageDeduplicationId"), ids);
     assert_eq!(all("MessageGroupId"), ["c-7"; 4]);
+}
+
+#[test]
+fn a_fifo_queue_stores_a_replay_again() {
+    let moto = Moto::shared();
+    let stage = Stage::sqlite();
+    let id = publish_order(&stage);
+    let _relay = relay(&stage, &manifest(moto, "replayed.fifo"), &moto.account.user);
+    stage.wait_until(&id, "delivered");
+
+    stage.outboxd(&["replay", &id]).ok();
+    stage.wait_until(&id, "delivered");
+
+    let received = moto.receive("replayed.fifo");
+    assert_eq!(received.len(), 2);
+    assert_eq!(received[0]["MessageAttributes"], received[1]["MessageAttributes"]);
 }
 
 #[test]
@@ -228,20 +244,20 @@ fn a_role_from_sts_signs_for_the_plugin() {
 }
 
 #[test]
-fn a_relay_warns_once_about_a_fifo_queue_without_order() {
+fn a_fifo_queue_needs_a_choice_of_order() {
     let target = outboxd_test_support::receiver::Receiver::start();
     let ordered = block(README, "aws")
         .replace("https://sqs.eu-west-1.amazonaws.com", &target.url(""))
         + "region = 'eu-west-1'";
     let unordered = ordered.replace("ordered = true", "");
-    for (manifest, warnings) in
-        [(&ordered, 0), (&unordered, 1), (&unordered.replace(".fifo", ""), 0)]
-    {
-        let stage = Stage::sqlite();
-        let relay = relay(&stage, manifest, &["made-up-id".into(), "made-up-key".into()]);
+    let stage = Stage::sqlite();
+    let standard = unordered.replace(".fifo", "");
+    for (manifest, is_refused) in [(&ordered, false), (&unordered, true), (&standard, false)] {
+        std::fs::write(stage.plugins().join("aws.toml"), manifest).unwrap();
 
-        stage.wait_until(&publish_order(&stage), "dead");
+        let checked = stage.outboxd(&["plugin", "check", "plugins"]);
 
-        assert_eq!(relay.log().matches("without order").count(), warnings, "{}", relay.log());
+        let said = checked.stdout + &checked.stderr;
+        assert_eq!(said.contains("set ordered = true"), is_refused, "{said}");
     }
 }

@@ -18,6 +18,7 @@ on_every_server! {
     a_snapshot_from_before_a_fan_out_still_cancels_the_copies
     a_new_copy_is_not_dropped_as_a_duplicate_of_a_cancelled_one
     racing_replacements_leave_one_message
+    a_cancel_finds_a_message_that_was_published_after_the_first_read
     a_cancel_that_waits_for_a_replace_cancels_the_new_version
     no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy
     the_documented_privileges_suffice
@@ -54,7 +55,8 @@ async fn an_open_transaction_delays_only_the_waiting_messages_that_it_touched(st
     for claim in &in_flight {
         assert_eq!(store.settle_one(claim, retry(Duration::ZERO)).await, LeaseStatus::Held);
     }
-    store.publish_keyed(&["l", "n", "unknown", "z"]).await;
+    // MySQL makes a publish of a cancelled key wait for the commit, as after a `delete`.
+    store.publish_keyed(&["l", "n", "unknown2", "z"]).await;
     for key in ["nev", "nex", "nex"] {
         store.replace(key, draft(TOPIC), None).await.unwrap();
     }
@@ -64,6 +66,16 @@ async fn an_open_transaction_delays_only_the_waiting_messages_that_it_touched(st
 
     producer.execute("rollback").await.unwrap();
     assert_eq!(ids(&store.claim(99).await), waiting);
+}
+
+async fn a_cancel_finds_a_message_that_was_published_after_the_first_read(store: TestStore) {
+    let producer = TestStore::another_connection(&store).await;
+    producer.execute("begin; select 1 from outbox").await.unwrap();
+    let other = store.publish_keyed(&["a", "b"]).await[1];
+
+    producer.execute(&format!("{}; commit", cancel_sql(&store, "a"))).await.unwrap();
+
+    assert_eq!(undelivered_ids(&store).await, [other]);
 }
 
 async fn a_snapshot_from_before_a_fan_out_still_cancels_the_copies(store: TestStore) {

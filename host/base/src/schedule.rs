@@ -125,9 +125,8 @@ impl Timetable {
         Ok(Timetable { zone: TimeZone::get(name).unwrap_or(bundled_zone), ..self })
     }
 
-    /// Returns a warning if a step is longer than its field's range, as in `*/90 * * * *`. Such an
-    /// expression is still accepted, as it is in a crontab.
-    pub fn warning(&self) -> Option<String> {
+    /// Returns an error if a step is longer than its field's range, as in `*/90 * * * *`.
+    pub fn overlong_step(&self) -> Option<String> {
         // Each field's unit, its number of values, and the period after which they repeat.
         let units = [
             ("weekday", 7, "week"),
@@ -298,8 +297,8 @@ mod tests {
     }
 
     #[test]
-    fn a_step_that_is_longer_than_its_field_gets_a_warning() {
-        let warning = |cron| timetable(cron, "UTC").warning();
+    fn a_step_that_is_longer_than_its_field_is_a_mistake() {
+        let warning = |cron| timetable(cron, "UTC").overlong_step();
 
         assert!(
             warning("*/90 * * * *")

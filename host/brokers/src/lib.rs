@@ -69,7 +69,7 @@ pub use compat::{Connection, Pending, connect};
 #[doc(hidden)]
 pub use error::BrokerError;
 pub use kafka_properties::check_kafka_property;
-pub use message::{Outgoing, SendError};
+pub use message::{Dedup, Outgoing, SendError};
 pub use options::{
     BrokerOptions, KafkaOptions, Login, LoginFile, LoginPart, NatsOptions, Protocol, RedisOptions,
     Server, SmtpOptions,

@@ -13,8 +13,6 @@ use super::redis_write::RedisWrite;
 /// The longest destination, ID and header name, in bytes. AMQP has no room for more.
 const NAME_BYTES_MAX: usize = 255;
 const KAFKA_TOPIC_BYTES_MAX: usize = 249;
-/// The header by which JetStream detects a duplicate.
-pub(crate) const NATS_ID: &str = "Nats-Msg-Id";
 /// The start of a header that stands for one of RabbitMQ's message properties.
 const AMQP_PREFIX: &str = "amqp:";
 const HEADERS_MAX: usize = 100;
@@ -32,6 +30,16 @@ pub struct Outgoing {
     pub headers: Vec<(String, String)>,
     /// `None` is a tombstone on Kafka, and an empty body on other brokers.
     pub body: Option<Bytes>,
+    pub dedup: Dedup,
+}
+
+/// Why NATS or Redis must store a message although it may know its ID.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Dedup {
+    /// See [`outboxd_core::Claim::replay`].
+    pub replay: Option<String>,
+    /// The call has deleted a key that these commands write, and so undone their earlier run.
+    pub is_undone: bool,
 }
 
 /// The reason why a broker did not confirm a message.
@@ -71,6 +79,14 @@ impl SendError {
 impl Outgoing {
     pub fn body(&self) -> &[u8] {
         self.body.as_deref().unwrap_or_default()
+    }
+
+    /// The ID by which a broker recognizes a duplicate. Each replay has its own.
+    pub fn dedup_id(&self) -> Cow<'_, str> {
+        match &self.dedup.replay {
+            Some(replay) => format!("{}:replay-{replay}", self.id).into(),
+            None => Cow::from(&self.id),
+        }
     }
 
     /// The bytes of key and headers.
@@ -159,7 +175,7 @@ impl Outgoing {
         let (id_name, key_name) = match protocol {
             Protocol::Kafka => (Some("outboxd-id"), None),
             Protocol::Amqp => (None, Some("outboxd-key")),
-            Protocol::Nats => (Some(NATS_ID), Some("outboxd-key")),
+            Protocol::Nats => (Some("outboxd-id"), Some("outboxd-key")),
             Protocol::Redis => (Some("id"), Some("key")),
             // An email has rules of its own.
             Protocol::Smtp => (None, None),
@@ -168,7 +184,7 @@ impl Outgoing {
             Protocol::Kafka => Some(name) == id_name,
             Protocol::Amqp => Some(name) == key_name || matches!(name, "CC" | "BCC"),
             Protocol::Nats => {
-                Some(name) == key_name
+                [id_name, key_name].contains(&Some(name))
                     || name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
             }
             Protocol::Redis if Some(name) == key_name => self.key.is_some(),

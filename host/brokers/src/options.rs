@@ -126,8 +126,9 @@ pub struct NatsOptions {
 pub struct RedisOptions {
     /// Default 0.
     pub database: u16,
-    /// A stream is trimmed to about this many entries. Default 1,000,000.
-    pub length: u64,
+    /// A stream is trimmed to about this many entries, even if they are unread. By default, it
+    /// keeps a million, and all that a consumer group has not acknowledged.
+    pub length: Option<u64>,
     /// The deduplication window: a message whose ID was already added within this time is skipped.
     /// Default 1 day. Zero turns deduplication off.
     pub remember: Duration,
@@ -174,7 +175,7 @@ impl BrokerOptions {
             nats: NatsOptions { inbox_prefix: "_INBOX".into(), tls_first: false },
             redis: RedisOptions {
                 database: 0,
-                length: 1_000_000,
+                length: None,
                 remember: Duration::from_secs(86_400),
                 remember_writes: Duration::from_secs(3600),
                 sentinel: None,

@@ -93,7 +93,7 @@ fn read_broker(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> 
         Protocol::Amqp => options.mandatory = reader.bool("mandatory").unwrap_or(options.mandatory),
         Protocol::Redis => {
             let redis = &mut options.redis;
-            redis.length = reader.integer("length", 1..=i64::MAX as u64).unwrap_or(redis.length);
+            redis.length = reader.integer("length", 1..=i64::MAX as u64);
             if let Some(remember) = reader.duration("remember") {
                 redis.remember = remember;
                 redis.remember_writes = remember;

@@ -141,6 +141,8 @@ pub struct Config {
     pub notify: Notify,
     pub retry: RetryPolicy,
     pub retention: Retention,
+    /// Whether `retention.delivered` is written down, rather than the default.
+    pub has_chosen_retention: bool,
     /// `[sandbox]`: the global allowlist and limits, which no manifest can exceed.
     pub ceiling: Ceiling,
     /// Certificate authorities that requests of plugins trust. Default: Mozilla's list, built in.

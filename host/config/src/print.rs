@@ -313,7 +313,7 @@ fn broker_lines(name: &str, options: &BrokerOptions) -> Vec<String> {
         Protocol::Redis => {
             let redis = &options.redis;
             let remember = quoted_duration(redis.remember);
-            lines.push(format!("length = {}", redis.length));
+            lines.extend(redis.length.map(|length| format!("length = {length}")));
             lines.push(match redis.remember_writes {
                 writes if writes != redis.remember => format!(
                     "# remember: {remember} for streams, and {} for jobs and other writes",

@@ -194,6 +194,7 @@ pub fn resolve_settings(
         },
         retry: retry(&reader.section("retry")),
         retention: retention(&reader.section("retention")),
+        has_chosen_retention: reader.section("retention").has("delivered"),
         brokers: brokers::brokers(&reader.section("brokers"), &brokers_context),
         ceiling,
         roots,

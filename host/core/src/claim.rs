@@ -71,6 +71,9 @@ pub struct Claim {
     /// The key's consecutive target failures. Always 0 in topics that are neither ordered nor
     /// limited by key.
     pub key_failures: u32,
+    /// Set if the message was delivered before. It is the same in all attempts of one replay, and
+    /// differs between replays, so that a broker stores each replay once.
+    pub replay: Option<String>,
 }
 
 /// Identifies a lease that a relay holds on a message. It is unrelated to the state `held`.

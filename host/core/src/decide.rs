@@ -120,6 +120,7 @@ mod tests {
             expired: false,
             order: crate::Order::None,
             key_failures: 0,
+            replay: None,
         }
     }
 

@@ -86,13 +86,12 @@ pub use limits::{
     ERROR_BYTES_MAX, HEADERS_BYTES_MAX, HISTORY_ENTRIES_MAX, LAPSED_ERROR, MAX_LAPSES_DEFAULT,
     PAYLOAD_BYTES_MAX_DEFAULT, TOPIC_LABELS_MAX,
 };
-#[doc(hidden)]
-pub use lineage::SCHEDULED_AT_HEADER;
 pub use lineage::{Ancestors, CopyTopic, Lineage, ORIGINAL_HEADER, Original};
+#[doc(hidden)]
+pub use lineage::{REPLACE_KEY_HEADER, SCHEDULED_AT_HEADER};
 pub use message::{Message, MessageId, Payload};
 pub use mounts::network_share;
 #[doc(hidden)]
-pub use order::KeyBacklog;
 pub use order::{OnDead, Order};
 pub use outcome::{Blame, Outcome, Reason};
 pub use policy::RetryPolicy;

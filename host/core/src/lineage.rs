@@ -32,6 +32,8 @@ pub(crate) const SERIES_HEADER: &str = "outboxd-series";
 /// The header of a subscriber's copy that holds its *stable ID*, the ID that its handler sees. If
 /// the copy is made again, as after a failover, it gets a new row ID but the same stable ID.
 pub(crate) const STABLE_ID_HEADER: &str = "outboxd-stable-id";
+/// The header of a message that was published with a replace key, and of its copies.
+pub const REPLACE_KEY_HEADER: &str = "outboxd-replace-key";
 /// The header that holds the time of a schedule's tick.
 pub const SCHEDULED_AT_HEADER: &str = "outboxd-scheduled-at";
 /// The end of the topic of a plugin's endpoint copies.
@@ -248,10 +250,12 @@ impl Message {
         Lineage::stable_id(&self.topic, |name| self.header(name)).unwrap_or(self.id)
     }
 
-    /// Returns the headers that handlers see. The stable ID is hidden, because a handler that
-    /// passes its headers on would give that ID to another message.
+    /// Returns the headers that handlers see. The stable ID and the replace key are hidden, because
+    /// a handler that passes its headers on would give them to another message.
     pub fn shown_headers(&self) -> impl Iterator<Item = &(String, String)> {
-        self.headers.iter().filter(|(name, _)| name != STABLE_ID_HEADER)
+        self.headers
+            .iter()
+            .filter(|(name, _)| name != STABLE_ID_HEADER && name != REPLACE_KEY_HEADER)
     }
 }
 

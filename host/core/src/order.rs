@@ -65,18 +65,6 @@ impl Order {
     }
 }
 
-/// Whether an ordered topic has earlier unfinished messages of a key. A dead letter that blocks its
-/// key is unfinished.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyBacklog {
-    /// The topic has no such messages for any key.
-    Empty,
-    /// The topic has such messages, but only for other keys.
-    OtherKeys,
-    /// The topic has such messages for this key, or too many messages to check.
-    MayHaveKey,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

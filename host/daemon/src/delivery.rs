@@ -75,13 +75,6 @@ impl Delivery {
         let brokers = options.sandbox.brokers.clone();
         brokers.connect();
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
-        // An *override* is a `[plugin.NAME]` section in outboxd.toml. One that matches no plugin
-        // may mean that its plugin was renamed, and would now run with the wrong settings. The
-        // guard blocks such a plugin, but only if the relay has an environment, such as
-        // "production".
-        plugins
-            .override_guard()
-            .send_modify(|guard| guard.is_enabled = config.environment.is_some());
 
         // Build the dispatcher that calls the plugins.
         let relay = relay_options(config);

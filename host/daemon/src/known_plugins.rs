@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use outboxd_plugin::OverrideGuard;
 use outboxd_relay::maintenance::Cadence;
-use outboxd_store::{OutboxAdmin, Period, StoreError};
+use outboxd_store::{OutboxAdmin, StoreError};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
@@ -69,7 +69,7 @@ impl KnownPlugins {
         // The difference of the two sets.
         let newly_known = &self.guard.borrow().known - recorded;
         for plugin in newly_known {
-            self.store.deploys()?.add_loaded_plugin(&self.environment, Some(&plugin)).await?;
+            self.store.deploys()?.add_loaded_plugin(&self.environment, &plugin).await?;
             recorded.insert(plugin);
         }
         let blocked = self.guard.borrow().errors();
@@ -77,9 +77,6 @@ impl KnownPlugins {
             blocked.iter().filter(|(plugin, _)| !self.logged_errors.contains_key(*plugin))
         {
             warn!(%plugin, "plugin {plugin} is held back: {error}");
-            // Make sure that the outbox has a record, even one without a plugin. Otherwise
-            // `read_recorded` could assume an upgrade at the next start, and trust this plugin.
-            self.store.deploys()?.add_loaded_plugin(&self.environment, None).await?;
         }
         self.logged_errors = blocked;
         Ok(())
@@ -88,27 +85,12 @@ impl KnownPlugins {
     /// Reads the recorded plugins, and tells the plugin host that they are known.
     async fn read_recorded(&self) -> Result<BTreeSet<String>, StoreError> {
         let recorded = self.store.deploys()?.loaded_plugins(&self.environment).await?;
-        // Deliveries without a record come from a version of outboxd that kept none. The plugins
-        // that are there now then count as known.
-        let is_upgrade = recorded.is_none() && has_delivered(&*self.store).await?;
-        let recorded = BTreeSet::from_iter(recorded.unwrap_or_default());
+        let recorded = BTreeSet::from_iter(recorded);
         self.guard.send_if_modified(|guard| {
             let known_before = guard.known.len();
             guard.known.extend(recorded.iter().cloned());
-            if is_upgrade {
-                guard.trust_first_scan();
-            }
             guard.known.len() > known_before
         });
         Ok(recorded)
     }
-}
-
-/// Returns whether any relay has delivered from this outbox. The rollups (the charts' counts) show
-/// that even after a purge. Version 4 of the schema has none, so it also looks for a delivered
-/// message.
-async fn has_delivered(store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
-    let rollups = store.tallies(Period::Day).await.map(|rollups| rollups.rows).unwrap_or_default();
-    Ok(rollups.iter().any(|(_, rollup)| rollup.delivered + rollup.failed > 0)
-        || store.replays()?.oldest_delivery().await?.is_some())
 }

@@ -69,13 +69,14 @@ impl OpenOutbox {
         config: &Config,
     ) -> Self {
         let recent = Arc::<Recent>::default();
-        let for_plugins = StoreForPlugins::new(store.admin.clone(), recent.clone());
+        let for_plugins = StoreForPlugins::new(store.admin.clone(), &recent);
         let attached = plugins.attach(name.map(Into::into), Arc::new(for_plugins));
         // Relays share their subscribers through the database. The first claim must know whether
         // any of them is ordered, so sync them now. If that fails, no event is copied until the
         // background task succeeds. That task also reports the error.
         plugins.sync_subscribers(&attached).await.ok();
-        let mut known_plugins = config.environment.clone().map(|environment| {
+        let mut known_plugins = plugins.has_overrides().then(|| {
+            let environment = config.environment.clone().unwrap_or_default();
             KnownPlugins::new(store.admin.clone(), environment, plugins.override_guard().clone())
         });
         if let Some(known) = &mut known_plugins {

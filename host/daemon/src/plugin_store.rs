@@ -6,24 +6,21 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_admin::operations::surplus;
 use outboxd_base::problems::Report;
-use outboxd_core::{KeyBacklog, MessageId};
+use outboxd_core::MessageId;
 use outboxd_plugin::PluginStore;
 use outboxd_relay::metrics::Recent;
 use outboxd_store::{OutboxAdmin, StoreError};
-use tokio::time::Instant;
 
 pub struct StoreForPlugins {
     admin: Arc<dyn OutboxAdmin>,
-    recent: Arc<Recent>,
     /// Lists a failure to record a proof among the relay's problems.
     proof_report: Report,
 }
 
 impl StoreForPlugins {
-    pub fn new(admin: Arc<dyn OutboxAdmin>, recent: Arc<Recent>) -> Self {
-        StoreForPlugins { admin, proof_report: recent.reports.add_on_demand("deploys"), recent }
+    pub fn new(admin: Arc<dyn OutboxAdmin>, recent: &Recent) -> Self {
+        StoreForPlugins { admin, proof_report: recent.reports.add_on_demand("deploys") }
     }
 }
 
@@ -53,36 +50,18 @@ impl PluginStore for StoreForPlugins {
         self.admin.deploys().map_err(to_text)?.change_sightings(add, remove).await.map_err(to_text)
     }
 
-    async fn key_backlog(
+    async fn may_have_backlog(
         &self,
         topic: &str,
         key: &str,
         before: MessageId,
-    ) -> Result<KeyBacklog, String> {
+    ) -> Result<bool, String> {
         self.admin
             .deploys()
             .map_err(to_text)?
-            .key_backlog(topic, key, before)
+            .may_have_backlog(topic, key, before)
             .await
             .map_err(to_text)
-    }
-
-    /// Discards the copies that were made for a subscriber after it disappeared at `since`, unless
-    /// they have had an attempt. `is_selected` picks that subscriber's topics.
-    async fn discard_untried(
-        &self,
-        is_selected: &(dyn for<'a> Fn(&'a str) -> bool + Sync),
-        since: Instant,
-    ) -> Result<(), String> {
-        for stats in self.admin.bounded_stats().await.map_err(to_text)? {
-            if stats.live() > 0 && is_selected(&stats.topic) {
-                surplus::discard(&*self.admin, &stats.topic, since).await.map_err(to_text)?;
-                // Make the relay count again. It doesn't count an idle outbox, so the metrics would
-                // keep the old numbers.
-                self.recent.activity.note();
-            }
-        }
-        Ok(())
     }
 }
 

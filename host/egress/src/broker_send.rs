@@ -14,12 +14,11 @@ use std::time::Instant;
 
 use outboxd_base::plugins::pacing::RequestId;
 use outboxd_brokers::redis_write::RedisWrite;
-use outboxd_brokers::{Broker, BrokerError, Outgoing, Protocol, SendError, duplicates};
+use outboxd_brokers::{Broker, BrokerError, Dedup, Outgoing, Protocol, SendError, duplicates};
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{Target, TopicPattern, safe_text};
 
-use crate::broker_ids::SendIds;
 use crate::broker_target::BrokerTarget;
 use crate::call::at_most_once::arrival_of_emails;
 use crate::call::blame::Culprit;
@@ -46,27 +45,29 @@ impl CallEgress {
         matches!(self.gateway.transport, Transport::Mock(_)) || self.captures_broker(name)
     }
 
-    /// Checks a message against the grant, and charges it to the call's budgets.
-    pub fn admit_send(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
-        self.check_grant(name, message)?;
-        self.charge_broker_request()?;
-        self.admit_content(message)
+    /// Checks a message against the grant, and charges it to the call's upload budget.
+    fn admit_send(&self, name: &str, message: &mut Outgoing) -> Result<(), SendError> {
+        let write = self.check_grant(name, message)?;
+        self.admit_content(message)?;
+        self.reserve_id(name, &message.id)?;
+        message.dedup = Dedup {
+            replay: self.replay_of(message),
+            is_undone: write.is_some_and(|write| self.follows_delete(name, &write)),
+        };
+        Ok(())
     }
 
-    fn check_grant(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
+    /// Also returns the message's commands, if it is a write to Redis.
+    fn check_grant(&self, name: &str, message: &Outgoing) -> Result<Option<RedisWrite>, SendError> {
         if RedisWrite::is_marked(message) {
             return Err(SendError::Refused("a header name must have no control character".into()));
         }
         if !BrokerTarget::of(name).takes_commands {
-            return self.check_destination(name, &message.destination);
+            return self.check_destination(name, &message.destination).map(|()| None);
         }
-        if message.id.is_empty() {
-            return Err(self.record_denial("commands for Redis need an id".into()));
-        }
-        RedisWrite::parse(message.body())?
-            .keys
-            .keys()
-            .try_for_each(|key| self.check_destination(name, key))
+        let write = RedisWrite::parse(message.body())?;
+        write.keys.keys().try_for_each(|key| self.check_destination(name, key))?;
+        Ok(Some(write))
     }
 
     fn check_destination(&self, name: &str, destination: &str) -> Result<(), SendError> {
@@ -75,7 +76,8 @@ impl CallEgress {
         if is_granted { Ok(()) } else { Err(self.destination_not_granted(name, destination)) }
     }
 
-    fn charge_broker_request(&self) -> Result<(), SendError> {
+    fn charge_broker_request(&self, name: &str) -> Result<(), SendError> {
+        self.granted_destinations(name)?;
         self.charge_request().map_err(|_| {
             self.record_denial("the call has reached its request limit (limits.requests)".into())
         })
@@ -102,8 +104,16 @@ impl CallEgress {
         Ok(())
     }
 
-    /// Sends an admitted message, and returns when the broker has confirmed it.
-    pub async fn send_to_broker(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
+    /// Admits and sends a message, and returns when the broker has confirmed it.
+    pub async fn send_to_broker(&self, name: &str, mut message: Outgoing) -> Result<(), SendError> {
+        self.charge_broker_request(name)?;
+        self.admit_send(name, &mut message)?;
+        self.send_and_record(name, &message)
+            .await
+            .inspect_err(|_| self.release_id(name, &message.id))
+    }
+
+    async fn send_and_record(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         let record = self.record_send(name, message);
         let (sent, duplicates) = match record.is_captured {
             true => (self.capture_send(name, &record.to, message), HashSet::new()),
@@ -148,26 +158,16 @@ impl CallEgress {
     }
 
     /// Admits and sends many messages as one request. Returns a result for each, in their order.
-    ///
-    /// `ids` has the message IDs that this call has used. An ID that is used twice is refused,
-    /// because a broker that deduplicates would confirm the second message and drop it.
     pub async fn send_all_to_broker(
         &self,
         name: &str,
-        messages: Vec<Outgoing>,
-        ids: &mut SendIds,
+        mut messages: Vec<Outgoing>,
     ) -> Vec<Result<(), SendError>> {
-        if let Err(error) =
-            self.granted_destinations(name).and_then(|_| self.charge_broker_request())
-        {
+        if let Err(error) = self.charge_broker_request(name) {
             return vec![Err(error); messages.len()];
         }
-        let admit = |message: &Outgoing| {
-            self.check_grant(name, message)?;
-            self.admit_content(message)?;
-            ids.reserve(name, &message.id)
-        };
-        let mut results: Vec<_> = messages.iter().map(admit).collect();
+        let mut results =
+            Vec::from_iter(messages.iter_mut().map(|message| self.admit_send(name, message)));
         // Send the admitted messages, and overwrite their `Ok` in `results` with the broker's
         // result.
         let (admitted_results, admitted): (Vec<_>, Vec<_>) =
@@ -176,11 +176,7 @@ impl CallEgress {
         for ((admitted_result, message), sent) in
             admitted_results.into_iter().zip(admitted).zip(sent)
         {
-            let may_be_sent_again = !matches!(sent, Ok(()) | Err(SendError::Refused(_)));
-            if may_be_sent_again {
-                ids.release(name, message.id.clone());
-            }
-            *admitted_result = sent;
+            *admitted_result = sent.inspect_err(|_| self.release_id(name, &message.id));
         }
         results
     }
@@ -195,7 +191,7 @@ impl CallEgress {
         if self.is_mocked_broker(name) {
             let mut sent = vec![];
             for message in messages {
-                sent.push(self.send_to_broker(name, message).await);
+                sent.push(self.send_and_record(name, message).await);
             }
             return sent;
         }

@@ -7,7 +7,6 @@
 //! http/             sends a request: DNS, the proxy, TLS, the pool, timeouts and signatures
 //! credentials/      named credentials: tokens, AWS roles and client certificates
 //! broker_send.rs    checks a call's broker messages, which `outboxd-brokers` then sends
-//! broker_ids.rs     assigns the IDs of those messages
 //! broker_target.rs  tells those messages from commands for Redis
 //! server_tokens.rs  named credentials for brokers and the database
 //! tcp.rs            raw TCP, for manifests that grant it
@@ -23,7 +22,7 @@
 //! This crate knows neither wasmtime nor the database. It does not follow redirects, decompress a
 //! guest's responses or speak HTTP/2.
 
-mod broker_ids;
+mod broker_dedup;
 mod broker_send;
 mod broker_target;
 mod call;
@@ -43,7 +42,6 @@ mod tcp;
 pub use ::http::HeaderName;
 pub use outboxd_base::ip::{embedded_ipv4, embedded_ipv4 as faces, is_public};
 
-pub use self::broker_ids::SendIds;
 #[doc(hidden)]
 pub use self::broker_target::{BROKER_SUFFIX, BrokerTarget};
 pub use self::call::blame::Asked;

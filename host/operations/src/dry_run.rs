@@ -389,5 +389,6 @@ pub(super) fn simulated_claim(
         expired: false,
         order: Order::None,
         key_failures: 0,
+        replay: None,
     })
 }

@@ -66,7 +66,6 @@ pub mod shown_once;
 #[doc(hidden)]
 pub mod stable_ids;
 #[doc(hidden)]
-pub mod surplus;
 #[doc(hidden)]
 pub mod traffic;
 

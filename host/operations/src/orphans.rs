@@ -62,8 +62,7 @@ impl Orphans {
             ),
             // A JSON string is a TOML string too.
             None => format!(
-                "add {} to topics = [...] in the manifest of the plugin that should get them, for example the renamed one \
-                 (newer copies of an ordered key can overtake them)",
+                "restore their plugin, set renamed_from in its new manifest, or add {} to topics = [...] of another one",
                 serde_json::Value::from(self.topic.as_str())
             ),
         }

@@ -6,10 +6,10 @@
 //! - A plugin without `ordered` sends keyed messages to a destination that keeps them in order,
 //!   such as a Kafka topic or a FIFO queue.
 //! - Two ordered topics feed the same such destination.
-//! - An ordered plugin gets the same key in two topics.
+//!
+//! A built-in plugin whose manifest shows such a mistake is refused instead.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use outboxd_core::{Lineage, Message, Order, safe_text};
@@ -20,15 +20,12 @@ use tracing::warn;
 /// plausible length.
 const DESTINATIONS_MAX: usize = 1000;
 const DESTINATION_BYTES_MAX: usize = 400;
-/// A plugin's keys are forgotten once there are this many.
-const KEYS_MAX: usize = 10_000;
 
 /// What a relay has seen and warned about. All plugins share it, and it outlives reloads.
 #[derive(Default)]
 pub(crate) struct OrderWarnings {
     unordered_plugins: Mutex<HashSet<String>>,
     destinations: Mutex<HashMap<String, SourceTopics>>,
-    plugins_with_split_keys: Mutex<HashSet<String>>,
 }
 
 /// The ordered topics that have sent to a destination.
@@ -42,9 +39,6 @@ enum SourceTopics {
 pub(crate) struct OrderCheck {
     plugin: String,
     is_ordered: bool,
-    /// The topic of each recent key, by the key's hash. `None` if the plugin isn't ordered, or once
-    /// the warning has been logged.
-    topics_of_keys: Mutex<Option<HashMap<u64, String>>>,
     warnings: Arc<OrderWarnings>,
 }
 
@@ -55,39 +49,7 @@ impl OrderCheck {
         warnings: &Arc<OrderWarnings>,
     ) -> Arc<OrderCheck> {
         let is_ordered = matches!(order, Order::ByKey { .. });
-        let topics_of_keys = Mutex::new(is_ordered.then(HashMap::new));
-        Arc::new(OrderCheck {
-            plugin: plugin.into(),
-            is_ordered,
-            topics_of_keys,
-            warnings: warnings.clone(),
-        })
-    }
-
-    /// Records the topic of a keyed message, and warns if its key was recently seen in another
-    /// topic.
-    pub(crate) fn check_key(&self, key: &str, topic: &str) {
-        let mut topics_of_keys = self.topics_of_keys.lock();
-        let Some(topics) = topics_of_keys.as_mut() else { return };
-        if topics.len() >= KEYS_MAX {
-            topics.clear();
-        }
-        let key_hash = topics.hasher().hash_one(key);
-        let first_topic = topics.entry(key_hash).or_insert_with(|| topic.into());
-        if first_topic == topic {
-            return;
-        }
-        let plugin = &self.plugin;
-        let is_first_warning = self.warnings.plugins_with_split_keys.lock().insert(plugin.clone());
-        if is_first_warning {
-            warn!(
-                %plugin,
-                "plugin {plugin} got the same key in the topics {first_topic:?} and {topic:?}, but order holds only within a \
-                 topic; if their order matters, publish both to one topic with a header \"type\", and set \
-                 event_type = \"{{header.type}}\" in {plugin}.toml"
-            );
-        }
-        *topics_of_keys = None;
+        Arc::new(OrderCheck { plugin: plugin.into(), is_ordered, warnings: warnings.clone() })
     }
 
     /// Records a keyed send, and warns if its order isn't guaranteed. `source` is the message that

@@ -6,8 +6,8 @@
 //! - A *proof* says that a plugin version has delivered a message, so that it doesn't look like a
 //!   bad deploy if it fails after a restart (see `serving/proof.rs`). Its ID is a hash of the
 //!   plugin's name, version and overrides.
-//! - A *sighting* says that a relay has recently seen a subscriber, so that relays which don't have
-//!   that plugin make copies for it too (see `sightings.rs`).
+//! - A *sighting* says that a relay has seen a subscriber, so that relays which don't have that
+//!   plugin make copies for it too (see `sightings.rs`).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use outboxd_core::{KeyBacklog, MessageId};
+use outboxd_core::MessageId;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -44,21 +44,13 @@ pub trait PluginStore: Send + Sync {
     /// Inserts and deletes sightings.
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), String>;
 
-    /// Returns whether `topic` has unfinished messages of `key` that precede the message `before`.
-    async fn key_backlog(
+    /// Returns whether `topic` may have unfinished messages of `key` that precede `before`.
+    async fn may_have_backlog(
         &self,
         topic: &str,
         key: &str,
         before: MessageId,
-    ) -> Result<KeyBacklog, String>;
-
-    /// Discards the messages that have had no attempt and were added after `since`, in the topics
-    /// for which `topics` returns true.
-    async fn discard_untried(
-        &self,
-        topics: &(dyn for<'a> Fn(&'a str) -> bool + Sync),
-        since: Instant,
-    ) -> Result<(), String>;
+    ) -> Result<bool, String>;
 }
 
 /// The attached outboxes, and what the plugin host has read from them.
@@ -83,9 +75,6 @@ pub struct AttachedOutbox {
     runtime: Handle,
     /// When the proofs were last read. It is locked during a read, so callers can wait for one.
     proofs_read_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
-    /// When each topic that holds copies for a renamed subscriber's former name was last seen
-    /// empty.
-    pub(crate) empty_at: Mutex<HashMap<String, Instant>>,
     last_sync: Mutex<Option<Arc<SightingsSync>>>,
     /// Locked during [`Outboxes::sync_sightings`].
     syncing: tokio::sync::Mutex<()>,
@@ -102,7 +91,6 @@ impl Outboxes {
             span: Span::current(),
             runtime: Handle::current(),
             proofs_read_at: Arc::default(),
-            empty_at: Mutex::default(),
             last_sync: Mutex::default(),
             syncing: Default::default(),
         });
@@ -115,10 +103,6 @@ impl Outboxes {
 
     pub(crate) fn get(&self, name: &Option<Arc<str>>) -> Option<Arc<AttachedOutbox>> {
         self.attached.lock().get(name)?.upgrade()
-    }
-
-    pub(crate) fn all(&self) -> Vec<Arc<AttachedOutbox>> {
-        self.attached.lock().values().filter_map(Weak::upgrade).collect()
     }
 
     /// Reads and renews the outbox's sightings. Returns the last result instead if that is younger

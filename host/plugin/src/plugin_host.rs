@@ -186,7 +186,7 @@ impl PluginHost {
     }
 
     /// Calls [`Self::sync_subscribers`] whenever the folder's subscribers change, and at the
-    /// interval `every` while the folder has any. Failures are reported through `outage`, and
+    /// interval `every` while the outbox has any. Failures are reported through `outage`, and
     /// retried. Returns when `end` is cancelled.
     #[doc(hidden)]
     pub async fn sync_subscribers_until(
@@ -199,8 +199,9 @@ impl PluginHost {
         // The roster lists the folder's subscribers.
         let mut roster = self.registry.outboxes.roster.subscribe();
         loop {
-            let has_subscribers = !roster.borrow_and_update().present.is_empty();
+            roster.mark_unchanged();
             let synced = self.sync_subscribers(outbox).await;
+            let has_subscribers = !self.registry.outboxes.remembered.load().is_empty();
             outage.track(&synced);
             let wait = match synced {
                 Ok(()) if has_subscribers => every,
@@ -214,6 +215,10 @@ impl PluginHost {
                 return;
             }
         }
+    }
+
+    pub fn has_overrides(&self) -> bool {
+        !self.registry.sandbox.plugin_settings.overrides.is_empty()
     }
 
     /// Returns the guard that blocks a plugin which seems to have been renamed. It would have lost

@@ -4,10 +4,10 @@
 //!
 //! A *sighting* is a heartbeat for one subscription: a record that says when a relay last saw it.
 //! Each relay renews the sightings for its *roster*, which is the list of subscriptions in its own
-//! folder. A subscriber gets copies until its sighting expires or is removed. The stored times come
-//! from the database's clock.
+//! folder. A subscriber gets copies until a folder ends its subscription. The time of its sighting
+//! only tells whether another relay disagrees, as during a rolling deploy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,14 +17,10 @@ use tokio::time::Instant;
 
 use crate::outboxes::PluginStore;
 
-/// How long a subscriber whose manifest is missing still gets copies.
-pub(crate) const GAP_MAX: Duration = Duration::from_secs(600);
-
 /// A sighting is renewed at this age.
 const RENEW_AFTER: Duration = Duration::from_secs(20);
 
-/// Every running relay has renewed its sightings within this time, unless the database was
-/// unavailable.
+/// Every running relay has renewed its sightings within this time.
 const RENEWED_WITHIN: Duration = Duration::from_secs(240);
 
 /// One subscription of a plugin.
@@ -70,13 +66,8 @@ pub(crate) struct Roster {
 pub(crate) struct SightingsSync {
     roster: Arc<Roster>,
     at: Instant,
-    /// The subscribers that some relay has seen lately.
+    /// The subscribers that some relay has seen, and that nobody has unsubscribed.
     pub(crate) remembered: BTreeSet<Subscriber>,
-    /// When some relay last saw each subscriber, even if its sighting has been removed since.
-    pub(crate) seen_at: BTreeMap<String, Instant>,
-    /// When the last long outage of the database ended. No relay could renew its sightings during
-    /// the outage, so none expires until [`RENEWED_WITHIN`] after it.
-    outage_ended_at: Option<Instant>,
     /// Why this relay's own sightings were not written.
     pub(crate) error: Option<String>,
 }
@@ -123,42 +114,12 @@ impl SightingsSync {
         last: Option<&SightingsSync>,
     ) -> Result<SightingsSync, String> {
         let (now_ms, records) = store.sightings().await?;
-        let now = Instant::now();
         // After a failed write the roster still counts as new, so that its removals are repeated.
         let is_roster_new =
             last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
-        let outage_ended_at = last.and_then(|last| last.recent_outage_end(now));
-        // No sighting expires shortly after an outage.
-        let expire_after = if outage_ended_at.is_some() { Duration::MAX } else { GAP_MAX };
-        let Plan { add, remove, remembered, ages } =
-            plan(records, &roster, is_roster_new, expire_after, now_ms);
-        let mut seen_at = last.map(|last| last.seen_at.clone()).unwrap_or_default();
-        for (name, age) in ages {
-            if let Some(at) = now.checked_sub(age) {
-                seen_at.insert(name, at);
-            }
-        }
+        let Plan { add, remove, remembered } = plan(records, &roster, is_roster_new, now_ms);
         let error = store.change_sightings(&add, &remove).await.err();
-        Ok(SightingsSync {
-            roster,
-            at: Instant::now(),
-            remembered,
-            seen_at,
-            outage_ended_at,
-            error,
-        })
-    }
-
-    /// Returns when an outage of the database ended, if that was less than [`RENEWED_WITHIN`]
-    /// before `now`. `self` is the previous sync. A relay with subscribers syncs regularly, so if
-    /// that sync is old, the database was unavailable until now.
-    fn recent_outage_end(&self, now: Instant) -> Option<Instant> {
-        let had_outage = !self.roster.present.is_empty() && now > self.at + RENEWED_WITHIN;
-        if had_outage {
-            Some(now)
-        } else {
-            self.outage_ended_at.filter(|at| now < *at + RENEWED_WITHIN)
-        }
+        Ok(SightingsSync { roster, at: Instant::now(), remembered, error })
     }
 }
 
@@ -168,36 +129,24 @@ struct Plan {
     add: Vec<String>,
     remove: Vec<String>,
     remembered: BTreeSet<Subscriber>,
-    /// The age of each name's latest sighting.
-    ages: BTreeMap<String, Duration>,
 }
 
 /// Decides which sightings to add and remove. A sighting is renewed by replacing its record.
 ///
-/// A subscription that has ended in this folder is removed only once, in the first sync after the
-/// roster has changed. If its sighting comes back, another relay still has that subscription.
-fn plan(
-    records: Vec<String>,
-    roster: &Roster,
-    is_roster_new: bool,
-    expire_after: Duration,
-    now_ms: i64,
-) -> Plan {
+/// A subscription that has ended in this folder is removed in the first sync after the roster has
+/// changed. If its sighting comes back, it stays for as long as another relay renews it.
+fn plan(records: Vec<String>, roster: &Roster, is_roster_new: bool, now_ms: i64) -> Plan {
     let mut plan = Plan::default();
     for record in records {
         // Ignore a record that doesn't parse, since a newer relay may have written it.
         let Ok(Sighting { subscriber, seen_ms }) = serde_json::from_str(&record) else { continue };
         let age = Duration::from_millis(now_ms.abs_diff(seen_ms));
-        plan.ages
-            .entry(subscriber.name.clone())
-            .and_modify(|least| *least = age.min(*least))
-            .or_insert(age);
         let is_removed = if roster.present.contains(&subscriber) {
             // The loop below adds a new record in its place.
             age >= RENEW_AFTER
         } else {
-            let has_just_ended = is_roster_new && roster.fully_known.contains(&subscriber.name);
-            age >= expire_after || has_just_ended
+            roster.fully_known.contains(&subscriber.name)
+                && (is_roster_new || age >= RENEWED_WITHIN)
         };
         if is_removed {
             plan.remove.push(record);
@@ -232,62 +181,39 @@ mod tests {
     }
 
     fn sightings_at_time_zero() -> Vec<String> {
-        plan(vec![], &roster_with_crm(), true, GAP_MAX, 0).add
+        plan(vec![], &roster_with_crm(), true, 0).add
     }
 
     #[test]
-    fn a_subscriber_is_remembered_for_ten_minutes_after_its_last_sighting() {
-        let before =
-            plan(sightings_at_time_zero(), &Roster::default(), true, GAP_MAX, 10 * MINUTE_MS - 1);
-        let after =
-            plan(sightings_at_time_zero(), &Roster::default(), false, GAP_MAX, 10 * MINUTE_MS);
+    fn a_missing_subscriber_is_remembered_without_a_limit() {
+        let later = plan(sightings_at_time_zero(), &Roster::default(), true, 1_000_000 * MINUTE_MS);
 
-        assert!(before.remembered == roster_with_crm().present && before.remove.is_empty());
-        assert!(after.remembered.is_empty() && after.remove == sightings_at_time_zero());
-    }
-
-    #[test]
-    fn no_sighting_expires_until_the_other_relays_could_renew_it_after_an_outage() {
-        let at = Instant::now();
-        let synced = |at, outage_ended_at| SightingsSync {
-            roster: Arc::new(roster_with_crm()),
-            at,
-            remembered: BTreeSet::new(),
-            seen_at: BTreeMap::new(),
-            outage_ended_at,
-            error: None,
-        };
-        let back = at + GAP_MAX;
-
-        assert_eq!(synced(at, None).recent_outage_end(at + RENEW_AFTER), None);
-        assert_eq!(synced(at, None).recent_outage_end(back), Some(back));
-        assert_eq!(synced(back, Some(back)).recent_outage_end(back + RENEW_AFTER), Some(back));
-        assert_eq!(
-            synced(back + RENEW_AFTER, Some(back)).recent_outage_end(back + RENEWED_WITHIN),
-            None
-        );
+        assert!(later.remembered == roster_with_crm().present && later.remove.is_empty());
     }
 
     #[test]
     fn a_sighting_is_replaced_only_when_it_is_old() {
-        let fresh = plan(sightings_at_time_zero(), &roster_with_crm(), true, GAP_MAX, 1000);
-        let old = plan(sightings_at_time_zero(), &roster_with_crm(), false, GAP_MAX, MINUTE_MS);
+        let fresh = plan(sightings_at_time_zero(), &roster_with_crm(), true, 1000);
+        let old = plan(sightings_at_time_zero(), &roster_with_crm(), false, MINUTE_MS);
 
         assert!(fresh.add.is_empty() && fresh.remove.is_empty());
         assert!(old.add.len() == 1 && old.remove == sightings_at_time_zero());
     }
 
     #[test]
-    fn a_disabled_subscriber_is_removed_once_and_respected_if_another_relay_adds_it_again() {
+    fn a_disabled_subscriber_is_removed_unless_another_relay_keeps_renewing_it() {
         let disabled = Roster { present: BTreeSet::new(), ..roster_with_crm() };
 
         assert_eq!(
-            plan(sightings_at_time_zero(), &disabled, true, GAP_MAX, 0).remove,
+            plan(sightings_at_time_zero(), &disabled, true, 0).remove,
             sightings_at_time_zero()
         );
         assert_eq!(
-            plan(sightings_at_time_zero(), &disabled, false, GAP_MAX, 0).remembered,
+            plan(sightings_at_time_zero(), &disabled, false, 0).remembered,
             roster_with_crm().present
+        );
+        assert!(
+            plan(sightings_at_time_zero(), &disabled, false, 5 * MINUTE_MS).remembered.is_empty()
         );
     }
 }

@@ -215,11 +215,6 @@ async fn adopt(
                 counted(environment::disable_endpoints(store).await?, "endpoint")
             ));
         }
-        if let Some(configured) = configured {
-            // The outbox lists the plugins that have run in each environment. What the original has
-            // delivered says nothing about ours, so start our list empty (`None` adds no plugin).
-            store.deploys()?.add_loaded_plugin(configured, None).await?;
-        }
         store.stamp(configured).await?;
         Ok::<_, ChangeError>(Done { changed: 1, more: false })
     };

@@ -129,6 +129,12 @@ fn migration_options(
     outbox: &OutboxConfig,
     args: &MigrateArgs,
 ) -> anyhow::Result<StoreOptions> {
+    if args.adopt && !config.has_chosen_retention {
+        return Err(WrongSettings::one(
+            "retention would also delete the adopted table's own sent rows; choose it in outboxd.toml first, as in \
+             retention.delivered = \"never\" or \"7d\"",
+        ));
+    }
     let options = outbox_options(config, outbox)?;
     // A discovery query may find any table of that name, so its outboxes are never adopted.
     Ok(StoreOptions { adopts: args.adopt && outbox.discovered_as.is_none(), ..options })

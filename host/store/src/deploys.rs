@@ -2,10 +2,8 @@
 //!
 //! The records are rows of the control table, whose formats are in `database/deploys.rs`.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
-use outboxd_core::{KeyBacklog, MessageId, TopicPattern};
+use outboxd_core::{MessageId, TopicPattern};
 
 use crate::StoreError;
 
@@ -50,40 +48,24 @@ pub trait OutboxDeploys: Send + Sync {
     /// are remembered.
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError>;
 
-    /// Returns the plugins that have run in `environment`, or `None` if nothing was ever recorded
-    /// for any environment.
-    async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError>;
+    /// Returns the plugins that have run in `environment`.
+    async fn loaded_plugins(&self, environment: &str) -> Result<Vec<String>, StoreError>;
 
-    /// Records that a plugin has run in `environment`. Without a `plugin`, it only makes
-    /// `loaded_plugins` return a list instead of `None`.
-    async fn add_loaded_plugin(
-        &self,
-        environment: &str,
-        plugin: Option<&str>,
-    ) -> Result<(), StoreError>;
+    async fn add_loaded_plugin(&self, environment: &str, plugin: &str) -> Result<(), StoreError>;
 
     /// Returns the database's time in milliseconds since the epoch, and the *sightings*: the
-    /// records of the subscribers that relays have seen recently.
+    /// records of the subscribers that relays have seen.
     async fn sightings(&self) -> Result<(i64, Vec<String>), StoreError>;
 
     /// Adds sightings and then removes others. Each is a JSON object.
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError>;
 
-    /// Checks whether a key of an ordered topic has unfinished messages whose ID is less than
-    /// `before`. This keeps the key's order across the rename of a plugin.
-    async fn key_backlog(
+    /// Returns whether a key of an ordered topic has unfinished messages whose ID is less than
+    /// `before`, or the topic has too many to tell. A dead letter that blocks its key is unfinished.
+    async fn may_have_backlog(
         &self,
         topic: &str,
         key: &str,
         before: MessageId,
-    ) -> Result<KeyBacklog, StoreError>;
-
-    /// Returns at most `limit` waiting messages that have had no attempt and became due in the last
-    /// `within`, oldest first.
-    async fn unattempted_messages(
-        &self,
-        topic: &str,
-        within: Duration,
-        limit: u32,
-    ) -> Result<Vec<MessageId>, StoreError>;
+    ) -> Result<bool, StoreError>;
 }

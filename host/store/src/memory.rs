@@ -279,12 +279,9 @@ impl Row {
         Some(now - last.at_ms + self.wait.map_or(0, |wait| wait.failing_ms as i64))
     }
 
-    /// Returns the last history entry as JSON, as the databases do. Returns `None` if the message
-    /// has not failed.
+    /// Returns the last history entry as JSON, as the databases do.
     fn last_entry(&self) -> Option<String> {
-        let has_failed = self.reason.is_some();
-        let last = if has_failed { self.history.last() } else { None };
-        let mut entry = serde_json::json!(last?);
+        let mut entry = serde_json::json!(self.history.last()?);
         entry["wait"] = serde_json::json!(self.wait);
         entry["carryover"] = serde_json::json!(self.carryover);
         Some(entry.to_string())

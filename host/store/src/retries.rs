@@ -149,8 +149,14 @@ pub(crate) fn decode_previous(
 ) -> Previous {
     let MessageTimes { created_at_ms, expires_at_ms, now_ms } = times;
     let entry = StoredEntry::parse(last_entry).map(|entry| entry.reset_if_redriven(attempt));
-    let carryover = entry.as_ref().map(|entry| entry.carryover.clone()).unwrap_or_default();
-    let last = entry.map(|entry| Box::new(entry.into_last_attempt(now_ms)));
+    let (carryover, last) = match entry {
+        // A replay starts over. The time of the delivery before it tells it from other replays.
+        Some(entry) if entry.result == "delivered" => {
+            (Carryover { replay: Some(entry.at_ms.to_string()), ..Carryover::default() }, None)
+        }
+        Some(entry) => (entry.carryover.clone(), Some(Box::new(entry.into_last_attempt(now_ms)))),
+        None => Default::default(),
+    };
     let past = Past {
         // A throttled call uses no attempt, but repeating it is still a retry.
         is_retry: !is_first || carryover.throttled > 0,

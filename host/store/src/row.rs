@@ -144,6 +144,7 @@ impl ClaimRow {
             // `finish_claims` sets the order.
             order: Order::None,
             key_failures: count(self.key_failures),
+            replay: previous.carryover.replay.clone(),
             expired: self.expired,
         };
         Ok((claim, Previous { blocks_key: self.blocks_key, ..previous }))

@@ -29,7 +29,7 @@ pub(crate) const REPEATABLE_VERSION: i64 = 7;
 
 /// The revision of the routines and triggers of PostgreSQL and SQLite, which change without a new
 /// schema version.
-pub(crate) const REVISION: u32 = 5;
+pub(crate) const REVISION: u32 = 6;
 
 /// The oldest schema version that this binary works on. Checkpoints, the audit log and rollups need
 /// a later one.

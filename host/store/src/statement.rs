@@ -155,10 +155,10 @@ macro_rules! with_common_names {
                 pause_key resume_key;
             "sql/follow_ups": stable_id_sources;
             "sql/cancellations": list_cancellations cancelled_ids cancelled_descendants
-                replaced_past_max_wait delete_cancelled free_cancelled_keys expire_cancelled
+                replaced_past_max_wait later_versions delete_cancelled free_cancelled_keys expire_cancelled
                 record_cancellations delete_cancellations;
             "sql/messages": list_messages show_message messages_with_last_attempt statuses histories
-                payloads dedup_keys captured_ids find_copies unattempted_messages set_payload
+                payloads dedup_keys captured_ids find_copies set_payload
                 redrive undo_redrive retry_now;
             "sql/search": has_key_index;
             "sql/replay": replay_facts oldest_delivery insert_replay_copies;

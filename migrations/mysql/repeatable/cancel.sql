@@ -4,13 +4,15 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_topic longtext character set utf8mb4,
     old_key longtext character set utf8mb4
 )
-comment 'outboxd revision 14'
+comment 'outboxd revision 33'
 modifies sql data
 sql security invoker
 begin
     declare cancelled, attempted, in_flight, missing integer default 0;
     declare row_topic varbinary(1001) default left(cast(old_topic as binary), 1001);
     declare series_key varbinary(1001) default left(cast(old_key as binary), 1001);
+    declare seen_seq bigint;
+    declare lower_fence, upper_fence binary(16);
     -- A message in flight is locked only to free its dedup key, since the settles of other messages would wait for it.
     declare candidates cursor for
         select m.id, m.topic, m.state <> 'processing' or m.dedup_key is not null, if(m.topic = row_topic, null, {original_id}), {series_id}
@@ -32,20 +34,28 @@ begin
     if old_topic is null or old_key is null then
         signal sqlstate '22004' set message_text = 'cancel needs a topic and a key; cancel a message without a key by its ID';
     end if;
+    select coalesce(max(m.seq), 0) into seen_seq
+    from {table} as m force index (waiting)
+    where m.`key` = series_key and m.topic = row_topic and m.phase in ('live', 'held');
     {withdraw};
-    -- A message that another transaction has deleted meanwhile may have a replacement, which only a locking read finds.
-    if missing > 0 then
-        begin
-            declare candidates cursor for
-                select m.id, m.topic, true, null, {series_id}
-                from {table} as m force index (waiting)
-                where m.`key` = series_key
-                    and m.topic = row_topic
-                    and m.phase in ('live', 'held')
-                    and (select 1 from {control} as c where c.topic = m.topic and c.`key` = {own_id}) is null
-                for update;
-            {withdraw};
-        end;
-    end if;
+    -- Only a locking read finds what was published after the caller's snapshot. It also locks the gaps of the index around
+    -- this key, which would block other keys and deadlock with their cancels. Two temporary rows fence those gaps in.
+    set lower_fence = unhex(replace(uuid(), '-', '')), upper_fence = unhex(replace(uuid(), '-', ''));
+    insert ignore into {table} (id, topic, `key`, payload, state)
+    values (lower_fence, row_topic, series_key, '0', 'delivered'), (upper_fence, concat(row_topic, x'01'), series_key, '0', 'delivered');
+    begin
+        declare candidates cursor for
+            select m.id, m.topic, true, null, {series_id}
+            from {table} as m force index (waiting)
+            where m.`key` = series_key
+                and m.topic = row_topic
+                and m.phase in ('live', 'held')
+                and m.seq > seen_seq
+                and (select 1 from {control} as c where c.topic = m.topic and c.`key` = {own_id}) is null
+            for update;
+        {withdraw};
+    end;
+    delete from {table} where id = lower_fence;
+    delete from {table} where id = upper_fence;
     set @outbox_cancelled = cancelled, @outbox_attempted = attempted, @outbox_in_flight = in_flight;
 end;

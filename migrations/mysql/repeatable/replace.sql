@@ -11,7 +11,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     max_wait_ms bigint,
     expires_ms bigint
 )
-comment 'outboxd revision 16'
+comment 'outboxd revision 34'
 modifies sql data
 sql security invoker
 begin
@@ -71,7 +71,8 @@ begin
     end;
     -- Publish first: an error does not undo the earlier statements, and the caller may still commit them.
     call {publish_with}(
-        new_topic, new_payload, coalesce(new_key, new_replace_key), new_headers, null,
+        new_topic, new_payload, coalesce(new_key, new_replace_key),
+        coalesce(json_set(coalesce(new_headers, '{}'), '$."outboxd-replace-key"', new_replace_key), new_headers), null,
         timestampdiff(microsecond, moment, new_due_at) div 1000, expires_ms
     );
     /*M!110602 set statement innodb_snapshot_isolation = off for */

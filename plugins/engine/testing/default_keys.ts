@@ -1,6 +1,6 @@
 // Assigns default idempotency keys as a relay does.
 import { createHash } from 'node:crypto';
-import type { Host } from '../runtime/host.ts';
+import type { Host, HostOutgoing } from '../runtime/host.ts';
 import { headerOf } from '../runtime/sdk/requests.ts';
 
 export const DEFAULT_KEY = 'outboxd:default-key';
@@ -34,9 +34,8 @@ export function withDefaultKeys(
     const ended = similar.filter((each) => !inFlight.has(each));
     let own = ended.find((each) => (each.redirect.length > 1 ? url.endsWith(each.redirect) : each.hasFailed && each.url === url));
     if (!own) {
-      const content = createHash('sha256').update(action).update(url).digest('hex').slice(0, 16);
       const number = similar.filter((each) => each.url === url).length + 1;
-      own = { key: uuidOf(`${step}-${content}-${number}`), action, url, hasFailed: true, redirect: '' };
+      own = { key: keyOf(step, action, url, number), action, url, hasFailed: true, redirect: '' };
       issued.push(own);
     }
     if (isAsync) {
@@ -52,9 +51,19 @@ export function withDefaultKeys(
   };
 }
 
-/** Returns the version 5 UUID of a name, in the nil namespace. */
-function uuidOf(name: string): string {
-  const bytes = createHash('sha1').update(new Uint8Array(16)).update(name).digest();
+/** Returns the ID of a broker message that has none. */
+export function defaultId(step: string, broker: string, message: HostOutgoing, isSent: (id: string) => boolean): string {
+  const action = hashAction(message.body ? 'SEND' : 'TOMBSTONE', message.body ?? new Uint8Array());
+  const address = [broker, message.destination, message.key ?? []].flat().join('\n');
+  let number = 1;
+  while (isSent(keyOf(step, action, address, number))) number += 1;
+  return keyOf(step, action, address, number);
+}
+
+/** Returns a version 5 UUID in the nil namespace. */
+function keyOf(step: string, action: Buffer, url: string, number: number): string {
+  const content = createHash('sha256').update(action).update(url).digest('hex').slice(0, 16);
+  const bytes = createHash('sha1').update(new Uint8Array(16)).update(`${step}-${content}-${number}`).digest();
   bytes.writeUInt8((bytes.readUInt8(6) & 0x0f) | 0x50, 6);
   bytes.writeUInt8((bytes.readUInt8(8) & 0x3f) | 0x80, 8);
   return bytes.toString('hex', 0, 16).replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');

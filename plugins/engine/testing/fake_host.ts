@@ -9,7 +9,7 @@ import { endRequest } from '../runtime/event_loop.ts';
 import type { Exchanged, Host, HostOutgoing, Pairs } from '../runtime/host.ts';
 import { CONTENT_TYPE_HEADER } from '../runtime/sdk/messages.ts';
 import { headerOf } from '../runtime/sdk/requests.ts';
-import { DEFAULT_KEY, withDefaultKeys } from './default_keys.ts';
+import { DEFAULT_KEY, defaultId, withDefaultKeys } from './default_keys.ts';
 import { FalseSuccess } from './false_success.ts';
 import { Exit } from './natives.ts';
 
@@ -133,18 +133,11 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
   const falseSuccess = new FalseSuccess();
   const sentIds = new Set<string>();
   const traceparent = given.messages ? undefined : headerOf(headers, 'traceparent');
-  const counts = new Map<number, number>();
   let checkpoint: string | undefined;
   let step = 0;
   let saves = 0;
 
   const stepKey = (): string => (step > 0 ? `${id}-s${step}` : id);
-
-  function nextSendId(): string {
-    const count = (counts.get(step) ?? 0) + 1;
-    counts.set(step, count);
-    return count === 1 ? stepKey() : `${stepKey()}-${count}`;
-  }
 
   function halt(why: string): never {
     call.halt ??= new Exit(why);
@@ -208,12 +201,12 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
 
   const sendToBroker: Host['sendToBroker'] = (broker, message) => {
     if (given.messages && message.id === undefined) halt(NEEDS_ID);
-    const { destination, key, id = nextSendId(), headers, body } = message;
+    const isSent = (id: string): boolean => sentIds.has(`${broker} ${id}`);
+    const { destination, key, id = defaultId(stepKey(), broker, message, isSent), headers, body } = message;
     falseSuccess.noteWrite('a failed send to a broker');
     const why = whyUnfilled('inside a broker message', headers, body);
     if (why) throw contractError('denied', why);
-    if (sentIds.has(`${broker} ${id}`))
-      throw contractError('refused', `this call has sent id "${id}" already; give each message its own`);
+    if (isSent(id)) throw contractError('refused', `this call has sent id "${id}" already; give each message its own`);
     checkSend({ ...message, id });
     const error = given.confirms?.[effects.sends.length]?.error;
     effects.sends.push({ broker, destination, key, id, headers: Object.fromEntries(headers), body: body ? decoded(body) : null });

@@ -72,8 +72,8 @@ impl Draft<'_> {
         self.header(&format!("{KAFKA_PREFIX}{option}"), value.to_string())
     }
 
-    /// Sets the ID by which duplicates are recognized. Default: the current idempotency key, then
-    /// `KEY-2`, `KEY-3`.
+    /// Sets the ID by which duplicates are recognized. The default follows the destination, key
+    /// and body.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.message.id = Some(id.into());
         self

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::bindings::outboxd::plugin::http::{self, HttpError};
 use crate::{
-    Failure, add_default_header, call, context, milliseconds, optional_setting, retry, retry_after,
+    Failure, add_default_header, context, milliseconds, optional_setting, retry, retry_after,
     to_json,
 };
 
@@ -78,12 +78,10 @@ impl Request {
     /// Sends the request and waits for the complete response. If there is none, the failure is a
     /// retry.
     pub fn send(mut self) -> Result<Answer, Failure> {
-        add_default_header(
-            &mut self.0.headers,
-            "idempotency-key",
-            optional_setting("outboxd:default-key")
-                .unwrap_or_else(|| call::next_request_key(context::idempotency_key())),
-        );
+        // The relay replaces this placeholder by the request's default key.
+        if let Some(key) = optional_setting("outboxd:default-key") {
+            add_default_header(&mut self.0.headers, "idempotency-key", key);
+        }
         if let Some(parent) = context::traceparent() {
             add_default_header(&mut self.0.headers, "traceparent", parent);
         }
@@ -123,9 +121,13 @@ impl Answer {
 
     /// Parses the body as JSON. If it is not a `T`, the failure is a retry.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        serde_json::from_slice(&self.body).map_err(|error| {
-            retry(format!("the response has an unexpected format: {error}: {}", self.text()), None)
-        })
+        serde_json::from_slice(self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body))
+            .map_err(|error| {
+                retry(
+                    format!("the response has an unexpected format: {error}: {}", self.text()),
+                    None,
+                )
+            })
     }
 }
 

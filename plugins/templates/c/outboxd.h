@@ -74,7 +74,7 @@ typedef struct {
     plugin_list_u8_t body;
     // Kafka chooses the partition by it.
     const char *key;
-    // A repetition is recognised by it. Default: the step's idempotency key KEY, then KEY-2, KEY-3.
+    // A repetition is recognised by it. The default follows the destination, key and body.
     const char *id;
     const outboxd_header *headers;
 } outboxd_outgoing;

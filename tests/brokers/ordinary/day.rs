@@ -168,9 +168,8 @@ impl Day {
                 settings = { broker = 'events', from = 'orders@shop.test', to = '{key}@shop.test', subject = 'Order', text = 'Shipped.' }\n"
                 .into(),
         };
-        if self.shape == Shape::Ordered {
-            manifest += "ordered = true\n";
-        } else if self.shape == Shape::Batches {
+        manifest += &format!("ordered = {}\n", self.shape == Shape::Ordered);
+        if self.shape == Shape::Batches {
             manifest += &format!("batch.count = {BATCH}\n");
         }
         if settings == Settings::Fixed {

@@ -37,6 +37,20 @@ pub fn a_message_arrives_with_its_id_key_and_headers(peer: &TestBroker) {
     assert!(relay.terminate().0.success());
 }
 
+pub fn each_replay_is_stored_again_with_the_same_id(peer: &TestBroker) {
+    let stage = Stage::sending_to(&peer.url(), "");
+    let topic = peer.destination();
+    let _relay = stage.relay();
+    let id = stage.deliver(&topic);
+
+    for _ in 0..2 {
+        stage.outboxd(&["replay", &id]).ok();
+        stage.wait_until(&id, "delivered");
+    }
+
+    assert_eq!(peer.ids(&topic), [&*id; 3]);
+}
+
 pub fn a_binary_payload_arrives_with_its_content_type(peer: &TestBroker) {
     let stage = Stage::sending_to(&peer.url(), "");
     let topic = peer.destination();

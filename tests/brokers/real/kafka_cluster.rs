@@ -62,7 +62,7 @@ fn failovers_lose_and_reorder_nothing_with_tls_and_a_login() {
     let stage = Stage::postgres();
     let keys = format!("{}mechanism = 'scram-sha-512'", auth::tls_keys());
     stage.broker(&format!("kafka://shop:{PASSWORD}@{}", servers.join(",")), &keys);
-    stage.manifest(&format!("ordered = true\n{MANIFEST}"));
+    stage.manifest(&MANIFEST.replace("ordered = false", "ordered = true"));
     let _relay = stage.relay();
 
     for (round, broker) in cluster.brokers.iter().enumerate() {

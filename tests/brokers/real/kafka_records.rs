@@ -1,6 +1,7 @@
 //! A record's options, and the warnings about its order.
 
 use outboxd::brokers::Protocol::Kafka;
+use outboxd_test_support::sql::number;
 use outboxd_test_support::stage::Stage;
 
 use crate::broker_stage::{BrokerStage as _, MANIFEST, numbered};
@@ -86,48 +87,49 @@ fn a_handler_sets_the_options_too() {
 }
 
 #[test]
-fn a_relay_warns_once_about_an_order_that_it_does_not_keep() {
+fn a_manifest_must_choose_an_order_that_the_relay_keeps() {
     let peer = TestBroker::shared(Kafka);
     for topic in ["created", "paid"] {
         peer.create(topic);
     }
     for (keys, settings, expected) in [
-        ("", "", [1, 0]),
-        ("", "key = ''", [0, 0]),
-        ("ordered = false", "destination = 'paid'", [0, 0]),
-        ("ordered = true\nbatch.count = 10", "", [0, 0]),
-        ("ordered = true", "destination = 'paid'", [0, 1]),
-        ("ordered = true\nbatch.count = 10", "destination = 'paid'", [0, 1]),
+        ("", "", Some("set ordered = true")),
+        ("", "key = ''", None),
+        ("ordered = false", "destination = 'paid'", None),
+        ("ordered = true\nbatch.count = 10", "", None),
+        ("ordered = true", "destination = 'paid'", Some("set order_per_topic = true")),
+        ("ordered = true\norder_per_topic = true", "destination = 'paid'", None),
     ] {
         let stage = Stage::sending_to(&peer.url(), "");
-        stage.manifest(&format!("{keys}\n{MANIFEST}{settings}"));
+        stage.manifest(&format!("{keys}\n{}{settings}", MANIFEST.replace("ordered = false", "")));
         for topic in ["created", "paid"] {
             stage.publish_lines_of_key(topic, "7", &numbered(0..2));
         }
 
         let log = stage.outboxd(&["run", "--once"]).stderr;
 
-        let warnings = ["without order", "both feed"].map(|words| log.matches(words).count());
-        assert_eq!(warnings, expected, "{keys} {settings}: {log}");
+        let delivered =
+            number(&stage.database, "select count(*) from outbox where state = 'delivered'");
+        assert_eq!(delivered, if expected.is_some() { 0 } else { 4 }, "{keys} {settings}: {log}");
+        assert!(expected.is_none_or(|advice| log.contains(advice)), "{log}");
     }
 }
 
 #[test]
-fn each_copy_of_a_batch_records_its_own_send_and_counts_for_the_order() {
+fn each_copy_of_a_batch_records_its_own_send() {
     let peer = TestBroker::shared(Kafka);
     peer.create("all");
     let stage = Stage::sending_to(&peer.url(), "");
     let subscriber = MANIFEST.replace("topics =", "subscribe =");
-    let keys = "ordered = true\nbatch = { count = 2, wait = '5s' }";
+    let keys = "batch = { count = 2, wait = '5s' }";
     stage.manifest(&format!("{keys}\n{subscriber}destination = 'all'"));
     let ids = ["created", "paid"]
         .map(|topic| stage.publish_lines_of_key(topic, "7", &numbered(0..1)).remove(0));
 
-    let log = stage.outboxd(&["run", "--once"]).stderr;
+    stage.outboxd(&["run", "--once"]).ok();
 
     for id in ids {
         let copy = stage.show(stage.show(&id)["copies"][0]["id"].as_str().unwrap());
         assert_eq!(copy["records"][0]["exchanges"].as_array().unwrap().len(), 1, "{copy}");
     }
-    assert!(log.contains("both feed"), "{log}");
 }

@@ -35,6 +35,7 @@ macro_rules! common_broker_tests {
             common::a_message_arrives_with_its_id_key_and_headers,
             common::a_binary_payload_arrives_with_its_content_type,
             common::a_cut_between_send_and_confirmation_causes_at_most_duplicates_with_the_same_id,
+            common::each_replay_is_stored_again_with_the_same_id,
             common::a_recreated_destination_gets_its_messages,
             common::a_message_to_a_forbidden_destination_waits_while_others_are_delivered,
             common::a_private_address_is_not_dialled_unless_it_is_allowed,

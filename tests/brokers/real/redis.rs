@@ -124,6 +124,35 @@ fn a_stream_is_trimmed_and_ids_are_remembered_only_if_asked() {
 }
 
 #[test]
+fn by_default_a_long_stream_loses_only_what_every_group_has_acknowledged() {
+    let peer = TestBroker::start(Redis);
+    let cli = |command: &str| redis_cli(peer.port, command);
+    cli("ACL SETUSER shop -xlen");
+    cli("XGROUP CREATE orders slow $ MKSTREAM");
+    cli("XGROUP CREATE orders fast $");
+    cli("EVAL for\tn=1,1001000\tdo\tredis.call('xadd','orders','1-'..n,'a','1')end 0");
+    cli("XGROUP SETID orders fast $");
+    let stage = Stage::sending_to(&peer.url(), "");
+    let relay = stage.relay();
+    let keeps = |entry: u32| {
+        stage.deliver("orders");
+        !cli(&format!("XRANGE orders 1-{entry} 1-{entry}")).is_empty()
+    };
+    assert!(keeps(1), "a user who may not trim still delivers");
+    relay.wait_for_log("cannot be trimmed");
+    cli("ACL SETUSER shop +xlen");
+
+    assert!(keeps(1), "it is unread");
+    cli("XREADGROUP GROUP slow worker COUNT 1 STREAMS orders >");
+    cli("XGROUP SETID orders slow 1-550");
+    assert!(keeps(1), "it is pending");
+    cli("XACK orders slow 1-1");
+    assert!(!keeps(1) && keeps(551));
+    cli("XGROUP DESTROY orders slow");
+    assert!(!keeps(551) && keeps(1100));
+}
+
+#[test]
 fn messages_follow_the_primary_among_the_servers() {
     let (primary, replica) = primary_and_replica();
     let stage = Stage::sending_to(&url(&[&replica, &primary]), "");

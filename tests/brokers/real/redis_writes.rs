@@ -31,7 +31,7 @@ fn call(stage: &Stage, manifest: &str, code: &str) -> String {
 }
 
 #[test]
-fn a_replayed_message_writes_once_and_its_record_has_the_commands() {
+fn a_replayed_message_writes_again_and_its_record_has_the_commands() {
     let server = programs::redis("");
     let sentinel = programs::sentinel(&server, "");
     redis_cli(server.port, "ACL SETUSER shop +type +hset +lpush");
@@ -49,9 +49,77 @@ fn a_replayed_message_writes_once_and_its_record_has_the_commands() {
     stage.outboxd(&["replay", &id]).ok();
     stage.outboxd(&["run", "--once"]).ok();
 
-    assert_eq!(redis_cli(server.port, "LRANGE orders:recent 0 -1"), "7");
+    assert_eq!(redis_cli(server.port, "LRANGE orders:recent 0 -1"), "7\n7");
     assert_eq!(redis_cli(server.port, "HGET orders:7 total"), "1.5");
     assert!(stage.wait_until(&id, "delivered")["records"][1].to_string().contains("LPUSH"));
+}
+
+#[test]
+fn a_retry_repeats_only_the_writes_that_its_delete_undoes_also_in_a_replay() {
+    let server = programs::redis("");
+    let stage = stage(&format!("redis://127.0.0.1:{}", server.port), "");
+    let handler = "import * as o from 'outboxd';
+        export function handle(message) {
+          o.writeToRedis('cache', [['RPUSH', 'log', 'rebuilt']]);
+          o.writeToRedis('cache', [['DEL', 'cart']]);
+          o.writeToRedis('cache', [['RPUSH', 'cart', 'tea']]);
+          if (message.attempt < 3) throw o.retry('later');
+        }";
+    fs::write(stage.plugins().join("orders.js"), handler).unwrap();
+    fs::write(stage.plugins().join("orders.toml"), "grants.redis.cache = ['*']").unwrap();
+    let id = stage.publish("orders", "{}");
+    let _relay = stage.relay();
+    let lengths = || {
+        stage.wait_until(&id, "delivered");
+        ["log", "cart"].map(|key| redis_cli(server.port, &format!("LLEN {key}")))
+    };
+
+    assert_eq!(lengths(), ["1", "1"]);
+    stage.outboxd(&["replay", &id]).ok();
+    assert_eq!(lengths(), ["2", "1"]);
+}
+
+#[test]
+fn no_send_of_a_drawn_handler_is_lost_or_stored_twice() {
+    let server = programs::redis("");
+    let stage = stage(&format!("redis://127.0.0.1:{}", server.port), "");
+    // Each attempt sends to its own recipients in its own order, with a random header.
+    let handler = "import * as o from 'outboxd';
+        export function handle(message) {
+          const { order, attempts, field } = o.jsonOf(message);
+          for (const to of attempts[message.attempt - 1]) {
+            const [body, key] = field === 'key' ? ['same', `${to}`] : [`${to}`, undefined];
+            o.sendToBroker('cache', `s${order}`, body, { key, headers: { nonce: o.uuid() } });
+          }
+          if (message.attempt < attempts.length) throw o.retry('later');
+        }";
+    fs::write(stage.plugins().join("orders.js"), handler).unwrap();
+    fs::write(stage.plugins().join("orders.toml"), "grants.brokers.cache = ['*']").unwrap();
+    let mut random = fastrand::Rng::with_seed(1);
+    let drawn = Vec::from_iter((0..40).map(|_| {
+        [(); 3].map(|()| {
+            let mut recipients = [0, 1, 2, 3, 4, 5];
+            random.shuffle(&mut recipients);
+            recipients[..random.usize(..=6)].to_vec()
+        })
+    }));
+    let payloads = drawn.iter().enumerate().map(|(order, attempts)| {
+        json!({ "order": order, "attempts": attempts, "field": (["key", "body"][order % 2]) })
+            .to_string()
+    });
+    stage.publish_lines("orders", &Vec::from_iter(payloads));
+
+    let _relay = stage.relay();
+    stage.wait_until_delivered(drawn.len());
+
+    for (order, attempts) in drawn.iter().enumerate() {
+        let recipients = std::collections::BTreeSet::from_iter(attempts.concat());
+        assert_eq!(
+            redis_cli(server.port, &format!("XLEN s{order}")),
+            recipients.len().to_string(),
+            "{attempts:?}"
+        );
+    }
 }
 
 #[test]

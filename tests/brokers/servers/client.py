@@ -93,7 +93,8 @@ async def jetstream(port: int, verb: str, subject: str) -> list[Stored]:
         for number in range((await streams.stream_info(subject)).state.messages):
             got = await streams.get_msg(subject, number + 1)
             headers, body = dict(got.headers or {}), text(got.data or b"")
-            stored.append(message(headers.pop("Nats-Msg-Id"), headers.pop("outboxd-key", None), headers, body, {}))
+            del headers["Nats-Msg-Id"]
+            stored.append(message(headers.pop("outboxd-id"), headers.pop("outboxd-key", None), headers, body, {}))
         return stored
 
 

@@ -82,8 +82,7 @@ pub fn nats_users() -> String {
 
 /// Starts Redis with the privileges that docs/reference/brokers.md lists.
 pub fn redis(settings: &str) -> Daemon {
-    let privileges =
-        "~orders* ~{*}*:outboxd:* +eval +set +xadd +cluster|slots +asking +ping +readonly";
+    let privileges = "~orders* ~{*}*:outboxd:* +eval +set +xadd +xlen +xinfo|groups +xpending +xtrim +cluster|slots +asking +ping +readonly";
     let settings =
         format!("save \"\"\nappendonly yes\nuser shop on >{PASSWORD} {privileges}\n{settings}\n");
     redis_server("", &settings)

@@ -24,7 +24,7 @@ pub fn try_one(text: &str) {
         return;
     };
     let headers = std::iter::from_fn(|| parts.next().zip(parts.next())).collect();
-    let message = Outgoing { destination, id, key, headers, body: None };
+    let message = Outgoing { destination, id, key, headers, ..Outgoing::default() };
     match message.check(options.protocol) {
         Err(error) => assert_readable(&error.to_string()),
         // NATS speaks in lines: a space or a line break would command the server.

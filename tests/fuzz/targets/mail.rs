@@ -22,11 +22,16 @@ pub fn try_one(text: &str) {
         return;
     };
     let headers = std::iter::from_fn(|| parts.next().zip(parts.next())).collect();
-    let (recipients, mail) =
-        match email(&Outgoing { destination, id, key: None, headers, body: Some(body.into()) }) {
-            Ok(made) => made,
-            Err(error) => return assert_readable(&error.to_string()),
-        };
+    let (recipients, mail) = match email(&Outgoing {
+        destination,
+        id,
+        headers,
+        body: Some(body.into()),
+        ..Outgoing::default()
+    }) {
+        Ok(made) => made,
+        Err(error) => return assert_readable(&error.to_string()),
+    };
     assert!((1..=100).contains(&recipients.len()));
     assert!(
         recipients.iter().all(|one| !one.contains(['\r', '\n', '<', '>', ' '])),

@@ -3,22 +3,23 @@
 
 use std::fs;
 use std::ops::RangeInclusive;
-use std::time::{Duration, Instant};
 
 use outboxd_test_support::receiver::{Answer, Receiver};
-use outboxd_test_support::sql::execute;
 use outboxd_test_support::stage::{RelayProcess, Stage};
 
 use super::{numbers, use_defaults, wait_for_rows, webhook, write};
 
 crate::on_every_database! {
-    copies_made_while_a_subscriber_was_missing_are_discarded_and_can_be_redriven,
+    a_missing_subscriber_gets_copies_until_it_is_disabled_and_they_wait,
     a_relay_that_starts_during_a_deploy_copies_for_the_missing_subscriber_until_it_is_disabled,
 }
 
 fn subscribe(stage: &Stage, name: &str, url: &str) {
-    let manifest =
-        webhook("component = 'builtin:webhook'\nsubscribe = ['orders']\nordered = true", url);
+    let rename = if name == "sales" { "renamed_from = 'crm'" } else { "" };
+    let manifest = webhook(
+        &format!("component = 'builtin:webhook'\nsubscribe = ['orders']\nordered = true\n{rename}"),
+        url,
+    );
     write(&stage.plugins().join(format!("{name}.toml")), manifest);
 }
 
@@ -77,20 +78,18 @@ fn a_renamed_subscriber_gets_each_event_once_and_in_order_and_a_dead_letter_bloc
 }
 
 #[test]
-fn a_rename_that_is_rolled_back_keeps_the_order() {
+fn a_rename_with_a_restart_that_is_rolled_back_keeps_the_order() {
     let stage = Stage::any();
     let receiver = Receiver::start();
-    let [relay] = start(&stage, &receiver);
+    let [mut relay] = start(&stage, &receiver);
     stage.outboxd(&["pause", "crm/orders", "sales/orders"]).ok();
     for (number, from, to) in [(1, "crm", "sales"), (2, "sales", "crm")] {
         publish(&stage, "k", number..=number);
         wait_for_rows(&stage, &format!("topic = '{from}/orders'"), 1);
-        fs::rename(
-            stage.plugins().join(format!("{from}.toml")),
-            stage.plugins().join(format!("{to}.toml")),
-        )
-        .unwrap();
-        relay.wait_for_log(&format!("renamed to {to}"));
+        relay.terminate();
+        fs::remove_file(stage.plugins().join(format!("{from}.toml"))).unwrap();
+        subscribe(&stage, to, &receiver.url("/crm"));
+        relay = stage.relay();
     }
     publish(&stage, "k", 3..=3);
 
@@ -102,7 +101,7 @@ fn a_rename_that_is_rolled_back_keeps_the_order() {
     assert_eq!(numbers(&receiver, "/crm"), [1, 2, 3]);
 }
 
-fn copies_made_while_a_subscriber_was_missing_are_discarded_and_can_be_redriven(stage: Stage) {
+fn a_missing_subscriber_gets_copies_until_it_is_disabled_and_they_wait(stage: Stage) {
     let receiver = Receiver::start();
     let [relay] = start(&stage, &receiver);
     stage.outboxd(&["pause", "crm/orders"]).ok();
@@ -113,20 +112,17 @@ fn copies_made_while_a_subscriber_was_missing_are_discarded_and_can_be_redriven(
     publish(&stage, "gap", 2..=6);
     wait_for_rows(&stage, "topic = 'crm/orders'", 6);
 
-    // This ends the gap as the ten minutes would.
     write(&stage.plugins().join("_crm.toml"), "");
     wait_for_rows(
         &stage,
-        "reason = 'discarded' and exists (select 1 from outbox_interventions where via = 'relay')",
-        5,
+        "topic = 'crm/orders' and not exists (select 1 from outbox_control c where c.key like '%\"crm\"%seen_ms%')",
+        6,
     );
     publish(&stage, "after", 7..=7);
     wait_for_rows(&stage, "topic = 'lake/orders'", 7);
 
     subscribe(&stage, "crm", &receiver.url("/crm"));
     stage.outboxd(&["resume", "crm/orders"]).ok();
-    wait_for_rows(&stage, "topic = 'crm/orders' and state = 'delivered'", 1);
-    stage.outboxd(&["redrive", "--topic", "crm/orders", "--reason", "discarded"]).ok();
     wait_for_rows(&stage, "state <> 'delivered'", 0);
     assert_eq!(numbers(&receiver, "/crm"), [1, 2, 3, 4, 5, 6]);
 }
@@ -181,38 +177,4 @@ fn relays_with_different_folders_copy_for_each_other_in_order_and_discard_nothin
     wait_for_rows(&stage, "topic = 'crm/orders' and state = 'delivered'", 30);
     wait_for_rows(&stage, "topic = 'lake/orders' and state in ('pending', 'held')", 10);
     assert_eq!(numbers(&receiver, "/crm"), Vec::from_iter(1..=30));
-}
-
-#[test]
-#[ignore = "it takes ten minutes; tests/long deploys runs it"]
-fn after_ten_minutes_the_copies_are_discarded_unless_another_relay_delivers_them() {
-    let stage = Stage::any();
-    let receiver = Receiver::start();
-    subscribe(&stage, "mail", &receiver.url("/mail"));
-    let [relay] = start(&stage, &receiver);
-    let slow = webhook(
-        "component = 'builtin:webhook'\ntopics = ['mail/orders']\nlimits.rate = '2/m'",
-        &receiver.url("/mail"),
-    );
-    write(&stage.path().join("elsewhere/slow.toml"), slow);
-    let _other = stage.relay_with(&["--plugins", "elsewhere"]);
-    let removed_at = Instant::now();
-    for name in ["crm", "mail"] {
-        fs::remove_file(stage.plugins().join(format!("{name}.toml"))).unwrap();
-        relay.wait_for_log(&format!("plugin {name} was removed"));
-    }
-
-    // An event after the ten minutes would get no copy.
-    let mut published = 0;
-    while removed_at.elapsed() < Duration::from_secs(585) {
-        execute(
-            &stage.database,
-            &format!("insert into outbox (topic, payload) values ('orders', '{published}')"),
-        );
-        published += 1;
-        std::thread::sleep(Duration::from_secs(5));
-    }
-
-    relay.wait_for_log("\"mail/orders\" are not discarded");
-    wait_for_rows(&stage, "reason = 'discarded'", published);
 }

@@ -179,15 +179,14 @@ fn an_unused_override_holds_back_only_a_plugin_that_is_new_to_its_environment() 
         is_delivered
     };
 
-    // Like an older version, a relay without an environment keeps no record.
-    assert!(delivers(""));
-    assert!(delivers("production"), "after the upgrade");
+    assert!(!delivers(""), "without an environment");
+    stage.replace_setting("settings.url", "settings.region");
+    assert!(delivers("production"), "the override is another plugin's");
+    stage.replace_setting("settings.region", "settings.url");
     assert!(!delivers("staging") && !delivers("staging"), "in a copy");
     write(&stage, "webhook.toml", "broken");
     assert!(!delivers("staging"), "as the last good version");
-    assert!(delivers("production"));
-    stage.replace_setting("settings.url", "settings.region");
-    assert!(delivers("staging"), "the override is another plugin's");
+    assert!(delivers("production"), "it has run there before");
 }
 
 #[test]

@@ -50,7 +50,7 @@ def create_targets() -> None:
     sqs.create_queue(QueueName="by-role")
     for name in ("small", "small-batches"):
         sqs.create_queue(QueueName=name, Attributes={"MaximumMessageSize": "1024"})
-    for name in ("ordered.fifo", "batches.fifo", "subscriber.fifo", "batch-subscriber.fifo"):
+    for name in ("ordered.fifo", "replayed.fifo", "batches.fifo", "subscriber.fifo", "batch-subscriber.fifo"):
         sqs.create_queue(QueueName=name, Attributes={"FifoQueue": "true"})
     for name, queue in (("news.fifo", "subscriber.fifo"), ("batches.fifo", "batch-subscriber.fifo")):
         topic = sns.create_topic(Name=name, Attributes={"FifoTopic": "true"})["TopicArn"]

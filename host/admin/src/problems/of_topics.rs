@@ -16,8 +16,6 @@ use crate::operations::format::counted;
 pub(crate) const LATE_MS: u64 = 300_000;
 /// A message that fails or is held for its key for this long needs a look.
 const LONG_WAIT: Duration = Duration::from_secs(15 * 60);
-/// The copies for a subscriber that was removed are discarded before they are this old.
-const ORPHANED_COPIES_MS_MAX: u64 = 11 * 60_000;
 
 /// What the relay knows about a topic in addition to its counts.
 #[derive(Clone, Default)]
@@ -25,6 +23,8 @@ pub struct TopicFacts {
     pub plugin: Option<String>,
     pub is_parked: bool,
     pub is_unrouted: bool,
+    /// It holds the copies for a subscriber that is not in the plugin folder.
+    pub is_orphaned: bool,
     pub is_ordered: bool,
     /// It gets events from outboxd itself, which nobody has to handle.
     pub is_optional: bool,
@@ -114,14 +114,20 @@ fn waiting(stats: &TopicStats, facts: &TopicFacts) -> Found {
         Some(("parked", severity, "is parked because its plugin keeps failing".into()))
     } else if facts.is_unrouted && stats.live() > 0 {
         // Until it is late, another relay may handle it.
-        let may_be_discarded =
-            CopyTopic::original_of(&stats.topic).is_some() && lag_ms < ORPHANED_COPIES_MS_MAX;
-        let severity = if facts.is_optional || may_be_discarded { Info } else { by_lag };
-        Some((
-            "unrouted",
-            severity,
-            format!("has {} and no plugin on this relay", counted(stats.live(), "message")),
-        ))
+        let waiting = counted(stats.live(), "message");
+        Some(if facts.is_orphaned {
+            let severity = if by_lag == Info { Info } else { Ticket };
+            (
+                "unrouted",
+                severity,
+                format!(
+                    "has {waiting} for a missing subscriber, which gets copies until it has a _NAME.toml"
+                ),
+            )
+        } else {
+            let severity = if facts.is_optional { Info } else { by_lag };
+            ("unrouted", severity, format!("has {waiting} and no plugin on this relay"))
+        })
     } else if by_lag != Info {
         let trend = if growing_lag.is_some() { ", and getting later" } else { "" };
         Some(("late", by_lag, format!("is {} late{trend}", span(lag_ms))))
@@ -192,6 +198,10 @@ mod tests {
         assert_eq!(found(&late, growing()), [("late", Page)]);
         assert_eq!(found(&late, TopicFacts::default()), [("late", Ticket)]);
         assert_eq!(found(&late, unrouted()), [("unrouted", Page)]);
+        assert_eq!(
+            found(&late, TopicFacts { is_orphaned: true, ..unrouted() }),
+            [("unrouted", Ticket)]
+        );
         assert_eq!(
             found(&late, TopicFacts { is_optional: true, ..unrouted() }),
             [("unrouted", Info)]

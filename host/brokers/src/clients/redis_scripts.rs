@@ -1,6 +1,8 @@
 //! What Redis runs for a message: it adds an entry to a stream, or runs a list of commands. To skip
 //! duplicates, the message's ID is also stored in a key that expires.
 
+use std::sync::{LazyLock, Once};
+
 use redis::{Cmd, Value};
 
 use crate::duplicates;
@@ -9,49 +11,13 @@ use crate::message::Outgoing;
 use crate::options::{Protocol, RedisOptions};
 use crate::redis_write::RedisWrite;
 
-/// A Lua script that adds an entry unless the message is a duplicate. `KEYS` are the stream and the
-/// dedup key. `ARGV` are the dedup key's lifetime in milliseconds, the stream's length, and the
-/// entry's fields.
-///
-/// A script is not rolled back, so the dedup key is written last: a key without its entry would
-/// lose the message. The first line tests for the key with `SET … XX`, which also fails early if
-/// the user may not write it.
-const ADD_ONCE: &str = "\
-if redis.call('set', KEYS[2], '', 'XX', 'KEEPTTL') then return 'duplicate' end
-local entry = redis.call('xadd', KEYS[1], 'MAXLEN', '~', ARGV[2], '*', unpack(ARGV, 3))
-redis.call('set', KEYS[2], '', 'PX', ARGV[1])
-return entry";
+static ADD_ONCE: LazyLock<String> = LazyLock::new(|| compact(include_str!("redis_add.lua")));
+static WRITE_ONCE: LazyLock<String> = LazyLock::new(|| compact(include_str!("redis_write.lua")));
 
-/// Like [`ADD_ONCE`], for commands. `KEYS` are their keys, and then the dedup key unless its
-/// lifetime is 0. `ARGV` are that lifetime, the hash and the field of each of the two
-/// conditions, the type of each key, and each command after its number of words.
-const WRITE_ONCE: &str = "\
-local count, dedup, commands = #KEYS, ARGV[1] ~= '0' and KEYS[#KEYS], {}
-if dedup then
-  if redis.call('set', dedup, '', 'XX', 'KEEPTTL') then return 'duplicate' end
-  count = count - 1
-end
-for i = 1, count do
-  local found = ARGV[5 + i] ~= '' and redis.call('type', KEYS[i]).ok
-  if found and found ~= 'none' and found ~= ARGV[5 + i] then
-    return { err = 'WRONGTYPE the key ' .. KEYS[i] .. ' is a ' .. found .. ', not a ' .. ARGV[5 + i] }
-  end
-  if KEYS[i] == ARGV[4] and found == 'hash' and redis.call('hexists', ARGV[4], ARGV[5]) == 0 then return 'duplicate' end
-end
-if ARGV[2] ~= '' and redis.call('hexists', ARGV[2], ARGV[3]) == 1 then
-  return { err = 'BUSY waiting while ' .. ARGV[2] .. ' has the field ' .. ARGV[3] }
-end
-local at = 6 + count
-while ARGV[at] do
-  local command = { unpack(ARGV, at + 1, at + ARGV[at]) }
-  if redis.acl_check_cmd and not redis.acl_check_cmd(unpack(command)) then
-    return { err = 'NOPERM this user may not run ' .. command[1] }
-  end
-  commands[#commands + 1], at = command, at + 1 + #command
-end
-for _, command in ipairs(commands) do redis.call(unpack(command)) end
-if dedup then redis.call('set', dedup, '', 'PX', ARGV[1]) end
-return 'written'";
+/// Removes comments and indentation, because Redis receives and hashes a script with each message.
+fn compact(script: &str) -> String {
+    Vec::from_iter(script.lines().map(str::trim).filter(|line| !line.starts_with("--"))).join("\n")
+}
 
 pub(super) fn command_for(
     message: &Outgoing,
@@ -61,28 +27,18 @@ pub(super) fn command_for(
     let lifetime_ms = options.remember.as_millis() as u64;
     if RedisWrite::is_marked(message) {
         let lifetime_ms = options.remember_writes.as_millis() as u64;
-        return write_once(
-            &RedisWrite::parse(message.body())?,
-            &message.id,
-            lifetime_ms,
-            is_cluster,
-        );
+        return write_once(&RedisWrite::parse(message.body())?, message, lifetime_ms, is_cluster);
     }
     let stream = &message.destination;
     let mut add = Cmd::new();
-    match lifetime_ms {
-        // Deduplication is turned off.
-        0 => add.arg(("XADD", stream, "MAXLEN", "~", options.length, "*")),
-        // 2 is the number of the script's `KEYS`.
-        _ => add.arg((
-            "EVAL",
-            ADD_ONCE,
-            2,
-            stream,
-            dedup_key(stream, &message.id, is_cluster)?,
-            lifetime_ms,
-            options.length,
-        )),
+    match options.length {
+        Some(length) if lifetime_ms == 0 => add.arg(("XADD", stream, "MAXLEN", "~", length, "*")),
+        length => {
+            let dedup_key = dedup_key(stream, &message.dedup_id(), is_cluster)?;
+            let keys = if lifetime_ms > 0 { &[stream, &dedup_key][..] } else { &[stream] };
+            let length = length.map(|length| length.to_string()).unwrap_or_default();
+            add.arg(("EVAL", &*ADD_ONCE, keys.len(), keys, lifetime_ms, length))
+        }
     };
     for (name, value) in message.wire_headers(Protocol::Redis) {
         add.arg(&*name).arg(value);
@@ -93,7 +49,7 @@ pub(super) fn command_for(
 
 fn write_once(
     write: &RedisWrite,
-    id: &str,
+    message: &Outgoing,
     lifetime_ms: u64,
     is_cluster: bool,
 ) -> Result<Cmd, BrokerError> {
@@ -106,13 +62,16 @@ fn write_once(
         )));
     }
     let lifetime_ms = if write.only_deletes() { 0 } else { lifetime_ms };
-    let dedup_key = (lifetime_ms > 0).then(|| dedup_key(last_key, id, is_cluster)).transpose()?;
+    let dedup_key = (lifetime_ms > 0)
+        .then(|| dedup_key(last_key, &message.dedup_id(), is_cluster))
+        .transpose()?;
     let keys = Vec::from_iter(write.keys.keys().chain(&dedup_key));
     let types = Vec::from_iter(write.keys.values().map(|key_type| key_type.unwrap_or_default()));
     let conditions =
         [&write.unless, &write.duplicate_until].map(|it| it.clone().unwrap_or_default());
     let mut eval = Cmd::new();
-    eval.arg(("EVAL", WRITE_ONCE, keys.len(), keys, lifetime_ms, conditions.concat(), types));
+    eval.arg(("EVAL", &*WRITE_ONCE, keys.len(), keys, lifetime_ms, conditions.concat()));
+    eval.arg((message.dedup.is_undone, types));
     for command in &write.commands {
         eval.arg(command.len()).arg(command);
     }
@@ -138,7 +97,17 @@ fn dedup_key(key: &str, id: &str, is_cluster: bool) -> Result<String, BrokerErro
     }
 }
 
-pub(super) fn result_of(id: &str, reply: &Value) -> Result<(), BrokerError> {
+pub(super) fn result_of(id: &str, mut reply: &Value) -> Result<(), BrokerError> {
+    if let Some([entry, Value::BulkString(why)]) = reply.as_sequence() {
+        static WARNING: Once = Once::new();
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "a Redis stream cannot be trimmed: {}; allow +xlen +xinfo|groups +xpending +xtrim on Redis 6.2 or later, or set the broker's length",
+                outboxd_core::one_line(&String::from_utf8_lossy(why), 200)
+            );
+        });
+        reply = entry;
+    }
     if matches!(reply, Value::BulkString(text) if text == b"duplicate") {
         duplicates::note(id);
     }

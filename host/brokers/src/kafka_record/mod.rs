@@ -140,6 +140,7 @@ mod tests {
             key: key.map(Into::into),
             headers,
             body: body.map(Into::into),
+            ..Outgoing::default()
         }
     }
 

@@ -356,6 +356,7 @@ mod tests {
             expired: false,
             order: Order::Limited { per_key: 4 },
             key_failures: 10,
+            replay: None,
         }
     }
 

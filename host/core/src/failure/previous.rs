@@ -22,6 +22,8 @@ pub struct Previous {
     pub due_for: Duration,
     /// Whether later messages wait for its key, in a topic that is ordered or limited by key.
     pub blocks_key: bool,
+    /// Whether the message replaces one whose call may still be in flight.
+    pub awaits_predecessor: bool,
 }
 
 /// State that one attempt passes to the next through the history. Older relays ignore it.
@@ -45,6 +47,9 @@ pub struct Carryover {
     pub probe_due_ms: u64,
     #[serde(skip_serializing_if = "HeaderKeys::is_empty")]
     pub header_keys: HeaderKeys,
+    /// See [`crate::Claim::replay`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub replay: Option<String>,
 }
 
 impl Previous {
@@ -58,7 +63,7 @@ impl Previous {
 impl Carryover {
     /// Returns what still applies after a redrive.
     pub fn for_redrive(self) -> Carryover {
-        Carryover { header_keys: self.header_keys, ..Carryover::default() }
+        Carryover { header_keys: self.header_keys, replay: self.replay, ..Carryover::default() }
     }
 
     pub fn is_empty(&self) -> bool {

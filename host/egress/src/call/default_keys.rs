@@ -1,4 +1,4 @@
-//! Assigns the idempotency key of a request whose handler has set none.
+//! Assigns the default idempotency key of a request, and the default ID of a broker message.
 //!
 //! A key never moves to a request with other content, since the target would drop that request as
 //! a duplicate. A position would move: after a checkpoint, a cached login or a new version, another
@@ -81,6 +81,10 @@ enum Usage {
 pub struct KeyUse(Arc<Mutex<Usage>>);
 
 impl KeyUse {
+    pub fn succeed(self) {
+        *self.0.lock() = Usage::Succeeded;
+    }
+
     pub fn end(self, status: u16, location: Option<&str>) {
         *self.0.lock() = match (status, location) {
             (307 | 308, Some(location)) if location.len() > 1 => Usage::Redirected(location.into()),

@@ -72,7 +72,7 @@ impl Exchanges {
         sent: &Result<(), SendError>,
         took: Duration,
     ) {
-        let Outgoing { destination, key, id, headers, body } = message.clone();
+        let Outgoing { destination, key, id, headers, body, .. } = message.clone();
         self.sends.lock().push(BrokerSend {
             broker: broker.into(),
             destination,

@@ -82,6 +82,10 @@ pub struct SharedState {
     pub(crate) memory_max: u64,
     /// The addresses of the names that this call has looked up for TCP.
     pub(crate) resolved_names: Mutex<BTreeMap<String, Vec<IpAddr>>>,
+    /// The broker and the ID of each message that is in flight or confirmed.
+    pub(crate) send_ids: Mutex<BTreeSet<(String, String)>>,
+    /// The broker and the name of each Redis key that a write has only deleted.
+    pub(crate) deleted_keys: Mutex<BTreeSet<(String, String)>>,
     /// The string that the guest puts before and after a secret's name to form a placeholder.
     /// `None` if it writes `{{secret:NAME}}`. See `http/placeholders.rs`.
     pub(crate) marker: Mutex<Option<String>>,
@@ -155,6 +159,8 @@ impl CallEgress {
             download_left: Arc::new(AtomicU64::new(limits.download)),
             memory_max: limits.memory,
             resolved_names: Mutex::default(),
+            send_ids: Mutex::default(),
+            deleted_keys: Mutex::default(),
             marker: Mutex::default(),
             received_placeholders: Mutex::default(),
             last_refusal: Mutex::default(),
@@ -203,8 +209,7 @@ impl CallEgress {
     /// Charges one request, TCP connection or DNS lookup to the budget.
     pub(crate) fn charge_request(&self) -> Result<(), EgressError> {
         let decrement = |left: u32| left.checked_sub(1);
-        let charged =
-            self.requests_left.fetch_update(Ordering::AcqRel, Ordering::Acquire, decrement);
+        let charged = self.requests_left.try_update(Ordering::AcqRel, Ordering::Acquire, decrement);
         charged.map(|_| ()).map_err(|_| {
             self.reached_limit.get_or_init(|| "requests");
             EgressError::RequestsSpent

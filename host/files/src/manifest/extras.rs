@@ -13,8 +13,10 @@ pub struct ManifestExtras {
     pub endpoint_options: EndpointOptions,
     /// `grants.read_secrets`: the secrets whose values the plugin may read.
     pub read_secrets: Vec<String>,
-    /// The manifest says `ordered = false`, rather than leaving the key out.
-    pub declines_order: bool,
+    /// The manifest says `ordered = false`, `order_per_topic = true`, or limits each key.
+    pub accepts_reordering: bool,
+    /// The plugin's previous name, whose waiting copies it delivers.
+    pub renamed_from: Option<String>,
     /// `record = "full"`: attempts keep their headers, bodies and log lines.
     pub records_in_full: bool,
     /// `limits.pacing`. By default, it is on with automatic concurrency.
@@ -25,8 +27,8 @@ pub struct ManifestExtras {
     pub event_types: Option<EventTypes>,
     /// `retry.at_most_once`: a write that may have arrived is not repeated.
     pub at_most_once: bool,
-    /// `component = "builtin:webhook"`.
-    pub is_webhook: bool,
+    /// The key `component`, such as `builtin:webhook`.
+    pub component: Option<String>,
     pub silenced: SilencedWarnings,
 }
 
@@ -35,12 +37,19 @@ pub struct ManifestExtras {
 pub struct SilencedWarnings {
     pub unhandled_failure: bool,
     pub idempotency_key: bool,
+    pub settings: bool,
 }
 
 impl ManifestExtras {
     /// Reads a manifest that has been parsed without an error.
     pub fn of(manifest: &str) -> ManifestExtras {
         Reader::parse("", manifest).map(|reader| ManifestExtras::read(&reader)).unwrap_or_default()
+    }
+
+    pub fn is_built_in(&self, name: &str) -> bool {
+        self.component
+            .as_ref()
+            .is_some_and(|component| component.strip_prefix("builtin:") == Some(name))
     }
 
     pub(super) fn read(reader: &Reader) -> ManifestExtras {
@@ -50,18 +59,27 @@ impl ManifestExtras {
             dead_letter_topic: dead_letter::read(reader),
             endpoint_options: endpoint_options::read(reader),
             read_secrets: reader.section("grants").strings("read_secrets").unwrap_or_default(),
-            declines_order: reader.bool("ordered") == Some(false),
+            accepts_reordering: reader.bool("ordered") == Some(false)
+                || reader.bool("order_per_topic") == Some(true)
+                || limits.has("per_key")
+                || limits.has("per_key_rate"),
+            renamed_from: reader.string("renamed_from").inspect(|name| {
+                if let Err(why) = crate::check_name(name) {
+                    reader.error("renamed_from", why);
+                }
+            }),
             records_in_full: reader.word("record", &["summary", "full"]) == Some("full"),
             pacing: limits.bool("pacing"),
             shared_limit: limits.string("shared").map(Into::into),
             event_types: event_types::read(reader),
             at_most_once: reader.section("retry").bool("at_most_once") == Some(true),
-            is_webhook: reader.string("component").as_deref() == Some("builtin:webhook"),
+            component: reader.string("component"),
             silenced: SilencedWarnings {
                 // A built-in plugin checks every response.
                 unhandled_failure: warnings.bool("unhandled_failure") == Some(false)
                     || reader.has("component"),
                 idempotency_key: warnings.bool("idempotency_key") == Some(false),
+                settings: warnings.bool("settings") == Some(false),
             },
         }
     }

@@ -99,7 +99,8 @@ impl ManifestExtras {
     pub fn has_several_servers(&self, manifest: &Manifest) -> bool {
         let url = manifest.settings.get("url").filter(|_| manifest.endpoints.is_none());
         let server = url.and_then(|url| url.split_once("://")?.1.split('/').next());
-        let is_fixed = self.is_webhook && server.is_some_and(|server| !server.contains('{'));
+        let is_fixed =
+            self.is_built_in("webhook") && server.is_some_and(|server| !server.contains('{'));
         !is_fixed && manifest.grants.has_several_servers()
     }
 }
@@ -137,12 +138,15 @@ impl Manifest {
         exact.unwrap_or(name)
     }
 
-    /// Returns a warning for each setting or grant that is probably a mistake.
+    /// Returns a warning for each grant that is probably incomplete.
     pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = settings::warnings(&self.settings);
-        warnings.extend(self.grants.localhost_warning());
-        warnings.extend(jobs::warning(self));
-        warnings
+        self.grants.localhost_warning().into_iter().chain(jobs::warning(self)).collect()
+    }
+
+    /// Returns an error for each setting that won't do what its author expects. Call it after the
+    /// overrides are applied, since they may replace such a setting.
+    pub fn mistakes_in_settings(&self) -> Vec<String> {
+        settings::mistakes(&self.settings)
     }
 
     /// Returns the manifest key that requires the insert privilege, if there is one.
@@ -175,8 +179,8 @@ impl Manifest {
         let extras = ManifestExtras::read(reader);
         // A plugin that may read a secret may also sign with it. That needs an entry in
         // `grants.secrets`, whose list of hosts can be empty.
-        for name in extras.read_secrets {
-            grants.secrets.entry(name).or_default();
+        for name in &extras.read_secrets {
+            grants.secrets.entry(name.clone()).or_default();
         }
         if profile == Profile::Minimal && !grants.tcp.is_empty() {
             reader
@@ -189,6 +193,8 @@ impl Manifest {
         // one for each subscription.
         let topics_without_copies = &topics[..topics.len() - subscriptions.len()];
         let schedules = schedules::read(reader, plugin_name, topics_without_copies, &publish);
+        let sources = topics_without_copies.iter().chain(subscriptions.iter().map(|it| &it.0));
+        let has_one_source = matches!(Vec::from_iter(sources)[..], [TopicPattern::Exact(_)]);
         let mut manifest = Manifest {
             topics,
             subscriptions,
@@ -218,6 +224,9 @@ impl Manifest {
         // The remaining defaults and checks depend on the keys that were read above.
         if sends_only_email(reader, &manifest.grants) && !reader.section("limits").has("deadline") {
             manifest.limits.deadline = EMAIL_DEADLINE_DEFAULT.min(sandbox.deadline);
+        }
+        if !has_one_source {
+            order::check_several_topics(reader, &manifest, &extras);
         }
         batch::add(reader, &mut manifest);
         // `endpoints` implies a topic for the copies, a limit per endpoint, hosts and the setting
@@ -416,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_in_a_setting_gives_an_error_or_a_warning() {
+    fn a_variable_in_a_setting_is_a_mistake() {
         for value in ["{ env = 'URL' }", "{ file = 'url' }"] {
             let errors = parse(&format!("settings.url = {value}")).unwrap_err();
             assert!(
@@ -428,7 +437,7 @@ mod tests {
             [("${URL}/a", 1), ("${URL:-a}", 1), ("$SHOP_URL", 1), ("${total}", 0), ("$5 or $US", 0)]
         {
             assert_eq!(
-                parse(&format!("settings.url = '{value}'")).unwrap().warnings().len(),
+                parse(&format!("settings.url = '{value}'")).unwrap().mistakes_in_settings().len(),
                 count,
                 "{value}"
             );

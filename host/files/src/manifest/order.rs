@@ -5,6 +5,8 @@ use std::time::Duration;
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::{OnDead, Order, Rate};
 
+use super::{Manifest, ManifestExtras};
+
 /// The highest per-key concurrency. It is bounded because the key's row lists every message in
 /// flight.
 const PER_KEY_MAX: u64 = 100;
@@ -27,6 +29,27 @@ pub(super) fn per_key_interval(limits: &Reader) -> Duration {
 
 pub(super) fn rate(limits: &Reader) -> Option<Rate> {
     limits.rate_limit("rate")
+}
+
+/// Order holds within a topic, so `paid` could overtake `created` if each has its own. That is
+/// harmless if each topic also has its own destination.
+pub(super) fn check_several_topics(reader: &Reader, manifest: &Manifest, extras: &ManifestExtras) {
+    let setting = |name: &str| manifest.settings.get(name).map(String::as_str);
+    let destination = ["destination", "queue_url", "topic_arn", "url"]
+        .into_iter()
+        .find_map(setting)
+        .or(extras.is_built_in("broker").then_some("{topic}"))
+        .filter(|_| extras.component.is_some());
+    if matches!(manifest.order, Order::ByKey { .. })
+        && !extras.accepts_reordering
+        && !destination.is_some_and(|destination| destination.contains("{topic}"))
+    {
+        reader.error(
+            "ordered",
+            "order holds only within one topic, and this plugin has several; publish a key's messages to one topic, \
+             or set order_per_topic = true if that is enough",
+        );
+    }
 }
 
 /// Reads `ordered`, `on_dead` and `limits.per_key`, and reports combinations that contradict each

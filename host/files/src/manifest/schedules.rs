@@ -91,6 +91,9 @@ fn timetable(table: &Reader) -> Option<Timetable> {
         table.error("cron", "is missing; add an expression such as \"0 3 * * *\"");
     }
     let timetable = Timetable::parse(&cron?).map_err(|why| table.error("cron", why)).ok()?;
+    if let Some(why) = timetable.overlong_step() {
+        table.error("cron", why);
+    }
     timetable
         .in_zone(zone.as_deref().unwrap_or("UTC"))
         .map_err(|why| table.error("timezone", why))

@@ -6,8 +6,10 @@ use outboxd_base::toml_reader::Reader;
 
 /// Manifest keys that are probably misplaced if they appear in `[settings]`. That happens easily:
 /// TOML puts a key at the end of the file into the last table, which is usually `[settings]`.
-const MISPLACED: [&str; 11] = [
+const MISPLACED: [&str; 13] = [
     "ordered",
+    "order_per_topic",
+    "renamed_from",
     "on_dead",
     "topics",
     "subscribe",
@@ -32,18 +34,19 @@ pub(super) fn read(reader: &Reader) -> BTreeMap<String, String> {
     reader.map("settings").unwrap_or_default()
 }
 
-pub(super) fn warnings(settings: &BTreeMap<String, String>) -> Vec<String> {
-    let misplaced = MISPLACED.into_iter().filter(|key| settings.contains_key(*key)).map(|key| {
-        format!("has {key:?} under [settings], where the relay ignores it; move it, unless the handler reads it")
-    });
+pub(super) fn mistakes(settings: &BTreeMap<String, String>) -> Vec<String> {
+    let misplaced = MISPLACED
+        .into_iter()
+        .filter(|key| settings.contains_key(*key))
+        .map(|key| format!("{key:?} is under [settings], where the relay ignores it; move it"));
     let unexpanded = settings.iter().filter_map(|(name, value)| {
         let variable = variable_in(value)?;
-        Some(format!(
-            "has ${variable} in a setting, where it is not expanded; {}",
-            advice(name, "env", variable)
-        ))
+        Some(format!("${variable} is not expanded in a setting; {}", advice(name, "env", variable)))
     });
-    misplaced.chain(unexpanded).collect()
+    misplaced
+        .chain(unexpanded)
+        .map(|mistake| mistake + ", or set warnings.settings = false if it is intended")
+        .collect()
 }
 
 /// Explains how to fill a setting from a variable or a file. `source` is `env` or `file`.

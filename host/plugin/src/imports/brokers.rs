@@ -1,40 +1,42 @@
 //! The WIT interface `brokers`: sends messages to Kafka, RabbitMQ, NATS, Redis and SMTP servers.
 //!
 //! Each message has an ID, by which a broker can drop duplicates. If the handler sets none, the
-//! host derives it from the call's idempotency key: `KEY`, `KEY-2`, `KEY-3` and so on.
+//! host derives it from the message's content, as it does a request's idempotency key.
 //!
 //! An outer error, such as a [`Halt`], ends the plugin's call. An inner one goes to the handler.
 
-use outboxd_brokers::{Outgoing, Protocol, SendError};
+use outboxd_brokers::{Dedup, Outgoing, Protocol, SendError};
 use outboxd_core::BATCH_COUNT_MAX;
+use outboxd_egress::KeyUse;
 
 use super::halt::Halt;
+use super::http::HEADERS_MAX;
 use crate::runtime::bindings::outboxd::plugin::brokers as wit;
 use crate::runtime::bindings::outboxd::plugin::context::Host as _;
 use crate::runtime::call_state::CallState;
 
-/// The error for a send without an ID in a batch. A default ID only numbers the sends of a call.
-/// Another attempt may send different messages under the same numbers, and a broker would drop them
-/// as duplicates.
+/// A default ID belongs to one outbox message, and the next attempt may have another batch.
 const NEEDS_ID: &str = "a broker message needs an id in a batch; pass the ID of its outbox message";
 
 impl wit::Host for CallState {
     async fn send(
         &mut self,
         broker: String,
-        message: wit::Outgoing,
+        mut message: wit::Outgoing,
     ) -> wasmtime::Result<Result<(), wit::SendError>> {
         self.check_has_message()?;
-        // In a batch, each message must have its own ID, so no prefix is needed.
-        let id_prefix = match (&self.call.batch, &message.id) {
-            (None, _) => self.idempotency_key()?,
-            (Some(_), Some(_)) => String::new(),
-            (Some(_), None) => return Err(Halt::Denied(NEEDS_ID.into()).into()),
-        };
+        if self.call.batch.is_some() && message.id.is_none() {
+            return Err(Halt::Denied(NEEDS_ID.into()).into());
+        }
         // This only warns if Kafka keeps the key's messages in order, but outboxd doesn't.
         self.call.check_kafka_order(&broker, std::slice::from_ref(&message));
         self.call.bounds.memory.add_request_body(body_bytes(&message));
-        Ok(self.send_one(id_prefix, &broker, message).await.map_err(to_wit))
+        let key_use = self.fill_in_id(&broker, &mut message)?;
+        let sent = self.call.egress.send_to_broker(&broker, from_wit(message)).await;
+        if let (Ok(()), Some(key_use)) = (&sent, key_use) {
+            key_use.succeed();
+        }
+        Ok(sent.map_err(to_wit))
     }
 
     async fn send_all(
@@ -56,8 +58,7 @@ impl wit::Host for CallState {
         self.call.check_kafka_order(&broker, &messages);
         self.call.bounds.memory.add_request_body(messages.iter().map(body_bytes).sum());
         let messages = messages.into_iter().map(from_wit).collect();
-        let sent =
-            self.call.egress.send_all_to_broker(&broker, messages, &mut self.call.send_ids).await;
+        let sent = self.call.egress.send_all_to_broker(&broker, messages).await;
         Ok(sent.into_iter().map(|sent| sent.map_err(to_wit)).collect())
     }
 
@@ -81,26 +82,24 @@ impl CallState {
         Ok(())
     }
 
-    /// Sends one message. If it has no ID, it gets one that starts with `id_prefix`.
-    async fn send_one(
+    fn fill_in_id(
         &mut self,
-        id_prefix: String,
         broker: &str,
-        message: wit::Outgoing,
-    ) -> Result<(), SendError> {
-        let explicit_id = message.id.clone();
-        let mut message = from_wit(message);
-        // `send_ids` remembers the IDs of this call's sends. Check the call's budgets first, since
-        // they also limit how much it has to remember.
-        self.call.egress.admit_send(broker, &message)?;
-        self.call.send_ids.assign(id_prefix, broker, explicit_id, &mut message)?;
-        let sent = self.call.egress.send_to_broker(broker, &message).await;
-        let has_final_response = matches!(sent, Ok(()) | Err(SendError::Refused(_)));
-        if !has_final_response {
-            // It may have arrived. If the handler sends it again, it must get the same ID.
-            self.call.send_ids.note_failure(broker, message);
-        }
-        sent
+        message: &mut wit::Outgoing,
+    ) -> wasmtime::Result<Option<KeyUse>> {
+        let wit::Outgoing { destination, key, id: id @ None, headers, body } = message else {
+            return Ok(None);
+        };
+        let step_key = self.idempotency_key()?;
+        let method = if body.is_some() { "SEND" } else { "TOMBSTONE" };
+        let mut address = format!("{broker}\n{destination}");
+        address.extend(key.iter().flat_map(|key| ["\n", key]));
+        let headers = headers.iter().take(HEADERS_MAX).map(|(name, value)| (name.as_str(), value));
+        let body = body.as_deref().unwrap_or_default();
+        let (default_id, key_use) =
+            self.call.default_keys.assign(&step_key, method, &address, headers, body);
+        *id = Some(default_id);
+        Ok(Some(key_use))
     }
 }
 
@@ -109,7 +108,14 @@ fn body_bytes(message: &wit::Outgoing) -> usize {
 }
 
 fn from_wit(wit::Outgoing { destination, key, id, headers, body }: wit::Outgoing) -> Outgoing {
-    Outgoing { destination, key, id: id.unwrap_or_default(), headers, body: body.map(Into::into) }
+    Outgoing {
+        destination,
+        key,
+        id: id.unwrap_or_default(),
+        headers,
+        body: body.map(Into::into),
+        dedup: Dedup::default(),
+    }
 }
 
 fn to_wit(error: SendError) -> wit::SendError {

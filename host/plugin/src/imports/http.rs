@@ -18,7 +18,7 @@ use crate::runtime::call_state::CallState;
 const HEADER_BYTES_MIN: usize = size_of::<(String, String)>();
 /// A request that exceeds these is refused before it is parsed. Lower limits apply afterwards.
 const URL_BYTES_MAX: usize = 16 << 10;
-const HEADERS_MAX: usize = 1000;
+pub(super) const HEADERS_MAX: usize = 1000;
 
 type HttpResult = Result<wit::Response, wit::HttpError>;
 

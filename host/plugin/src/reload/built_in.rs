@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use outboxd_brokers::Protocol::{self, Amqp, Kafka, Nats, Redis, Smtp};
-use outboxd_core::{Claim, Reason, TopicPattern};
+use outboxd_core::{Claim, Order, Reason, TopicPattern};
 use outboxd_egress::secrets::Secrets;
 use outboxd_egress::{BrokerScript, Script};
 
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, ManifestExtras};
 use crate::runtime::{Evidence, GuestCode, Sandbox};
 use crate::serving::Version;
 use crate::test_cases::empty_claim;
@@ -42,6 +42,27 @@ pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(
         Some(again) if again == error => Err(format!("{}.toml: {error}", version.name)),
         _ => Ok(()),
     }
+}
+
+/// Returns an error if the plugin's destination keeps each key's order, but its manifest hasn't
+/// chosen whether messages get there in order.
+pub(super) fn missing_order(
+    sandbox: &Sandbox,
+    manifest: &Manifest,
+    extras: &ManifestExtras,
+) -> Option<String> {
+    let setting = |name: &str| manifest.settings.get(name);
+    let is_kafka = setting("broker").and_then(|name| sandbox.protocol_of(name)) == Some(Kafka)
+        && setting("key").is_none_or(|key| !key.is_empty());
+    let is_fifo =
+        setting("queue_url").or(setting("topic_arn")).is_some_and(|to| to.ends_with(".fifo"));
+    let keeps_order =
+        (extras.is_built_in("broker") && is_kafka) || (extras.is_built_in("aws") && is_fifo);
+    let has_chosen = manifest.order != Order::None || extras.accepts_reordering;
+    (keeps_order && !has_chosen).then(|| {
+        "Kafka and FIFO queues keep a key's messages in the order that they arrive; set ordered = true, or ordered = false \
+         if order doesn't matter".into()
+    })
 }
 
 /// Returns a protocol that the plugin's settings suit, for a broker whose URL is unknown.

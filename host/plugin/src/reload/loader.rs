@@ -22,7 +22,7 @@ use tracing::{info, warn};
 use super::problems::{Problems, SKIPPED_LINES_MAX};
 use super::scan::{KnownFiles, Scan, scan_folder};
 use super::state::{Load, Retry, State, VersionFiles};
-use super::subscriptions::{GRACE_PERIOD, Subscriptions};
+use super::subscriptions::{GRACE_PERIOD, Listing, Subscriptions};
 use super::swap::RunHistory;
 use super::validator::{Validator, VersionOrigin};
 use super::warnings::{
@@ -96,7 +96,6 @@ pub(super) struct Entry {
     stamps: Stamps,
     /// A hash of the metadata of its test cases.
     test_cases_hash: u64,
-    pub(super) code_sha256: [u8; 32],
     pub(super) state: State,
 }
 
@@ -232,9 +231,10 @@ impl Loader {
         // more slowly than the others would miss copies.
         self.update_subscriptions(folder, &scan);
         folder.unused_overrides = UnusedOverrides::of(&scan, &self.validator.sandbox.secrets);
-        let settings_of_valid_manifests = scan.manifests.iter().filter_map(|manifest| {
-            Some((manifest.name(), &manifest.target_config.as_ref()?.settings))
-        });
+        let settings_of_valid_manifests = scan
+            .manifests
+            .iter()
+            .filter_map(|manifest| Some((manifest.name(), manifest.settings.as_ref()?)));
         self.update_override_guard(folder, settings_of_valid_manifests);
 
         // While a subscriber's manifest is missing, `orders.js` would own the topic `orders`. Treat
@@ -260,6 +260,20 @@ impl Loader {
         }
         self.apply_finished_loads(folder, &removed).await;
         if scan.may_be_incomplete { NextScan::Repeat } else { folder.next_scan() }
+    }
+
+    /// Gives the registry, which routes messages, the current subscribers.
+    fn update_subscriptions(&self, folder: &mut Folder, scan: &Scan) {
+        let listing = Listing { manifests: &scan.manifests, disabled: &scan.disabled };
+        for name in folder.subscriptions.update(&listing, Instant::now()) {
+            info!(plugin = %name, "the manifest of subscriber {name} is missing, so its copies wait for it; to unsubscribe it, create _{name}.toml");
+        }
+        self.registry.declarations.store(Arc::new(folder.subscriptions.declarations()));
+        // Replacing the roster starts a write to the database, so do it only if it has changed.
+        let roster = folder.subscriptions.roster();
+        if **self.registry.outboxes.roster.borrow() != roster {
+            self.registry.outboxes.roster.send_replace(Arc::new(roster));
+        }
     }
 
     /// A renamed plugin loses its overrides, and might then send to another environment's targets.
@@ -330,7 +344,6 @@ impl Loader {
             // Its entry is gone now, which makes the next scan read its files again.
             return;
         }
-        let code_sha256 = content.component_sha256;
         // The earlier state means nothing if the configuration or the test cases may have changed.
         let has_same_checks = |before: &Entry| {
             scope == ScanScope::Changed && before.test_cases_hash == test_cases_hash
@@ -343,7 +356,7 @@ impl Loader {
                 self.next_state(&name, &file, content, retry)
             }
         };
-        folder.plugins.insert(name, Entry { stamps, test_cases_hash, code_sha256, state });
+        folder.plugins.insert(name, Entry { stamps, test_cases_hash, state });
     }
 
     /// Returns the state for files that were just read, and starts loading them if necessary.

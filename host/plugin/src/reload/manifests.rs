@@ -44,15 +44,7 @@ pub struct ManifestFile {
     /// `None` for a broken symbolic link.
     pub(super) identity: Option<FileIdentity>,
     /// `None` if the manifest is invalid.
-    pub(super) target_config: Option<TargetConfig>,
-}
-
-/// What a manifest says about its target: its settings, and the hosts that it is granted. Like
-/// [`FileIdentity`], it helps to recognize a plugin that was renamed.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct TargetConfig {
-    pub(super) settings: BTreeMap<String, String>,
-    pub(super) hosts: Vec<String>,
+    pub(super) settings: Option<BTreeMap<String, String>>,
 }
 
 /// Why a TOML file in the plugin folder is not a valid manifest.
@@ -139,16 +131,13 @@ impl ManifestRules {
             // The name may be invalid too, so use the closest one that a plugin may have.
             Err(_) => guess_declaration(valid_name(stem), &text),
         };
-        let target_config = manifest.as_ref().ok().map(|manifest| TargetConfig {
-            settings: manifest.settings.clone(),
-            hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
-        });
+        let settings = manifest.as_ref().ok().map(|manifest| manifest.settings.clone());
         Some(ManifestFile {
             path: path.into(),
             flaw: manifest.err(),
             declaration,
             identity,
-            target_config,
+            settings,
         })
     }
 }
@@ -198,7 +187,7 @@ fn guess_declaration(name: String, text: &str) -> Declaration {
     // Keep only the keys that are needed. The parser's limits apply to each line separately here,
     // so they would not bound a table of all the keys.
     let is_used = |(key, _): &(String, Value)| {
-        matches!(key.as_str(), "subscribe" | "topics" | "ordered" | "on_dead")
+        matches!(key.as_str(), "subscribe" | "topics" | "ordered" | "on_dead" | "renamed_from")
     };
     let by_line = || text.lines().filter_map(plain_table).flatten().filter(is_used).collect();
     let table: Table = plain_table(text).unwrap_or_else(by_line);
@@ -222,7 +211,7 @@ fn guess_declaration(name: String, text: &str) -> Declaration {
         topics: vec![],
         order,
         dead_letter_topic: None,
-        former_names: vec![],
+        renamed_from: table.get("renamed_from").and_then(Value::as_str).map(Into::into),
     }
 }
 

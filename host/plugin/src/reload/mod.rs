@@ -6,11 +6,10 @@
 //! resolves conflicts. Rejected files are listed in [`problems`].
 //!
 //! Fan-out follows the [`manifests`], not the plugins that have loaded. [`subscriptions`] decides
-//! when a subscription ends, and [`gaps`] acts on that.
+//! when a subscription ends.
 
 mod activation;
 mod built_in;
-mod gaps;
 mod loader;
 mod manifests;
 mod overrides;

@@ -154,15 +154,6 @@ fn subscription_conflict(subscriber: &Plugin, owner: &Plugin) -> Option<String> 
 pub(super) fn log_changes(before: &[Arc<Plugin>], after: &[Arc<Plugin>]) {
     for plugin in after.iter().filter(|plugin| !before.iter().any(|old| Arc::ptr_eq(old, plugin))) {
         let version = &plugin.version;
-        for warning in plugin
-            .newest()
-            .manifest
-            .schedules
-            .iter()
-            .filter_map(|schedule| schedule.timetable.warning())
-        {
-            tracing::warn!(plugin = %version.name, "the schedule of plugin {}: {warning}", version.name);
-        }
         if let Some(canary) = &plugin.canary {
             let digest = canary.version.digest();
             let rollout = canary.version.manifest.rollout;

@@ -300,6 +300,7 @@ async fn instantiate(
     // A built-in plugin's first request never changes, so it keeps the message's ID.
     if content.is_built_in {
         code.setup.key_rule = KeyRule::StepKeyFirst;
+        code.setup.shows_replay = extras.is_built_in("aws");
     }
     let code = Arc::new(code);
     code.test_start(sandbox).await?;
@@ -345,8 +346,14 @@ fn apply_extras(
     if builtin::reuses_instances_by_default(text) {
         code.setup.reuse = Reuse::Stateless;
     }
-    // An explicit `ordered = false` turns off the warnings about order.
-    if !extras.declines_order {
+    let mut mistakes = Vec::from_iter(built_in::missing_order(sandbox, manifest, extras));
+    if !extras.silenced.settings && !sandbox.plugin_settings.skips_overrides(name) {
+        mistakes.extend(manifest.mistakes_in_settings());
+    }
+    if !mistakes.is_empty() {
+        return Err(format!("{name}.toml: {}", mistakes.join("; ")));
+    }
+    if !extras.accepts_reordering {
         code.setup.order_check =
             Some(OrderCheck::new(name, manifest.order, &sandbox.order_warnings));
     }

@@ -154,7 +154,7 @@ async fn run_batch_handler(
     let input = CallInput::of_batch(claims.clone(), bounds.clone(), control);
     let ids_and_headers: Vec<_> = claims
         .iter()
-        .map(|claim| (claim.message.shown_id().to_string(), headers_of(claim)))
+        .map(|claim| (claim.message.shown_id().to_string(), headers_of(setup, claim)))
         .collect();
     let messages: Vec<Message<'_>> = claims
         .iter()

@@ -178,7 +178,7 @@ async fn run_handler(
         header_keys: control.header_keys,
     };
     let id = claim.message.shown_id().to_string();
-    let headers = headers_of(claim);
+    let headers = headers_of(setup, claim);
     let message = message_of(setup, claim, &id, &headers);
     let mut instance = match gateway {
         Some(gateway) => Instance::new(sandbox, setup, gateway, input),
@@ -210,8 +210,10 @@ async fn run_handler(
     report
 }
 
-pub(super) fn headers_of(claim: &Claim) -> Vec<(&str, &str)> {
-    claim.message.shown_headers().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+pub(super) fn headers_of<'a>(setup: &CallSetup, claim: &'a Claim) -> Vec<(&'a str, &'a str)> {
+    let replay = claim.replay.as_deref().filter(|_| setup.shows_replay);
+    let own = claim.message.shown_headers().map(|(name, value)| (name.as_str(), value.as_str()));
+    own.chain(replay.map(|replay| ("outboxd-replay", replay))).collect()
 }
 
 /// Returns the message as the guest receives it.
@@ -459,6 +461,7 @@ mod tests {
             lapsed: false,
             order: outboxd_core::Order::None,
             key_failures: 0,
+            replay: None,
             expired: false,
         }
     }

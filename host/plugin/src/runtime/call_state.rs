@@ -21,7 +21,7 @@ use outboxd_base::plugins::pacing::CallPacing;
 use outboxd_base::redact::Redactor;
 use outboxd_core::header_keys::HeaderKeys;
 use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
-use outboxd_egress::{CallDeadline, CallEgress, DefaultKeys, Gateway, KeyRule, SendIds};
+use outboxd_egress::{CallDeadline, CallEgress, DefaultKeys, Gateway, KeyRule};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
 use wasmtime::{StoreContextMut, UpdateDeadline};
@@ -70,6 +70,9 @@ pub(crate) struct CallSetup {
     pub(crate) silenced: SilencedWarnings,
     pub(crate) max_attempts: u32,
     pub(crate) key_rule: KeyRule,
+    /// Whether a replayed message has the header `outboxd-replay`. Only `builtin:aws` needs it,
+    /// because it writes a FIFO queue's deduplication ID itself.
+    pub(crate) shows_replay: bool,
     /// Whether an instance serves several calls, and whether it keeps state between them.
     pub(crate) reuse: Reuse,
     /// The size of a full batch in bytes, or zero without batches.
@@ -85,7 +88,7 @@ pub(crate) struct CallSetup {
     pub(crate) subscriptions: Vec<Subscription>,
     pub(crate) topics: Vec<TopicPattern>,
     /// Warns if the plugin seems to rely on an order that isn't guaranteed. None if the manifest
-    /// says `ordered = false`.
+    /// accepts that.
     pub(crate) order_check: Option<Arc<OrderCheck>>,
 }
 
@@ -161,8 +164,6 @@ pub(crate) struct Call {
     pub(crate) diagnostics: Diagnostics,
     pub(crate) follow_ups: FollowUps,
     pub(crate) signing: Signing,
-    /// The IDs of the messages that the call has sent to brokers.
-    pub(crate) send_ids: SendIds,
     pub(crate) default_keys: DefaultKeys,
     pub(crate) order_check: Option<Arc<OrderCheck>>,
     /// The concurrent HTTP requests that the guest has started and not yet collected.
@@ -235,7 +236,6 @@ impl Call {
             diagnostics: Diagnostics::new(setup.limits.cpu),
             follow_ups: FollowUps::new(setup.publish.clone()),
             signing: Signing::new(setup.secrets.clone(), &setup.limits),
-            send_ids: SendIds::default(),
             default_keys: DefaultKeys::new(setup.key_rule, header_keys),
             order_check,
             requests: Requests::new(&setup.limits),

@@ -96,6 +96,7 @@ impl GuestCode {
             limits,
             max_attempts: manifest.retry.max_attempts,
             key_rule: KeyRule::Content,
+            shows_replay: false,
             reuse: Reuse::Configured(manifest.reuse),
             batch_bytes: manifest
                 .batch

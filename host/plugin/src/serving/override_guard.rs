@@ -11,25 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Decides which plugins are blocked.
 #[derive(Default)]
 pub struct OverrideGuard {
-    /// Whether the relay has an environment. Without one, no plugin is blocked.
-    pub is_enabled: bool,
     /// The plugins that have run in this environment. A leftover override never blocks them.
     pub known: BTreeSet<String>,
     /// Maps each suspect to the name of the override that it may have lost.
     suspects: BTreeMap<String, String>,
-    /// The suspects of the first scan.
-    first_suspects: Option<Vec<String>>,
-    trusts_first_scan: bool,
 }
 
 impl OverrideGuard {
-    /// Treats the plugins of the first scan as known. This is for upgrades, since older versions of
-    /// outboxd kept no record of the plugins that have run.
-    pub fn trust_first_scan(&mut self) {
-        self.trusts_first_scan = true;
-        self.known.extend(self.first_suspects.iter().flatten().cloned());
-    }
-
     /// Returns the plugins that are blocked, each with an error for the operator.
     pub fn errors(&self) -> BTreeMap<String, String> {
         let blocked = self.suspects.iter().filter(|(plugin, _)| self.blocks(plugin));
@@ -44,7 +32,7 @@ impl OverrideGuard {
     }
 
     pub(crate) fn blocks(&self, plugin: &str) -> bool {
-        self.is_enabled && self.suspects.contains_key(plugin) && !self.known.contains(plugin)
+        self.suspects.contains_key(plugin) && !self.known.contains(plugin)
     }
 
     /// Applies a scan, which maps each plugin to the override that it may have lost. A suspect
@@ -56,15 +44,10 @@ impl OverrideGuard {
                 None => self.suspects.remove(&plugin),
             };
         }
-        self.first_suspects.get_or_insert_with(|| self.suspects.keys().cloned().collect());
-        // The trust may have been given before there was a first scan.
-        if self.trusts_first_scan {
-            self.trust_first_scan();
-        }
     }
 
     /// Notes a plugin that is running, and returns whether it is newly known.
     pub(crate) fn note_running(&mut self, plugin: &str) -> bool {
-        self.is_enabled && !self.blocks(plugin) && self.known.insert(plugin.into())
+        !self.blocks(plugin) && self.known.insert(plugin.into())
     }
 }

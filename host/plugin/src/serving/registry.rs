@@ -21,10 +21,8 @@ use super::canary_progress::Decision;
 use super::endpoints::{EndpointDelivery, EndpointFanOut};
 use super::event_types::TypeCheck;
 use super::override_guard::OverrideGuard;
-use super::renamed::AfterFormerNames;
-use super::subscribers::{
-    Declaration, FAN_OUT_PLUGIN, FanOut, is_becoming_subscriber, names_before, renamed_topic,
-};
+use super::renamed::{AfterEarlierCopies, other_topics};
+use super::subscribers::{Declaration, FAN_OUT_PLUGIN, FanOut, is_becoming_subscriber};
 use super::usage::count_reload;
 use super::version::Version;
 use super::version_handler::VersionHandler;
@@ -234,8 +232,11 @@ impl Registry {
         if let Some(owner) = set.owner(topic) {
             return Some(owner);
         }
-        let renamed = renamed_topic(topic, &self.declarations.load())?;
-        set.owner(&renamed)
+        self.other_topics(topic).iter().find_map(|renamed| set.owner(renamed))
+    }
+
+    fn other_topics(&self, topic: &str) -> BTreeSet<String> {
+        other_topics(topic, &self.declarations.load(), &self.outboxes.remembered.load())
     }
 
     /// Keeps each key's order across a subscriber's rename. If `old` was renamed to `new`, a copy
@@ -244,10 +245,13 @@ impl Registry {
         if !matches!(route.order, Order::ByKey { .. }) {
             return route;
         }
-        let Some(names) = names_before(topic, &self.declarations.load()) else { return route };
-        let handler = Arc::new(AfterFormerNames {
+        let topics = self.other_topics(topic);
+        if topics.is_empty() {
+            return route;
+        }
+        let handler = Arc::new(AfterEarlierCopies {
             inner: route.handler,
-            names,
+            topics,
             outboxes: self.outboxes.clone(),
         });
         Route { handler, ..route }

@@ -1,45 +1,62 @@
-//! Keeps each key's order when a subscriber is renamed.
+//! Lets a renamed plugin deliver the copies that were made under its other name, in order.
 //!
-//! A copy's topic contains its subscriber's name, so after a rename the copies are in two topics.
-//! The store orders messages only within one topic. So before a copy is delivered, this module
-//! checks that its key has no earlier copy under a former name.
+//! A copy's topic contains its plugin's name, so after a rename the copies are in two topics. The
+//! store orders messages only within one topic. So before an ordered copy is delivered, this module
+//! checks that its key has no earlier copy under the other name.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::failure::Previous;
-use outboxd_core::{Blame, Claim, CopyTopic, KeyBacklog, Outcome, Reason};
+use outboxd_core::{Blame, Claim, CopyTopic, Outcome, Reason};
 use tokio::runtime::Handle;
-use tokio::time::Instant;
 
-use super::subscribers::FormerName;
-use crate::outboxes::{AttachedOutbox, Outboxes};
+use super::subscribers::Declaration;
+use crate::outboxes::Outboxes;
+use crate::sightings::Subscriber;
 
-/// For this long after a subscriber was renamed or removed, a fan-out that was in flight may still
-/// write a copy under the old name.
-pub(crate) const LAST_COPY_WITHIN: Duration = Duration::from_secs(60);
+/// Returns the topics that have the same copies as `topic` under the plugin's other names.
+///
+/// A rename that was rolled back, or that this folder doesn't have yet, is known from the database.
+/// While both names have a manifest, they are two plugins.
+pub(super) fn other_topics(
+    topic: &str,
+    declarations: &[Declaration],
+    remembered: &BTreeSet<Subscriber>,
+) -> BTreeSet<String> {
+    let Some(copies) = CopyTopic::parse(topic) else { return BTreeSet::new() };
+    let is_declared = |name: &str| declarations.iter().any(|declaration| declaration.name == name);
+    let declared = declarations.iter().map(|it| (&it.name, &it.renamed_from));
+    let recorded = remembered.iter().map(|it| (&it.name, &it.former_name));
+    let renames =
+        declared.chain(recorded).filter_map(|(name, former)| Some((name, former.as_ref()?)));
+    renames
+        .filter(|(name, former)| is_declared(name) != is_declared(former))
+        .flat_map(|(name, former)| [(name, former), (former, name)])
+        .filter(|(name, _)| *name == copies.plugin())
+        .map(|(_, other)| copies.for_plugin(other).to_string())
+        .collect()
+}
 
-/// Releases a message while its key has earlier unfinished copies under another name. Other keys
-/// don't wait.
-pub(super) struct AfterFormerNames {
+/// Releases a message while its key has earlier unfinished copies in other topics. Other keys don't
+/// wait.
+pub(super) struct AfterEarlierCopies {
     pub(super) inner: Arc<dyn Handler>,
-    pub(super) names: Vec<FormerName>,
+    pub(super) topics: BTreeSet<String>,
     pub(super) outboxes: Arc<Outboxes>,
 }
 
 #[async_trait]
-impl Handler for AfterFormerNames {
+impl Handler for AfterEarlierCopies {
     async fn attempt(
         &self,
         claim: &Arc<Claim>,
         previous: &Previous,
         call: CallControl,
     ) -> CallResult {
-        if let Some(outbox) = self.outboxes.get(&call.outbox)
-            && let Err(error) = self.check_is_next(claim, &outbox).await
-        {
+        if let Err(error) = self.check_is_next(claim, &call).await {
             // This outcome releases the message, so waiting uses no attempt.
             let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
             return Handled::new(released).into();
@@ -52,41 +69,27 @@ impl Handler for AfterFormerNames {
     }
 }
 
-impl AfterFormerNames {
+impl AfterEarlierCopies {
     /// Returns an error if the message has to wait for earlier copies of its key.
-    async fn check_is_next(&self, claim: &Claim, outbox: &AttachedOutbox) -> Result<(), String> {
-        let (Some(key), Some(copies)) =
-            (&claim.message.key, CopyTopic::parse(&claim.message.topic))
+    async fn check_is_next(&self, claim: &Claim, call: &CallControl) -> Result<(), String> {
+        let (Some(key), Some(outbox)) = (&claim.message.key, self.outboxes.get(&call.outbox))
         else {
             return Ok(());
         };
-        for former in &self.names {
-            let topic = copies.for_plugin(&former.name).to_string();
-            // `former.until` is the time of the rename, and `empty_at` is when a query last found
-            // the old topic empty. If no copy could have been written after that, it is still
-            // empty.
-            if outbox
-                .empty_at
-                .lock()
-                .get(&topic)
-                .is_some_and(|at| *at > former.until + LAST_COPY_WITHIN)
-            {
-                continue;
-            }
-            let wait_reason = format!(
-                "its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}"
+        for topic in &self.topics {
+            let why = format!(
+                "its plugin was renamed, so it waits for its key's earlier copies in {topic:?}"
             );
-            let former_topic = topic.clone();
+            let topic = topic.clone();
             let key = key.clone();
             let id = claim.message.id;
             match outbox
-                .run(|store| async move { store.key_backlog(&former_topic, &key, id).await })
+                .run(|store| async move { store.may_have_backlog(&topic, &key, id).await })
                 .await
             {
-                Ok(KeyBacklog::Empty) => drop(outbox.empty_at.lock().insert(topic, Instant::now())),
-                Ok(KeyBacklog::OtherKeys) => {}
-                Ok(KeyBacklog::MayHaveKey) => return Err(wait_reason),
-                Err(error) => return Err(format!("{wait_reason}: {error}")),
+                Ok(false) => {}
+                Ok(true) => return Err(why),
+                Err(error) => return Err(format!("{why}: {error}")),
             }
         }
         Ok(())

@@ -20,7 +20,6 @@ use outboxd_core::{
     Blame, Claim, CopyTopic, EventTypes, FollowUp, Lineage, Message, Order, Outcome, Reason,
     Spreading, Subscription, TopicPattern,
 };
-use tokio::time::Instant;
 
 use super::version::Version;
 use crate::manifest::{Manifest, ManifestExtras};
@@ -45,41 +44,8 @@ pub(crate) struct Declaration {
     pub(crate) order: Order,
     pub(crate) dead_letter_topic: Option<String>,
     pub(crate) event_types: Option<EventTypes>,
-    /// The names that it had on this relay, oldest first. It delivers their copies too.
-    pub(crate) former_names: Vec<FormerName>,
-}
-
-/// A name that a subscriber had, and when it was renamed.
-#[derive(Clone)]
-pub(crate) struct FormerName {
-    pub(crate) name: String,
-    pub(crate) until: Instant,
-}
-
-/// Returns the topic that these copies would have under their subscriber's current name, if it was
-/// renamed.
-pub(super) fn renamed_topic(topic: &str, declarations: &[Declaration]) -> Option<String> {
-    let copies = CopyTopic::parse(topic)?;
-    let renamed = declarations.iter().find(|declaration| declaration.was_named(copies.plugin()))?;
-    Some(copies.for_plugin(&renamed.name).to_string())
-}
-
-/// Returns the names that a subscriber had before the one in `topic`, or `None` if there are none.
-/// After renames from `a` to `b` and back to `a`, it returns `b` for `a/TOPIC`, and `a` for
-/// `b/TOPIC`.
-pub(super) fn names_before(topic: &str, declarations: &[Declaration]) -> Option<Vec<FormerName>> {
-    let name = CopyTopic::parse(topic)?.plugin();
-    let subscriber = declarations
-        .iter()
-        .find(|declaration| declaration.name == name || declaration.was_named(name))?;
-    let mut earlier = subscriber.former_names.as_slice();
-    if subscriber.name != name {
-        // The topic has a former name, so only the names before its last use count.
-        let last_use = earlier.iter().rposition(|former| former.name == name)?;
-        earlier = &earlier[..last_use];
-    }
-    let names = Vec::from_iter(earlier.iter().filter(|former| former.name != name).cloned());
-    if names.is_empty() { None } else { Some(names) }
+    /// Its previous name. It delivers that name's copies too.
+    pub(crate) renamed_from: Option<String>,
 }
 
 impl Declaration {
@@ -94,15 +60,14 @@ impl Declaration {
             order: manifest.order,
             dead_letter_topic: extras.dead_letter_topic,
             event_types: extras.event_types,
-            former_names: vec![],
+            renamed_from: extras.renamed_from.filter(|former| former != name),
         }
     }
 
     /// Returns the subscriptions in the form that is stored in the database.
     pub(crate) fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
         self.subscriptions.iter().map(|subscription| {
-            let former_name = self.former_names.last().map(|former| former.name.clone());
-            Subscriber::new(self.name.clone(), subscription, self.order, former_name)
+            Subscriber::new(self.name.clone(), subscription, self.order, self.renamed_from.clone())
         })
     }
 
@@ -146,17 +111,18 @@ impl Declaration {
         if self.order == Order::None {
             self.order = earlier.order;
         }
+        if self.renamed_from.is_none() {
+            self.renamed_from.clone_from(&earlier.renamed_from);
+        }
     }
 
     pub(crate) fn was_named(&self, name: &str) -> bool {
-        self.former_names.iter().any(|former| former.name == name)
+        self.renamed_from.as_deref() == Some(name)
     }
 
-    /// Returns whether `topic` is one that holds this subscriber's copies.
-    pub(crate) fn has_copies_in(&self, topic: &str) -> bool {
-        self.subscriptions
-            .iter()
-            .any(|subscription| subscription.original(&self.name, topic).is_some())
+    /// Returns whether it was renamed from `other`, or is that rename's rollback.
+    pub(crate) fn is_other_name_of(&self, other: &Declaration) -> bool {
+        self.was_named(&other.name) || other.was_named(&self.name)
     }
 
     /// Returns whether the manifest lists `topic` in `topics`.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::failure::Previous;
-use outboxd_core::{Claim, FollowUp, Outcome, TopicPattern};
+use outboxd_core::{Claim, FollowUp, Outcome};
 use tokio::runtime::Handle;
 
 use super::attempt_result::AttemptResult;
@@ -85,14 +85,6 @@ impl VersionHandler {
         // A version that keeps failing may have to postpone the message's final attempt.
         if let Err(released) = self.version.admit(claim) {
             return AttemptResult::without_call(released);
-        }
-        // Warn if a key appears in several topics, since its order holds only within each.
-        let has_single_topic = matches!(self.version.manifest.topics[..], [TopicPattern::Exact(_)]);
-        if !has_single_topic
-            && let Some(check) = &self.version.code.setup.order_check
-            && let Some(key) = &claim.message.key
-        {
-            check.check_key(key, self.version.code.setup.shown_topic(&claim.message));
         }
         if let Some(collector) = &self.collector {
             return collector.call(claim, previous, call).await;

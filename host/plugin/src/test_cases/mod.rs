@@ -124,6 +124,7 @@ impl TestMessage {
             lapsed: false,
             order: Order::None,
             key_failures: 0,
+            replay: None,
             expired: false,
         }
     }

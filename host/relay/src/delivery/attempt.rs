@@ -237,6 +237,10 @@ impl Attempts {
         if let Err(refused) = admit(claim, &route.policy, self.max_lapses) {
             return not_called(refused);
         }
+        if previous.awaits_predecessor {
+            let error = "it waits for the call of the version that it replaces".into();
+            return not_called(host_fault(Reason::Overload, error));
+        }
         // The lease may be about to expire, if the claim's response was slow or the relay stalled
         // while the message was queued.
         if !lease.is_trusted() {

@@ -18,5 +18,6 @@ pub fn claim(topic: &str, lapses: u32) -> Claim {
         expired: false,
         order: Order::None,
         key_failures: 0,
+        replay: None,
     }
 }

@@ -25,9 +25,6 @@ pub async fn examine(
         }
         stored => stored?,
     };
-    if let Some(warning) = schedules.clone().find_map(|schedule| schedule.timetable.warning()) {
-        return Ok(Some(Finding::warn(CHECK, warning, "change `cron` in the manifest")));
-    }
     // A schedule whose last tick is in the future waits until that time has passed.
     let future_tick = schedules.find_map(|schedule| {
         let last_tick_ms = stored.get(&schedule.name)?.last_tick_ms?;

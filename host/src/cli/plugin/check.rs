@@ -110,11 +110,6 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
         test_result.map_err(|why| super::load_error(file, &format!("test case {name}: {why}")))?;
     }
     let manifest = &plugin.manifest;
-    manifest
-        .schedules
-        .iter()
-        .filter_map(|schedule| schedule.timetable.warning())
-        .for_each(|text| output::note(&text));
     let tcp: Vec<String> = manifest.grants.tcp.iter().map(ToString::to_string).collect();
     let report = Report {
         file: file.display().to_string(),

@@ -237,6 +237,7 @@ fn claim(args: &InvokeArgs, topic: String, payload: Vec<u8>) -> Claim {
         lapsed: false,
         order: Order::None,
         key_failures: 0,
+        replay: None,
         expired: false,
     }
 }

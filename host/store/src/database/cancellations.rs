@@ -5,9 +5,10 @@
 //! file runs the statements for those steps, and `../cancellations.rs` decides their order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Ancestors, Lineage, MessageId};
+use outboxd_core::{Ancestors, Lineage, MessageId, Order, REPLACE_KEY_HEADER};
 use serde_json::json;
 
 use super::{Database, Reader, query};
@@ -15,6 +16,7 @@ use crate::OutboxError;
 use crate::cancellations::{
     Cancellation, CancellationOperations, Descendant, Fate, Kind, PastMaxWait, Step,
 };
+use crate::delivery::Claimed;
 use crate::row::parse_headers;
 use crate::text::Text;
 
@@ -162,6 +164,35 @@ pub(crate) async fn cancelled(
     let rows: Vec<(Text,)> =
         database.rows_for(Reader::Attempt, query!(database.sql().cancelled_ids, ids)).await?;
     Ok(rows.into_iter().filter_map(|(id,)| id.0.parse().ok().map(MessageId)).collect())
+}
+
+/// Marks the replacements among new claims that would overtake an earlier version in flight. Other
+/// claims cost no statement. If it fails, the replacements wait too, since they are already leased.
+pub(crate) async fn hold_replacements(
+    database: &impl Database,
+    mut claimed: Claimed,
+    lease: Duration,
+) -> Claimed {
+    let mut replacements = Vec::from_iter(claimed.claims.iter_mut().filter(|(claim, _)| {
+        !matches!(claim.order, Order::ByKey { .. })
+            && claim.message.header(REPLACE_KEY_HEADER).is_some()
+    }));
+    let topics =
+        BTreeSet::from_iter(replacements.iter().map(|(claim, _)| claim.message.topic.to_string()));
+    if !topics.is_empty() {
+        // Another relay may have a longer lease.
+        let horizon = (2 * lease).max(Duration::from_secs(300));
+        let later = query!(database.sql().later_versions, Vec::from_iter(topics), horizon);
+        let later: Result<Vec<(Text,)>, _> = database.rows_for(Reader::Attempt, later).await;
+        let later = later.ok().map(|ids| {
+            BTreeSet::from_iter(ids.iter().filter_map(|(id,)| id.0.parse().ok().map(MessageId)))
+        });
+        for (claim, previous) in &mut replacements {
+            previous.awaits_predecessor =
+                later.as_ref().is_none_or(|ids| ids.contains(&claim.message.id));
+        }
+    }
+    claimed
 }
 
 /// Returns the keys of these records in the control table. They are not the keys of messages.

@@ -5,15 +5,12 @@
 //! prefix followed by the data. Cancellations are in the same table. Their keys are a message ID
 //! of 36 characters, or end in a word such as ` deleted`, so no marker's key may look like that.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
-use outboxd_core::{KeyBacklog, MessageId, TopicPattern};
+use outboxd_core::{MessageId, TopicPattern};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Database, Query, Reader, query};
-use crate::row::RowId;
 use crate::text::Text;
 use crate::{OutboxDeploys, OutboxError, Paused, PluginPause, StoreError};
 
@@ -147,20 +144,16 @@ impl<D: Database> OutboxDeploys for D {
         Ok(())
     }
 
-    async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError> {
-        let markers: Vec<(String, Option<String>)> = read_markers(self, LOADED).await?;
-        if markers.is_empty() {
-            return Ok(None);
-        }
-        let of_environment = markers.iter().filter(|(name, _)| name == environment);
-        Ok(Some(of_environment.filter_map(|(_, plugin)| plugin.clone()).collect()))
+    async fn loaded_plugins(&self, environment: &str) -> Result<Vec<String>, StoreError> {
+        let markers: Vec<(String, String)> = read_markers(self, LOADED).await?;
+        Ok(markers
+            .into_iter()
+            .filter(|(name, _)| name == environment)
+            .map(|(_, plugin)| plugin)
+            .collect())
     }
 
-    async fn add_loaded_plugin(
-        &self,
-        environment: &str,
-        plugin: Option<&str>,
-    ) -> Result<(), StoreError> {
+    async fn add_loaded_plugin(&self, environment: &str, plugin: &str) -> Result<(), StoreError> {
         let key = format!("{LOADED}{}", serde_json::json!([environment, plugin]));
         self.execute(query!(self.sql().add_marker, key)).await?;
         Ok(())
@@ -196,32 +189,16 @@ impl<D: Database> OutboxDeploys for D {
         }
     }
 
-    /// Checks whether `key` has unfinished messages with an ID below `before`. After a subscriber
-    /// is renamed, its new copies have to wait for those in its former topic.
-    async fn key_backlog(
+    async fn may_have_backlog(
         &self,
         topic: &str,
         key: &str,
         before: MessageId,
-    ) -> Result<KeyBacklog, StoreError> {
+    ) -> Result<bool, StoreError> {
         let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX, before);
         // The row has the size of a sample of the topic's unfinished messages, and how many of
         // those have the key. A sample that has reached its limit may have missed the key.
-        Ok(match self.rows_for::<(i64, i64)>(Reader::Attempt, counts).await?[..] {
-            [(0, _)] => KeyBacklog::Empty,
-            [(sampled, 0)] if sampled < PENDING_READ_MAX => KeyBacklog::OtherKeys,
-            _ => KeyBacklog::MayHaveKey,
-        })
-    }
-
-    async fn unattempted_messages(
-        &self,
-        topic: &str,
-        within: Duration,
-        limit: u32,
-    ) -> Result<Vec<MessageId>, StoreError> {
-        let ids: Vec<(Text,)> =
-            self.rows(query!(self.sql().unattempted_messages, topic, within, limit)).await?;
-        ids.into_iter().map(|(id,)| Ok(MessageId(id.0.uuid()?))).collect()
+        let counts = self.rows_for::<(i64, i64)>(Reader::Attempt, counts).await?;
+        Ok(!matches!(counts[..], [(..PENDING_READ_MAX, 0)]))
     }
 }

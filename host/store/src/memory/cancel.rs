@@ -172,7 +172,9 @@ impl MemoryStore {
 
         // A message without a key gets the replace key as its key.
         let key = message.key.clone().or_else(|| Some(replace_key.into()));
-        let id = table.insert(MemoryMessage { key, ..message });
+        let mut message = MemoryMessage { key, ..message };
+        message.headers.insert(outboxd_core::REPLACE_KEY_HEADER.into(), replace_key.into());
+        let id = table.insert(message);
         table.rows.entry(id).and_modify(|row| row.available_at = due_at);
 
         // Cancel the previous message, and an earlier one whose one attempt has failed.

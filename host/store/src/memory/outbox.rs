@@ -355,7 +355,13 @@ impl MemoryStore {
             times,
         );
         Some((
-            Claim { lapsed, order: lane.order, key_failures, ..claim },
+            Claim {
+                lapsed,
+                order: lane.order,
+                key_failures,
+                replay: previous.carryover.replay.clone(),
+                ..claim
+            },
             Previous { blocks_key, ..previous },
         ))
     }
@@ -494,6 +500,7 @@ fn claim_from_row(id: MessageId, row: &Row, now: i64, payload_max: u64) -> Claim
         lapsed: false,
         order: Order::None,
         key_failures: 0,
+        replay: None,
         expired: row.expires_at.is_some_and(|expires_at| expires_at <= now),
     };
     claim.message.decode_payload(payload_max);

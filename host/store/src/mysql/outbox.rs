@@ -22,6 +22,7 @@ use super::key_slots::{LockedMessage, from_position, hex, update_keys};
 use super::literal::{Sql, fill, list};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
+use crate::database::cancellations;
 use crate::delivery::{
     Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
@@ -67,7 +68,7 @@ impl DeliveryStore for MySql {
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError> {
-        crate::database::cancellations::cancelled(self, ids).await
+        cancellations::cancelled(self, ids).await
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
@@ -113,7 +114,8 @@ impl DeliveryStore for MySql {
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, OutboxError> {
-        claim(self, lanes, terms).await
+        Ok(cancellations::hold_replacements(self, claim(self, lanes, terms).await?, terms.lease)
+            .await)
     }
 
     async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {

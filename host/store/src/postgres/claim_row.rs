@@ -58,6 +58,7 @@ pub(super) fn decode(row: &PgRow) -> Result<ClaimedMessage, Error> {
         // The row doesn't have the topic's ordering, so `finish_claims` fills it in later.
         order: Order::None,
         key_failures: if is_by_key { count(row.try_get(16)?) } else { 0 },
+        replay: previous.carryover.replay.clone(),
     };
     Ok((claim, Previous { blocks_key: is_by_key && row.try_get(17)?, ..previous }))
 }

@@ -26,6 +26,7 @@ use uuid::Uuid;
 use super::{Postgres, claim_row};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
+use crate::database::cancellations;
 use crate::database::{Database, query};
 use crate::delivery::{
     Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
@@ -87,7 +88,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError> {
-        crate::database::cancellations::cancelled(self, ids).await
+        cancellations::cancelled(self, ids).await
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
@@ -140,7 +141,8 @@ impl DeliveryStore for Postgres {
         self.long_lease
             .announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await })
             .await?;
-        claim(self, lanes, terms).await
+        Ok(cancellations::hold_replacements(self, claim(self, lanes, terms).await?, terms.lease)
+            .await)
     }
 
     async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {

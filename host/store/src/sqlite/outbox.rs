@@ -22,6 +22,7 @@ use super::Sqlite;
 use super::key_slots::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
+use crate::database::cancellations;
 use crate::database::{Database, query};
 use crate::delivery::{
     Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
@@ -84,7 +85,7 @@ impl DeliveryStore for Sqlite {
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError> {
-        crate::database::cancellations::cancelled(self, ids).await
+        cancellations::cancelled(self, ids).await
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
@@ -147,7 +148,8 @@ impl DeliveryStore for Sqlite {
         self.long_lease
             .announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await })
             .await?;
-        claim(self, lanes, terms).await
+        Ok(cancellations::hold_replacements(self, claim(self, lanes, terms).await?, terms.lease)
+            .await)
     }
 
     async fn release_successors(&self, successors: &Successors) -> Result<u64, OutboxError> {

@@ -23,6 +23,9 @@ const ATTRIBUTES_MAX: usize = 10;
 /// The longest `MessageGroupId`. A longer key is hashed.
 const GROUP_BYTES_MAX: usize = 128;
 
+/// The relay adds it to a replayed message.
+const REPLAY_HEADER: &str = "outboxd-replay";
+
 const CHOOSE_HEADERS: &str =
     "set `headers = \"none\"` and choose attributes by \"attribute.NAME\" in [settings]";
 
@@ -71,7 +74,7 @@ impl<'a> Outgoing<'a> {
             None => is_fifo.then(|| message.key.unwrap_or(message.id).to_owned()),
         };
         let mut ids = Vec::from_iter(group.map(|group| ("MessageGroupId", group_id(group))));
-        ids.extend(is_fifo.then(|| ("MessageDeduplicationId", message.id.to_owned())));
+        ids.extend(is_fifo.then(|| ("MessageDeduplicationId", dedup_id(message))));
         let numbers = settings.numbers.iter().map(|(name, _)| name.clone()).collect();
         Ok(Outgoing { body, attributes, numbers, ids, bytes })
     }
@@ -88,7 +91,8 @@ fn attributes(
 ) -> Result<BTreeMap<String, String>, String> {
     let mut attributes = BTreeMap::new();
     if settings.sends_headers {
-        attributes.extend(message.headers.iter().cloned());
+        attributes
+            .extend(message.headers.iter().filter(|(name, _)| name != REPLAY_HEADER).cloned());
     }
     if let Some(content_type) = message.content_type()? {
         attributes.remove(CONTENT_TYPE_HEADER);
@@ -150,6 +154,14 @@ pub fn check_attribute_name(name: &str) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// Each replay has its own ID, or AWS would drop it within five minutes of the delivery.
+fn dedup_id(message: &Fields<'_>) -> String {
+    match message.headers.iter().rfind(|(name, _)| name == REPLAY_HEADER) {
+        Some((_, replay)) => format!("{}:replay-{}", message.id, md5(replay)),
+        None => message.id.into(),
+    }
 }
 
 /// Returns the key if it is a valid `MessageGroupId`, and its hash otherwise. A collision is

@@ -150,7 +150,10 @@ mod tests {
     }
 
     fn settings(entries: &[(&str, &str)]) -> Result<Settings, String> {
-        let all = [("broker", "b"), ("task", "{topic}"), ("queues", "q")].iter().chain(entries);
+        let is_sidekiq = entries.iter().any(|(_, value)| ["sidekiq", "active_job"].contains(value));
+        let options = if is_sidekiq { r#"{"retry": true}"# } else { "{}" };
+        let common = [("broker", "b"), ("task", "{topic}"), ("queues", "q"), ("options", options)];
+        let all = common.iter().chain(entries);
         Settings::parse(all.map(|(name, value)| (name.to_string(), value.to_string())).collect())
     }
 
@@ -165,6 +168,14 @@ mod tests {
         assert_eq!(options, r#"{"attempts":1,"removeOnComplete":true}"#);
         for invalid in [r#"{"priority": 1}"#, "attempts = 5"] {
             assert!(with(invalid).is_err_and(|why| why.starts_with("setting `options`")));
+        }
+    }
+
+    #[test]
+    fn the_manifest_must_choose_whether_sidekiq_retries() {
+        for format in ["sidekiq", "active_job"] {
+            let unchosen = settings(&[("format", format), ("options", "{}")]);
+            assert!(unchosen.is_err_and(|why| why.contains("`retry`")));
         }
     }
 

@@ -84,15 +84,19 @@ impl Settings {
         {
             return Err(format!("setting `queues` has {queue:?}; write each queue's own name"));
         }
+        let options = format
+            .options(&take("options", Some("{}"))?)
+            .map_err(|why| format!("setting `options`: {why}"))?;
+        if matches!(format, Format::Sidekiq | Format::ActiveJob) && !options.contains_key("retry") {
+            return Err(r#"a job's `retry` overrides that of its Sidekiq class, so choose it: set options = '{"retry": true}', or false or a number"#.into());
+        }
         Ok(Settings {
             broker: take("broker", None)?,
             format,
             tasks: list("tasks", &take("tasks", task.as_ref().map(|_| "*"))?)?,
             task,
             queues,
-            options: format
-                .options(&take("options", Some("{}"))?)
-                .map_err(|why| format!("setting `options`: {why}"))?,
+            options,
             prefix: take("prefix", Some(prefix))?,
         })
     }

@@ -64,7 +64,7 @@ fn enqueue(job: &Job<'_>, mut fields: Value, args: &str, prefix: &str, now_ms: u
     // A job's ID has 24 digits, and the end of a UUID is its random part.
     fields["jid"] = json!(job.id.split('-').skip(1).collect::<String>());
     // Without this field, a worker that lacks the class would drop the job.
-    fields["retry"] = job.options.get("retry").cloned().unwrap_or(json!(true));
+    fields["retry"] = job.options["retry"].clone();
     // Sidekiq 8 writes whole milliseconds, and still reads a fraction as seconds.
     let seconds = format!("{}.{:03}", now_ms / 1000, now_ms % 1000);
     let text = appended(

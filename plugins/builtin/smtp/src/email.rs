@@ -78,10 +78,10 @@ fn is_spelling_of(given: &str, name: &str) -> bool {
     given.replace(['_', '-'], "").eq_ignore_ascii_case(&name.replace('_', ""))
 }
 
-/// Lists the payload's fields that are not email fields and that no setting uses, for a warning.
+/// Lists the payload's fields that are not email fields and that no setting uses.
 /// Returns none if the settings have `to`, `text` or `html`: the payload is then an ordinary event,
 /// not an email.
-pub fn ignored_fields(message: &Message, settings: &[(String, String)]) -> Vec<String> {
+pub fn unknown_fields(message: &Message, settings: &[(String, String)]) -> Vec<String> {
     const FIELDS: [&str; 8] =
         ["to", "cc", "bcc", "reply_to", "subject", "text", "html", "attachments"];
     let is_event = settings.iter().any(|(name, _)| ["to", "text", "html"].contains(&name.as_str()));
@@ -120,7 +120,7 @@ mod tests {
     fn a_field_is_used_in_any_spelling_or_else_reported() {
         let payload = r#"{"To": "a@a.test", "replyTo": "b@a.test", "order": 7, "tags": []}"#;
         let ignored = |name: &str, value: &str| {
-            ignored_fields(&message(payload), &[(name.into(), value.into())])
+            unknown_fields(&message(payload), &[(name.into(), value.into())])
         };
 
         assert_eq!(

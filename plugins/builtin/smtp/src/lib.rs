@@ -4,7 +4,7 @@
 mod email;
 mod settings;
 
-use outboxd_plugin::{Failure, Message, broker, cancel, logging, retry};
+use outboxd_plugin::{Failure, Message, broker, cancel, retry};
 
 use crate::settings::Settings;
 
@@ -13,7 +13,7 @@ outboxd_plugin::raw_handler!(deliver);
 fn deliver(message: &Message) -> Result<(), Failure> {
     // An operator can fix the settings, so they are no reason to give up on a message.
     let entries = outboxd_plugin::settings()?;
-    let ignored = email::ignored_fields(message, &entries);
+    let unknown = email::unknown_fields(message, &entries);
     let settings = Settings::parse(entries).map_err(|why| retry(why, None))?;
     let name = &settings.broker;
     // The plugin interface has no `Protocol` for SMTP, so a broker that has one is not an SMTP
@@ -24,12 +24,9 @@ fn deliver(message: &Message) -> Result<(), Failure> {
         );
         return Err(retry(format!("broker {name:?} is not an SMTP server: {advice}"), None));
     }
-    if !ignored.is_empty() {
-        logging::log(
-            logging::Level::Warn,
-            "",
-            &format!("an email has no fields {ignored:?}, so they were left out"),
-        );
+    if !unknown.is_empty() && !settings.allows_unknown_fields {
+        let advice = "fix the payload, or set allow_unknown_fields = true to send it without them";
+        return Err(retry(format!("an email has no fields {unknown:?}: {advice}"), None));
     }
     broker::send(name, &email::outgoing(message, &settings).map_err(cancel)?)
 }

@@ -2,8 +2,7 @@
 
 use outboxd_payload_template::Template;
 
-const KNOWN: &str =
-    "broker, from, to, cc, bcc, reply_to, subject, text, html, attachments, header.NAME";
+const KNOWN: &str = "broker, from, to, cc, bcc, reply_to, subject, text, html, attachments, header.NAME, allow_unknown_fields";
 
 #[derive(Debug)]
 pub struct Settings {
@@ -17,6 +16,7 @@ pub struct Settings {
     /// The path of the attachments in the payload.
     pub attachments: Option<String>,
     pub headers: Vec<(String, Template)>,
+    pub allows_unknown_fields: bool,
 }
 
 /// `Name <address>`. It is split before values are filled in, so that a name cannot change the
@@ -37,9 +37,15 @@ impl Settings {
         let mut addresses = vec![];
         let mut texts = vec![];
         let mut headers = vec![];
+        let mut allows_unknown_fields = false;
         for (name, value) in entries {
             match name.as_str() {
                 "broker" => broker = Some(value),
+                "allow_unknown_fields" => {
+                    allows_unknown_fields = value
+                        .parse()
+                        .map_err(|_| "setting `allow_unknown_fields` must be true or false")?;
+                }
                 "from" => from = Some(mailbox(&name, &value)?),
                 "to" | "cc" | "bcc" | "reply_to" => {
                     addresses.push((name.clone(), mailboxes(&name, &value)?))
@@ -72,6 +78,7 @@ impl Settings {
             texts,
             attachments,
             headers,
+            allows_unknown_fields,
         })
     }
 }

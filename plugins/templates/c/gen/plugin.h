@@ -152,8 +152,8 @@ typedef struct outboxd_plugin_brokers_outgoing_t {
   plugin_string_t   destination;
   // The partition key on Kafka. Other brokers carry it with the headers.
   plugin_option_string_t   key;
-  // The ID for deduplication. Defaults to the step's idempotency key KEY, then `KEY-2` and `KEY-3`. Set your own
-  // if a retry might send different messages.
+  // The ID for deduplication. The default follows the destination, key and body. Set your own
+  // if the body may change between attempts.
   plugin_option_string_t   id;
   plugin_list_tuple2_string_string_t   headers;
   // None sends a tombstone on Kafka, and an empty body elsewhere.

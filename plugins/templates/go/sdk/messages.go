@@ -16,7 +16,7 @@ import (
 type SendOptions struct {
 	// Key chooses Kafka's partition.
 	Key string
-	// ID is the mark by which a repetition is recognised. Default: the step's idempotency key KEY, then KEY-2, KEY-3.
+	// ID is the mark by which a repetition is recognised. The default follows the destination, key and body.
 	ID      string
 	Headers []Header
 }

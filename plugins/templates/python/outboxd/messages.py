@@ -52,7 +52,7 @@ def send_to_broker(
     """Sends a message, and returns when the broker has confirmed it.
 
     Text and bytes go as they are, None is Kafka's tombstone, and anything else goes as JSON. A repetition is recognised by `id`:
-    by default the step's idempotency key KEY, then KEY-2, KEY-3. Raises a `cancel` if the message itself is wrong, and a `retry`
+    by default it follows the destination, key and body. Raises a `cancel` if the message itself is wrong, and a `retry`
     for any other failure. The options from `partition` on are for Kafka.
     """
     kafka = KafkaOptions(

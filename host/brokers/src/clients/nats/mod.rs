@@ -22,9 +22,12 @@ use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::connection::Connection;
 use crate::error::BrokerError;
-use crate::message::{NATS_ID, Outgoing};
+use crate::message::Outgoing;
 use crate::options::{Login, Protocol, Server};
 use crate::route::Route;
+
+/// The header by which JetStream detects a duplicate.
+const NATS_ID: &str = "Nats-Msg-Id";
 
 /// The capacity of the channel that passes the connection's events to the sends. A send that falls
 /// further behind misses events, and ends by its timeout.
@@ -267,7 +270,9 @@ fn headers(message: &Outgoing) -> Result<HeaderMap, BrokerError> {
 
 fn header_map(message: &Outgoing) -> Result<HeaderMap, BrokerError> {
     let mut headers = HeaderMap::new();
-    for (name, value) in message.wire_headers(Protocol::Nats) {
+    let dedup_id = message.dedup_id();
+    for (name, value) in message.wire_headers(Protocol::Nats).chain([(NATS_ID.into(), &*dedup_id)])
+    {
         let parsed = name.parse::<HeaderName>().ok().zip(value.parse::<HeaderValue>().ok());
         let (name, value) = parsed
             .ok_or_else(|| BrokerError::Refused(format!("NATS cannot carry header {name:?}")))?;

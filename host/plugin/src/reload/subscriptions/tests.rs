@@ -21,27 +21,20 @@ fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
         topics: vec![],
         order: Order::None,
         dead_letter_topic: None,
-        former_names: vec![],
+        renamed_from: None,
     };
-    let target_config = Some(TargetConfig { settings: BTreeMap::new(), hosts: vec![] });
     ManifestFile {
         path: name.into(),
         flaw: None,
         declaration,
         // The device, inode, size, and time in seconds and nanoseconds.
         identity: Some((1, inode, 0, 0, 0)),
-        target_config,
+        settings: None,
     }
 }
 
-fn webhook(name: &str, inode: u64, url: &str) -> ManifestFile {
-    let target_config =
-        Some(TargetConfig { settings: [("url".into(), url.into())].into(), hosts: vec![] });
-    ManifestFile { target_config, ..file(name, inode, &["orders"]) }
-}
-
 fn invalid(name: &str, inode: u64) -> ManifestFile {
-    let mut file = ManifestFile { target_config: None, ..file(name, inode, &[]) };
+    let mut file = file(name, inode, &[]);
     file.declaration.is_valid = false;
     file
 }
@@ -52,12 +45,14 @@ fn dangling(name: &str) -> ManifestFile {
 }
 
 fn crm() -> ManifestFile {
-    webhook("crm", 1, "/crm")
+    file("crm", 1, &["orders"])
 }
 
 /// The subscriber `crm` under a new name.
 fn sales() -> ManifestFile {
-    webhook("sales", 2, "/crm")
+    let mut sales = file("sales", 2, &["orders"]);
+    sales.declaration.renamed_from = Some("crm".into());
+    sales
 }
 
 struct Scans {
@@ -70,36 +65,26 @@ impl Scans {
         Scans { subscriptions: Subscriptions::default(), now: Instant::now() }
     }
 
-    /// Scans a second later, and returns the subscribers. A renamed one is shown as `FORMER>NAME`.
-    /// `code` lists the plugins whose code has arrived, each with a number that stands for its
-    /// hash.
-    fn next(&mut self, files: Vec<ManifestFile>, code: &[(&str, u8)]) -> String {
+    /// Scans a second later, and returns the subscribers.
+    fn next(&mut self, files: Vec<ManifestFile>) -> String {
         let (disabled, manifests): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|file| file.name().starts_with('_'));
         let disabled =
             disabled.iter().map(|file| (file.name()[1..].into(), file.identity.unwrap())).collect();
-        let code = code.iter().map(|(name, byte)| (*name, [*byte; 32])).collect();
         self.now += Duration::from_secs(1);
-        self.subscriptions.update(
-            &Listing { manifests: &manifests, disabled: &disabled, code_hashes: code },
-            self.now,
-        );
-        self.subscriptions.expire(self.now);
+        self.subscriptions
+            .update(&Listing { manifests: &manifests, disabled: &disabled }, self.now);
         let subscribers =
             self.subscriptions.declarations().into_iter().filter(Declaration::may_subscribe);
-        let names = subscribers.map(|subscriber| {
-            String::from_iter(subscriber.former_names.into_iter().map(|former| former.name + ">"))
-                + &subscriber.name
-        });
-        Vec::from_iter(names).join(" ")
+        Vec::from_iter(subscribers.map(|subscriber| subscriber.name)).join(" ")
     }
 }
 
 /// Starts with `crm`, and returns the subscribers after each further scan.
 fn subscribers<const N: usize>(folders: [Vec<ManifestFile>; N]) -> [String; N] {
     let mut scans = Scans::new();
-    scans.next(vec![crm()], &[]);
-    folders.map(|files| scans.next(files, &[]))
+    scans.next(vec![crm()]);
+    folders.map(|files| scans.next(files))
 }
 
 #[test]
@@ -109,9 +94,8 @@ fn a_disabled_or_removed_subscription_ends_after_the_grace_period() {
 }
 
 #[test]
-fn a_missing_subscriber_gets_copies_for_ten_minutes_or_until_it_is_disabled() {
-    // The first scan finds it missing, and the 601st comes ten minutes later.
-    assert_eq!(subscribers([(); 601].map(|()| vec![]))[599..], ["crm", ""]);
+fn a_missing_subscriber_gets_copies_until_it_is_disabled() {
+    assert_eq!(subscribers([(); 700].map(|()| vec![])), ["crm"; 700]);
     // A subscriber that is already missing gets no grace period when it is disabled.
     assert_eq!(subscribers([vec![], vec![file("_crm", 2, &[])]]), ["crm", ""]);
 }
@@ -137,10 +121,10 @@ fn a_backup_does_not_turn_a_deploy_into_an_unsubscribe() {
 #[test]
 fn a_replaced_subscription_overlaps_with_its_successor() {
     let mut scans = Scans::new();
-    scans.next(vec![crm()], &[]);
+    scans.next(vec![crm()]);
 
     let patterns = [(); 3].map(|()| {
-        scans.next(vec![file("crm", 1, &["orders.*"])], &[]);
+        scans.next(vec![file("crm", 1, &["orders.*"])]);
         Vec::from_iter(
             scans.subscriptions.declarations()[0].subscriptions.iter().map(ToString::to_string),
         )
@@ -165,14 +149,10 @@ fn a_slow_save_whose_first_lines_are_valid_keeps_the_subscription() {
 }
 
 #[test]
-fn a_new_subscriber_with_the_same_subscriptions_and_settings_is_a_rename() {
-    let folders =
-        [vec![], vec![sales()], vec![sales()], vec![webhook("leads", 3, "/crm")], vec![crm()]];
+fn a_declared_rename_replaces_the_subscriber_and_so_does_its_rollback() {
+    let folders = [vec![], vec![sales()], vec![sales()], vec![crm()], vec![crm()]];
 
-    assert_eq!(
-        subscribers(folders),
-        ["crm", "crm>sales", "crm>sales", "crm>sales>leads", "crm>sales>leads>crm"]
-    );
+    assert_eq!(subscribers(folders), ["crm", "sales", "sales", "crm", "crm"]);
 }
 
 #[test]
@@ -181,22 +161,11 @@ fn a_rename_in_a_config_map_is_one_swap() {
     // for a moment.
     let folders = [vec![dangling("crm"), sales()], vec![dangling("crm"), sales()], vec![sales()]];
 
-    assert_eq!(subscribers(folders), ["crm>sales"; 3]);
+    assert_eq!(subscribers(folders), ["sales"; 3]);
 }
 
 #[test]
-fn another_subscriber_neither_waits_for_a_missing_one_nor_replaces_it() {
-    assert_eq!(subscribers([vec![webhook("lake", 2, "/lake")]]), ["crm lake"]);
-    assert_eq!(subscribers([vec![crm(), sales()], vec![], vec![sales()]]), ["crm sales"; 3]);
-}
-
-#[test]
-fn without_settings_the_code_tells_a_rename_from_another_subscriber() {
-    for (code, expected) in [(1, "crm>sales"), (2, "crm sales")] {
-        let mut scans = Scans::new();
-        scans.next(vec![file("crm", 1, &["orders"])], &[("crm", 1)]);
-
-        assert_eq!(scans.next(vec![file("sales", 2, &["orders"])], &[]), "crm");
-        assert_eq!(scans.next(vec![file("sales", 2, &["orders"])], &[("sales", code)]), expected);
-    }
+fn another_subscriber_replaces_neither_a_missing_one_nor_one_that_is_still_there() {
+    assert_eq!(subscribers([vec![file("lake", 1, &["orders"])]]), ["crm lake"]);
+    assert_eq!(subscribers([vec![crm(), sales()]]), ["crm sales"]);
 }

@@ -44,8 +44,11 @@ impl Handler for EndpointDelivery {
             Err(refused) => return CallResult::from(*refused),
         };
         // The plugin sees the copy with the original's ID, topic and key.
-        let restored =
-            Arc::new(Claim { message: EndpointCopy::restore(&claim.message), ..**claim });
+        let restored = Arc::new(Claim {
+            message: EndpointCopy::restore(&claim.message),
+            replay: claim.replay.clone(),
+            ..**claim
+        });
         let call = CallControl { recipient: Some(endpoint.clone()), ..call };
         let mut result = self.inner.attempt(&restored, previous, call).await;
         if result.paced.is_held_back() {

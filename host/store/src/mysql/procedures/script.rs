@@ -35,9 +35,9 @@ macro_rules! procedures {
 pub(super) const PROCEDURES: &[Procedure] = procedures! {
     publish_with 29
     publish 18
-    cancel 14
+    cancel 33
     cancel_id 28
-    replace 16
+    replace 34
     publish_binary 19
     endpoint_add 30
     endpoint_update 21

@@ -1,11 +1,12 @@
 """Assigns default idempotency keys as a relay does."""
 
 import hashlib
+import itertools
 import uuid
 from collections.abc import Container
 from dataclasses import dataclass, field
 
-from wit_world.imports import http
+from wit_world.imports import brokers, http
 
 DEFAULT_KEY = "outboxd:default-key"
 
@@ -36,11 +37,7 @@ class DefaultKeys:
             self.step, self.issued = step, []
         if ("idempotency-key", DEFAULT_KEY) not in request.headers:
             return None
-        body = request.body
-        boundary = body.partition(b"\r\n")[0]
-        if boundary.startswith(b"--") and body.rstrip().endswith(boundary + b"--"):
-            body = body.replace(boundary, b"")
-        action = hashlib.sha256(f"{request.method}\n".encode() + body).digest()
+        action = hash_action(request.method, request.body)
         number = 1
         for each in (each for each in self.issued if each.action == action):
             is_repeat = (each.has_failed and each.url == url) or (len(each.redirect) > 1 and url.endswith(each.redirect))
@@ -48,7 +45,25 @@ class DefaultKeys:
                 each.has_failed, each.redirect = True, ""
                 return each
             number += each.url == url
-        content = hashlib.sha256(action + url.encode()).hexdigest()[:16]
-        key = str(uuid.uuid5(uuid.UUID(int=0), f"{step}-{content}-{number}"))
-        self.issued.append(IssuedKey(key, action, url))
+        self.issued.append(IssuedKey(key_of(step, action, url, number), action, url))
         return self.issued[-1]
+
+
+def default_id(step: str, broker: str, message: brokers.Outgoing, sent: Container[tuple[str, str]]) -> str:
+    """Returns the ID of a broker message that has none."""
+    action = hash_action("TOMBSTONE" if message.body is None else "SEND", message.body or b"")
+    address = "\n".join(part for part in (broker, message.destination, message.key) if part is not None)
+    ids = (key_of(step, action, address, number) for number in itertools.count(1))
+    return next(id for id in ids if (broker, id) not in sent)
+
+
+def hash_action(method: str, body: bytes) -> bytes:
+    boundary = body.partition(b"\r\n")[0]
+    if boundary.startswith(b"--") and body.rstrip().endswith(boundary + b"--"):
+        body = body.replace(boundary, b"")
+    return hashlib.sha256(f"{method}\n".encode() + body).digest()
+
+
+def key_of(step: str, action: bytes, url: str, number: int) -> str:
+    content = hashlib.sha256(action + url.encode()).hexdigest()[:16]
+    return str(uuid.uuid5(uuid.UUID(int=0), f"{step}-{content}-{number}"))

@@ -9,7 +9,6 @@ import hmac
 import itertools
 import json
 import re
-from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from types import ModuleType
@@ -21,7 +20,7 @@ from wit_world.imports import brokers, context, http, logging, messages, outbox,
 from .. import exact_json
 from ..messages import CONTENT_TYPE, as_json
 from ..signing import Algorithm
-from .default_keys import DEFAULT_KEY, DefaultKeys
+from .default_keys import DEFAULT_KEY, DefaultKeys, default_id
 from .false_success import FalseSuccess
 from .records import Confirm, Delivery, FollowUp, Reply, Request, Send
 
@@ -131,7 +130,6 @@ class FakeHost:
     checkpoint: bytes | None = None
     saves: int = 0
     sent_ids: set[tuple[str, str]] = field(default_factory=set)
-    sends_by_step: Counter[int] = field(default_factory=Counter)
     request_ids: Iterator[int] = field(default_factory=itertools.count)
     finished: dict[int, Result[Any, Any]] = field(default_factory=dict)
 
@@ -275,8 +273,7 @@ class FakeHost:
         if id is None:
             if self.is_batch:
                 self.halt(NEEDS_ID)
-            self.sends_by_step[self.step] += 1
-            id = f"{self.step_key()}-{self.sends_by_step[self.step]}".removesuffix("-1")
+            id = default_id(self.step_key(), broker, message, self.sent_ids)
         self.false_success.note_write("a failed send to a broker")
         if why := self.why_unfilled("inside a broker message", message.headers, message.body):
             raise Err(brokers.SendError_Denied(why))

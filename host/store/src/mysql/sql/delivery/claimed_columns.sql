@@ -18,7 +18,7 @@ least(m.lapses, 2147483646) + (m.state = 'processing') as lapses,
 m.state = 'processing' or m.reason <=> 'lapsed' as lapsed,
 coalesce(m.expires_at <= utc_timestamp(6), 0) as expired,
 {is_first_attempt} as is_first,
-case when m.reason is not null then
+case when json_length(m.history) > 0 then
 {last_history_entry}
 end as last_entry,
 timestampdiff(microsecond, '1970-01-01', m.expires_at) div 1000 as expires_at_ms,

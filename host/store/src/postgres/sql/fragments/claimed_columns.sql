@@ -23,6 +23,6 @@ m.lapses::bigint as lapses,
 m.reason is not distinct from 'lapsed' as lapsed,
 coalesce(m.expires_at <= now(), false) as expired,
 {is_first_attempt} as is_first,
-case when m.reason is not null and jsonb_typeof(m.history -> -1) = 'object' then ((m.history -> -1) - 'exchanges')::text end as last_entry,
+case when jsonb_typeof(m.history -> -1) = 'object' then ((m.history -> -1) - 'exchanges')::text end as last_entry,
 m.expires_at::timestamptz as expires_at,
 now() as now

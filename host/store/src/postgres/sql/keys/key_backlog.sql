@@ -4,9 +4,8 @@
 --   $2 key
 --   $3 maximum number of pending messages to read
 --   $4 the ID that the messages must precede
--- The key's head counts too, since it may be a dead letter that blocks the key. The last three
--- parts only show whether the topic is empty. All parts are in one statement, so that it sees each
--- message in exactly one state.
+-- The key's head counts too, since it may be a dead letter that blocks the key. All parts are in
+-- one statement, so that it sees each message in exactly one state.
 select count(*), count(case when sample.is_of_key then 1 end)
 from (
     select * from (
@@ -22,10 +21,4 @@ from (
     ) as held
     union all
     select true from {keys} as k where k.topic = $1 and k.key = $2 and k.head < $4
-    union all
-    select * from (select false from {table} as m where m.topic = $1 and m.state in ('pending', 'processing') order by m.available_at limit 1) as any_live
-    union all
-    select * from (select false from {table} as m where m.topic = $1 and m.state = 'held' order by m.key limit 1) as any_held
-    union all
-    select * from (select false from {keys} as k where k.topic = $1 and k.head is not null limit 1) as any_head
 ) as sample

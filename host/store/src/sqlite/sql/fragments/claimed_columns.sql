@@ -18,6 +18,6 @@ lapses,
 reason is 'lapsed' as lapsed,
 coalesce(expires_at <= {now}, 0) as expired,
 {is_first_attempt} as is_first,
-case when reason is not null and json_valid(history) then json_remove(history -> '$[#-1]', '$.exchanges') end as last_entry,
+case when history <> '[]' and json_valid(history) then json_remove(history -> '$[#-1]', '$.exchanges') end as last_entry,
 cast(expires_at as integer) as expires_at_ms,
 available_at - ?3 as now_ms

@@ -27,8 +27,8 @@ type Outgoing struct {
 	Destination string
 	// The partition key on Kafka. Other brokers carry it with the headers.
 	Key witTypes.Option[string]
-	// The ID for deduplication. Defaults to the step's idempotency key KEY, then `KEY-2` and `KEY-3`. Set your own
-	// if a retry might send different messages.
+	// The ID for deduplication. The default follows the destination, key and body. Set your own
+	// if the body may change between attempts.
 	Id      witTypes.Option[string]
 	Headers []witTypes.Tuple2[string, string]
 	// None sends a tombstone on Kafka, and an empty body elsewhere.

@@ -36,7 +36,6 @@ CONFIG = """
 database = "{database}"
 admin = "127.0.0.1:{admin_port}"
 brokers.events = {{ url = "kafka://{broker}", private_networks = ["127.0.0.1"] }}
-defaults = "0.7"
 """
 MANIFEST = """
 component = "builtin:broker"

@@ -307,6 +307,7 @@ mod tests {
             lapsed: false,
             expired: false,
             order: Order::None,
+            replay: None,
             key_failures: 0,
         };
         let failing_for = days.map(|days| DAY * days);

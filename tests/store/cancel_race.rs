@@ -18,6 +18,7 @@ on_every_server! {
     a_snapshot_from_before_a_fan_out_still_cancels_the_copies
     a_new_copy_is_not_dropped_as_a_duplicate_of_a_cancelled_one
     racing_replacements_leave_one_message
+    cancels_and_replaces_of_one_key_do_not_deadlock
     a_cancel_finds_a_message_that_was_published_after_the_first_read
     a_cancel_that_waits_for_a_replace_cancels_the_new_version
     no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy
@@ -113,6 +114,26 @@ async fn a_new_copy_is_not_dropped_as_a_duplicate_of_a_cancelled_one(store: Test
 
     store.complete_cancellations().await;
     assert_eq!(claim_copies(&store).await.len(), 2);
+}
+
+async fn cancels_and_replaces_of_one_key_do_not_deadlock(store: TestStore) {
+    let publish = format!(
+        "insert into outbox (topic, {}, payload) values ('{TOPIC}', 'r', '1')",
+        if store.is_mysql() { "`key`" } else { "key" }
+    );
+    let reschedule = format!("{}; {publish}", cancel_sql(&store, "r"));
+    let replace = replace_sql(&store, "r");
+    let race = async |statements: &str| {
+        let producer = TestStore::another_connection(&store).await;
+        for _ in 0..20 {
+            producer.execute(&format!("begin; select 1 from outbox; {statements}")).await.unwrap();
+            producer.execute("commit").await.unwrap();
+        }
+    };
+
+    tokio::join!(race(&reschedule), race(&reschedule), race(&replace));
+
+    assert!(!undelivered_ids(&store).await.is_empty());
 }
 
 async fn racing_replacements_leave_one_message(store: TestStore) {

@@ -50,7 +50,7 @@ async fn a_replacement_is_a_new_message_and_supersedes_only_its_replace_key(stor
         (message.payload.as_bytes(), message.key.as_deref()),
         ("[2,  \"é\"]".as_bytes(), Some("tenant"))
     );
-    assert_eq!(message.headers, [("a".to_owned(), "ß".to_owned())]);
+    assert_eq!(Vec::from_iter(message.shown_headers()), [&("a".to_owned(), "ß".to_owned())]);
 }
 
 async fn a_delay_starts_again_with_each_replacement(store: TestStore) {

@@ -29,8 +29,10 @@ fn example_files() -> [(&'static str, Parse); 2] {
 
 fn configuration(text: &str) -> Result<String, Vec<ConfigError>> {
     let file = Some((Path::new("outboxd.toml"), text));
-    let settings =
+    let mut settings =
         resolve_settings(file, Overrides::default(), &Environment::default(), Purpose::Plugins)?;
+    // This only says whether the file has the line.
+    settings.config.has_chosen_retention = false;
     Ok(format!("{settings:#?}"))
 }
 

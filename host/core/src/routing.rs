@@ -1,6 +1,6 @@
 //! Which messages a plugin gets. A replay needs to know that without running the plugin.
 
-use crate::{Subscription, TenantSource, TopicPattern};
+use crate::{CopyTopic, Subscription, TenantSource, TopicPattern};
 
 /// The part of a plugin's manifest that decides which messages it gets.
 #[derive(Clone, Debug, Default)]
@@ -24,9 +24,7 @@ impl Routing {
 
     /// Returns whether `topic` holds the copies that the plugin gets from one of its subscriptions.
     pub fn has_copies_in(&self, topic: &str) -> bool {
-        self.subscriptions
-            .iter()
-            .any(|subscription| subscription.original(&self.plugin, topic).is_some())
+        self.owns(topic) && CopyTopic::original_of(topic).is_some_and(|it| self.subscribes_to(it))
     }
 
     /// The topic of the plugin's copies of `topic`.

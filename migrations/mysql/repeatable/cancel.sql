@@ -34,6 +34,9 @@ begin
     if old_topic is null or old_key is null then
         signal sqlstate '22004' set message_text = 'cancel needs a topic and a key; cancel a message without a key by its ID';
     end if;
+    -- Cancels and replaces of one key take turns. Otherwise, each one's locking read would wait for the rows of the other.
+    /*M!110602 set statement innodb_snapshot_isolation = off for */
+    insert into {replacements} (topic, replace_key) values (row_topic, series_key) on duplicate key update is_forced = is_forced;
     select coalesce(max(m.seq), 0) into seen_seq
     from {table} as m force index (waiting)
     where m.`key` = series_key and m.topic = row_topic and m.phase in ('live', 'held');

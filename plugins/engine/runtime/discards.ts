@@ -41,10 +41,10 @@ const SOURCE_LENGTH_MAX = 256 << 10;
 export function findFates(sources: [string, string][]): Fates | undefined {
   const searched = sources.filter(([, text]) => text.length <= SOURCE_LENGTH_MAX);
   const has = (pattern: RegExp): boolean => searched.some(([, text]) => pattern.test(text));
-  // `Promise.any` drops failures on purpose.
-  const maySwallow = has(MAY_CATCH) && !has(/\bPromise\.any\b/);
-  if (!maySwallow && !has(NOT_THROWN)) return undefined;
+  if (!has(MAY_CATCH) && !has(NOT_THROWN)) return undefined;
   const files = searched.map(([name, text]) => new File(name, text));
+  // `Promise.any` drops failures on purpose.
+  const maySwallow = has(MAY_CATCH) && !files.some((file) => file.usesPromiseAny());
   const known = new Map<string, Mention[]>();
 
   function mentionsOf(name: string): Mention[] {
@@ -96,6 +96,10 @@ class File {
 
   aliasesOf(name: string): string[] {
     return this.#tokens.flatMap(({ text }, at) => (text === name && this.#text(at + 1) === 'as' ? [this.#text(at + 2)] : []));
+  }
+
+  usesPromiseAny(): boolean {
+    return this.#tokens.some(({ text }, at) => text === 'any' && this.#text(at - 2) === 'Promise' && this.#text(at - 1) === '.');
   }
 
   /** Finds the uses of the named functions, except for their imports and definitions. */

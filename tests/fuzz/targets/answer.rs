@@ -4,18 +4,13 @@ use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use outboxd::plugin::fuzzing::{raw_status, retry_after};
 
-use self::cluster::Redirect;
 use self::refusal::{Cause, Refusal};
 
-// The plugins' files are compiled here, since only code of this workspace guides the search.
-#[path = "../../../plugins/builtin/redis/src/cluster.rs"]
-#[allow(dead_code)]
-mod cluster;
+// The plugin's file is compiled here, since only code of this workspace guides the search.
 #[path = "../../../plugins/builtin/aws/src/refusal.rs"]
 mod refusal;
 
-/// The bytes are read as the start of a response, as `Retry-After`, as an error of AWS and as an
-/// error of Redis.
+/// The bytes are read as the start of a response, as `Retry-After` and as an error of AWS.
 pub fn try_one(bytes: &[u8]) {
     if let Some(status) = raw_status(bytes) {
         assert!(
@@ -44,14 +39,4 @@ pub fn try_one(bytes: &[u8]) {
             || text.contains('\\'),
         "the message dies of {reason:?}"
     );
-
-    if let Some(redirect) = Redirect::parse(&text, "node:6379") {
-        let again =
-            format!("{} 1 {}", if redirect.once { "ASK" } else { "MOVED" }, redirect.address);
-        assert_eq!(
-            Redirect::parse(&again, "other:1"),
-            Some(redirect),
-            "an address is read as another"
-        );
-    }
 }

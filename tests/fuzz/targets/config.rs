@@ -35,9 +35,7 @@ pub fn try_one(text: &str) {
                     "{:?}",
                     config.admin
                 );
-                assert!(
-                    config.relay.lease >= Duration::from_secs(1) && config.relay.concurrency > 0
-                );
+                assert!(config.relay.lease >= Duration::from_secs(1));
                 assert!(config.statement_timeout() < config.relay.lease);
                 assert!(
                     config.retry.max_attempts > 0

@@ -42,7 +42,8 @@ pub fn repository() -> PathBuf {
 pub fn binary() -> PathBuf {
     std::env::var_os("OUTBOXD_TEST_BINARY").map(PathBuf::from).unwrap_or_else(|| {
         let test = std::env::current_exe().expect("the path of this test");
-        test.ancestors().nth(2).expect("tests are in PROFILE/deps").join("outboxd")
+        let mut candidates = test.ancestors().map(|folder| folder.join("outboxd"));
+        candidates.find(|file| file.is_file()).expect("the binary is in a folder above the test")
     })
 }
 

@@ -31,14 +31,11 @@ pub fn component_of(manifest: &str) -> Option<Bytes> {
     Some(known.map_or(Bytes::new(), |(_, component)| Bytes::from_static(component)))
 }
 
-/// Returns whether the manifest names a built-in plugin that keeps no state between calls, and
-/// doesn't set `instances.reuse`. The only one with state is `builtin:redis`, which keeps its
-/// connections.
+/// Returns whether the manifest names a built-in plugin and doesn't set `instances.reuse`. No
+/// built-in plugin keeps state between calls.
 pub fn reuses_instances_by_default(manifest: &str) -> bool {
     plain_table(manifest).is_some_and(|table| {
-        let is_stateless =
-            table.get("component").is_some_and(|name| name.as_str() != Some("builtin:redis"));
-        is_stateless
+        table.contains_key("component")
             && table.get("instances").and_then(|instances| instances.get("reuse")).is_none()
     })
 }
@@ -67,13 +64,9 @@ mod tests {
     use crate::Content;
 
     #[test]
-    fn only_a_stateless_built_in_plugin_reuses_instances_unless_its_manifest_decides() {
+    fn only_a_built_in_plugin_reuses_instances_unless_its_manifest_decides() {
         assert!(reuses_instances_by_default("component = 'builtin:webhook'"));
-        for manifest in [
-            "",
-            "component = 'builtin:redis'",
-            "component = 'builtin:webhook'\ninstances.reuse = 1",
-        ] {
+        for manifest in ["", "component = 'builtin:webhook'\ninstances.reuse = 1"] {
             assert!(!reuses_instances_by_default(manifest), "{manifest}");
         }
     }

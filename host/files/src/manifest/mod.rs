@@ -118,11 +118,20 @@ impl Manifest {
         Manifest::read(&Reader::parse(file, text)?, plugin_name, sandbox, default_retry)
     }
 
-    /// Returns which messages the plugin `name` gets.
-    pub fn routing(&self, name: &str) -> outboxd_core::Routing {
+    /// Returns which messages the plugin `name` gets, including the copies under its former name.
+    pub fn routing(&self, name: &str, extras: &ManifestExtras) -> outboxd_core::Routing {
+        let mut topics = self.topics.clone();
+        if let Some(former) = extras.renamed_from.as_deref().filter(|former| *former != name) {
+            topics.extend(self.subscriptions.iter().map(|it| it.copies(former)));
+            topics.extend(
+                self.endpoints
+                    .as_ref()
+                    .map(|_| TopicPattern::Exact(outboxd_core::endpoint_topic(former))),
+            );
+        }
         outboxd_core::Routing {
             plugin: name.into(),
-            topics: self.topics.clone(),
+            topics,
             subscriptions: self.subscriptions.clone(),
             tenant: self.endpoints.as_ref().map(|policy| policy.tenant.clone()),
         }

@@ -54,8 +54,10 @@ pub(super) fn missing_order(
     let setting = |name: &str| manifest.settings.get(name);
     let is_kafka = setting("broker").and_then(|name| sandbox.protocol_of(name)) == Some(Kafka)
         && setting("key").is_none_or(|key| !key.is_empty());
-    let is_fifo =
-        setting("queue_url").or(setting("topic_arn")).is_some_and(|to| to.ends_with(".fifo"));
+    let has_fifo_topic = manifest.topics.iter().any(|topic| topic.to_string().ends_with(".fifo"));
+    let is_fifo = setting("queue_url")
+        .or(setting("topic_arn"))
+        .is_some_and(|to| to.ends_with(".fifo") || (to.ends_with("{topic}") && has_fifo_topic));
     let keeps_order =
         (extras.is_built_in("broker") && is_kafka) || (extras.is_built_in("aws") && is_fifo);
     let has_chosen = manifest.order != Order::None || extras.accepts_reordering;

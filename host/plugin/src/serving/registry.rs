@@ -484,7 +484,9 @@ impl Plugins for Registry {
             .load()
             .plugins
             .iter()
-            .map(|plugin| plugin.version.manifest.routing(&plugin.version.name))
+            .map(|plugin| {
+                plugin.version.manifest.routing(&plugin.version.name, &plugin.version.extras)
+            })
             .collect()
     }
 

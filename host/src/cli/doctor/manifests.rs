@@ -69,9 +69,10 @@ impl PluginFolder {
             };
             let Ok(text) = text else { continue };
             let Ok(manifest) = rules.parse_for(name, &text, &config.secrets) else { continue };
-            routing.push(manifest.routing(name));
+            let own_extras = ManifestExtras::of(&text);
+            routing.push(manifest.routing(name, &own_extras));
             first_inserting_key = first_inserting_key.or(inserting_key(&manifest, &text));
-            extras.insert(name, ManifestExtras::of(&text));
+            extras.insert(name, own_extras);
             plugins.push(manifest);
         }
         let types = PluginTypes::new(routing.clone(), |name| extras.get(name)?.event_types.clone());
@@ -142,12 +143,12 @@ impl PluginFolder {
     /// Returns whether a plugin owns the topic or subscribes to it. Without a folder that is
     /// unknown, and every topic counts as handled.
     pub fn handles_topic(&self, topic: &str) -> bool {
-        let handles = |manifest: &Manifest| {
-            manifest.topics.iter().any(|pattern| pattern.matches(topic))
-                || manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
-                || (manifest.endpoints.is_some() && topic == TEST_TOPIC)
+        let handles = |plugin: &Routing| {
+            plugin.owns(topic)
+                || plugin.subscribes_to(topic)
+                || (plugin.tenant.is_some() && topic == TEST_TOPIC)
         };
-        !self.exists || self.plugins.iter().any(handles)
+        !self.exists || self.routing.iter().any(handles)
     }
 
     /// Reports invalid and empty manifests. A manifest is invalid if it has an error or asks for

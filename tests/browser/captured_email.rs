@@ -28,6 +28,7 @@ fn an_email_is_shown_as_its_reader_would_see_it() {
     let relay = stage.relay_with(&["--capture", "--admin", "127.0.0.1:0"]);
     stage.wait_until(&id, "delivered");
     let mut browser = Browser::start();
+    browser.open(stage.outboxd(&["ui", "--admin", &relay.admin()]).ok().trim());
 
     browser.open(&format!("http://{}/messages/{id}", relay.admin()));
 

@@ -16,8 +16,13 @@ use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 const XSS: &str = include_str!("../admin/xss_corpus.txt");
 
-/// Starts a relay with the admin UI, and returns the UI's port.
+/// Starts a relay with the admin UI, and returns the UI's port. It needs no login, unless the stage
+/// has a token.
 fn relay(stage: &Stage) -> (RelayProcess, String) {
+    let config = std::fs::read_to_string(stage.config()).expect("the configuration");
+    if !config.contains("admin_token") {
+        std::fs::write(stage.config(), format!("admin_token = 'none'\n{config}")).expect("written");
+    }
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let port = relay.admin().replace("127.0.0.1:", "");
     (relay, port)

@@ -87,6 +87,43 @@ fn forms_work_behind_nginx_and_under_a_prefix_but_not_for_another_site() {
 }
 
 #[test]
+fn a_generated_token_logs_in_by_link_or_form_to_two_relays_and_through_a_tunnel_and_a_proxy() {
+    let mut browser = Browser::start();
+    let stage = Stage::sqlite();
+    let relays = [(); 2].map(|()| stage.relay_with(&["--admin", "127.0.0.1:0"]));
+    let addresses = relays.each_ref().map(|relay| relay.admin());
+
+    for address in &addresses {
+        browser.open(stage.outboxd(&["ui", "--admin", address]).ok().trim());
+        assert_eq!(
+            browser.evaluate("location.href + document.cookie"),
+            format!("http://{address}/")
+        );
+    }
+    for address in &addresses {
+        discard_a_message(&mut browser, &stage, &format!("http://{address}/"));
+    }
+
+    let token = stage.outboxd(&["ui", "--token", "--admin", &addresses[0]]).ok();
+    let tunnel = Proxy::for_port(addresses[0].replace("127.0.0.1:", "").parse().expect("a port"));
+    let nginx = Nginx::start(
+        &stage,
+        &format!("location /tools/ {{ proxy_pass http://{}/; }}", addresses[0]),
+    );
+    for site in [
+        format!("http://localhost:{}/", tunnel.port()),
+        format!("http://outbox.example:{}/tools/", nginx.port),
+    ] {
+        browser.open(&format!("{site}plugins/any"));
+        assert!(browser.text().contains("run outboxd ui on"), "{}", browser.text());
+        assert_eq!(browser.evaluate("getComputedStyle(document.body).margin"), "0px");
+        browser.evaluate(&format!("document.querySelector('input').value = {:?}", token.trim()));
+        browser.press("button");
+        discard_a_message(&mut browser, &stage, &site);
+    }
+}
+
+#[test]
 fn without_a_token_forms_work_through_a_tunnel_but_not_under_a_rebound_name() {
     let mut browser = Browser::start();
     let stage = Stage::sqlite();

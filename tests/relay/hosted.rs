@@ -100,7 +100,7 @@ fn an_existing_outbox_keeps_its_grants_and_each_warning_has_the_fix() {
     let server = supabase();
     let stage = Stage::on(server.url());
     for grant in [
-        "grant all on all tables in schema public to anon; grant all on all functions in schema public to anon",
+        "grant select on all tables in schema public to anon; grant all on all functions in schema public to anon",
         "grant select (payload) on outbox to anon",
         "grant select on outbox to public",
         "create role readers role anon; grant select on outbox to readers",
@@ -128,6 +128,25 @@ fn an_existing_outbox_keeps_its_grants_and_each_warning_has_the_fix() {
             "{grant}"
         );
     }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_relay_refuses_an_outbox_with_the_grants_of_a_restore_until_a_migration_revokes_them() {
+    let server = supabase();
+    let stage = Stage::on(server.url());
+    execute(
+        &stage.database,
+        "grant all on all tables in schema public to anon; grant all on all functions in schema public to anon",
+    );
+
+    let refused = stage.outboxd(&["run", "--once"]).fails(1);
+    let migrated = stage.outboxd(&["migrate"]).ok();
+
+    assert!(refused.contains("\"outboxd migrate\" as the outbox's owner"), "{refused}");
+    assert!(migrated.contains("had all privileges: anon"), "{migrated}");
+    assert_eq!(exposed(&stage.database), 0);
+    stage.outboxd(&["run", "--once"]).ok();
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! [`Stage::any`](outboxd_test_support::stage::Stage::any), and one or two for each feature run on
 //! all three.
 
+mod admin_token;
 mod at_most_once;
 mod backoff;
 mod bad_input;
@@ -41,6 +42,7 @@ mod isolation;
 mod json;
 mod keys;
 mod layering;
+mod leaks;
 mod limits;
 mod message_details;
 mod misconfigured_database;

@@ -10,7 +10,7 @@ mod arguments;
 
 crate::on_every_database! {
     a_stamp_for_capturing_asks_first_and_can_be_undone,
-    an_erasure_by_text_spares_the_waiting_message_of_a_longer_name,
+    an_erasure_by_text_spares_the_messages_of_a_longer_name,
 }
 
 fn run_as(stage: &Stage, environment: &str, line: &str) -> Finished {
@@ -76,7 +76,7 @@ fn a_replay_of_captured_messages_reaches_subscribers() {
     assert_eq!(target.count(), 1);
 }
 
-fn an_erasure_by_text_spares_the_waiting_message_of_a_longer_name(stage: Stage) {
+fn an_erasure_by_text_spares_the_messages_of_a_longer_name(stage: Stage) {
     let publish = |text: &str| stage.publish("orders", &json!({ "text": text }).to_string());
     publish("joann@example.com");
     execute(&stage.database, "update outbox set state = 'dead'");
@@ -86,30 +86,27 @@ fn an_erasure_by_text_spares_the_waiting_message_of_a_longer_name(stage: Stage) 
 
     let erased = run_as(&stage, "", "purge --text ann@example.com --include-waiting --yes");
 
-    assert!(erased.stderr.contains("keeping 1 waiting message with"), "{}", erased.stderr);
-    assert_eq!(erased.ok(), "3 messages deleted\n");
+    assert!(erased.stderr.contains("keeping 2 messages with"), "{}", erased.stderr);
+    assert_eq!(erased.ok(), "2 messages deleted\n");
     assert_eq!(stage.show(&spared)["state"], "pending");
 }
 
 #[test]
-fn the_api_rejects_an_empty_tenant_and_with_the_current_defaults_a_null() {
+fn the_api_rejects_an_empty_tenant_and_a_null() {
     let stage = Stage::sqlite();
-    for (defaults, status) in [("\"0.7\"", "400"), ("\"0.6\"", "200")] {
-        stage.replace_setting("\"0.7\"", defaults);
-        let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
-        let admin = relay.admin();
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+    let admin = relay.admin();
 
-        for path in ["messages", "search", "causes", "endpoints"] {
-            let response = get(&admin, &format!("/api/{path}?tenant="));
-            assert!(response.contains(" 400 ") && response.contains("tenant is empty"), "{path}");
-        }
-        for name in ["endpoint", "key"] {
-            assert!(get(&admin, &format!("/api/messages?{name}=")).contains(" 400 "), "{name}");
-        }
-        assert!(get(&admin, "/messages?tenant=").contains(" 200 "), "a form sends empty fields");
-        let replay = post(&admin, "/api/replay", &json!({ "all": true, "tenant": null }));
-        assert_eq!(&replay[9..12], status);
+    for path in ["messages", "search", "causes", "endpoints"] {
+        let response = get(&admin, &format!("/api/{path}?tenant="));
+        assert!(response.contains(" 400 ") && response.contains("tenant is empty"), "{path}");
     }
+    for name in ["endpoint", "key"] {
+        assert!(get(&admin, &format!("/api/messages?{name}=")).contains(" 400 "), "{name}");
+    }
+    assert!(get(&admin, "/messages?tenant=").contains(" 200 "), "a form sends empty fields");
+    let replay = post(&admin, "/api/replay", &json!({ "all": true, "tenant": null }));
+    assert_eq!(&replay[9..12], "400");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! conditions that stop deliveries without an error.
 
 mod reconnecting;
+mod tls;
 
 use std::time::Duration;
 

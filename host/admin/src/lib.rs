@@ -70,6 +70,11 @@ pub struct RelayInfo {
 #[derive(Clone)]
 pub struct Capturing;
 
+/// An extension of each request to a relay that has generated its admin token. Browsers then log
+/// in with a link.
+#[derive(Clone)]
+pub struct GeneratedToken;
+
 /// The state that the request handlers of one outbox share.
 #[derive(Clone)]
 pub struct Admin {

@@ -3,6 +3,7 @@
 //! An application must not use it: its rows and its message would not share a transaction, and one
 //! could be committed without the other.
 
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -54,9 +55,12 @@ pub async fn publish_batches(
         DatabaseKind::Postgres => {
             // Called only for its check, which rejects a list of hosts.
             postgres_url(url).map_err(unusable)?;
-            let default_ssl_mode = std::env::var("PGSSLMODE").ok();
-            let mut parsed =
-                PostgresUrl::parse_with(url, default_ssl_mode.as_deref()).map_err(unusable)?;
+            let mut parsed = PostgresUrl::parse_with(
+                url,
+                |name| std::env::var(name).ok(),
+                |path| Path::new(path).exists(),
+            )
+            .map_err(unusable)?;
             let url = parsed.servers.swap_remove(0);
             let options = PgConnectOptions::from_str(&url)?.application_name("outboxd publish");
             // A pooler could refuse this startup parameter, which sqlx sends by default.

@@ -1,4 +1,6 @@
-//! Reads the optional settings of the admin address: the read-only token and the path prefix.
+//! Reads the optional settings of the admin address: the tokens and the path prefix.
+
+use std::net::SocketAddr;
 
 use outboxd_admin::Prefix;
 use outboxd_base::toml_reader::Reader;
@@ -6,17 +8,30 @@ use secrecy::{ExposeSecret as _, SecretString};
 
 pub(super) const READ_ONLY_TOKEN: &str = "admin_read_only_token";
 
-/// Reports a read-only token that has no `admin_token` beside it, or that has the same value. The
-/// first would restrict nobody, and the second would lock everybody out of changes.
+/// Returns whether `admin_token` is `"none"`, and reports that unless `address` is on loopback.
+pub(super) fn is_open(reader: &Reader, address: Option<SocketAddr>) -> bool {
+    let is_open = reader.is_string("admin_token")
+        && reader.string("admin_token").is_some_and(|text| text == "none");
+    if is_open && address.is_some_and(|address| !address.ip().is_loopback()) {
+        reader
+            .error("admin_token", "can be \"none\" only if admin is a loopback address; remove it");
+    }
+    if is_open && reader.has(READ_ONLY_TOKEN) {
+        reader.error(
+            READ_ONLY_TOKEN,
+            "has no effect, because admin_token = \"none\" gives everybody full access",
+        );
+    }
+    is_open
+}
+
+/// Reports a read-only token with the value of `admin_token`, which would lock everybody out of
+/// changes.
 pub(super) fn check_read_only_token(
     reader: &Reader,
     token: Option<&SecretString>,
     admin_token: Option<&SecretString>,
 ) {
-    if reader.has(READ_ONLY_TOKEN) && !reader.has("admin_token") {
-        reader
-            .error(READ_ONLY_TOKEN, "requires admin_token; without it, everybody has full access");
-    }
     if token
         .zip(admin_token)
         .is_some_and(|(token, admin_token)| token.expose_secret() == admin_token.expose_secret())

@@ -107,8 +107,10 @@ pub struct Config {
     /// `None` if the setting is "off".
     pub admin: Option<SocketAddr>,
     pub admin_from: Source,
-    /// Token for the admin UI and the API. Required if `admin` is not a loopback address.
+    /// Token for the admin UI and the API. By default, a relay generates one.
     pub admin_token: Option<secrecy::SecretString>,
+    /// Whether `admin_token` is "none", so that requests need no token.
+    pub is_admin_open: bool,
     /// A second token, which permits no changes. Default: none.
     pub admin_read_only_token: Option<secrecy::SecretString>,
     /// A path under which the admin address is served too, for a proxy that does not strip it.
@@ -184,9 +186,9 @@ impl Config {
         }
     }
 
-    /// The token with which commands read from a running relay.
-    pub fn token_for_reading(&self) -> Option<&secrecy::SecretString> {
-        self.admin_token.as_ref().or(self.admin_read_only_token.as_ref())
+    /// Returns whether a relay generates the token of its admin address.
+    pub fn generates_admin_token(&self) -> bool {
+        self.admin_token.is_none() && !self.is_admin_open
     }
 
     /// Returns the timeout for a statement: a third of the lease, and at most 10 s. A lease renewal

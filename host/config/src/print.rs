@@ -45,7 +45,11 @@ fn configuration_with(config: &Config, relay_lines: Vec<String>) -> String {
             "admin = {}",
             quoted(config.admin.map_or("off".into(), |address| address.to_string()))
         ),
-        format!("# admin_token: {}", if config.admin_token.is_some() { "set" } else { "none" }),
+        match config.admin_token {
+            Some(_) => "# admin_token: set".into(),
+            None if config.is_admin_open => "admin_token = \"none\"".into(),
+            None => "# admin_token: generated".into(),
+        },
         format!(
             "# admin_read_only_token: {}",
             if config.admin_read_only_token.is_some() { "set" } else { "none" }

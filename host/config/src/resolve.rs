@@ -98,15 +98,11 @@ pub fn resolve_settings(
         Purpose::Plugins => secret,
         Purpose::Outbox => secret_if_available,
     };
-    let [admin_token, admin_read_only_token] = ["admin_token", admin::READ_ONLY_TOKEN]
-        .map(|key| read_secret(&reader, key, environment).map(admin::trim_newline));
+    let is_admin_open = admin::is_open(&reader, admin);
+    let read_token = |key| read_secret(&reader, key, environment).map(admin::trim_newline);
+    let admin_token = if is_admin_open { None } else { read_token("admin_token") };
+    let admin_read_only_token = read_token(admin::READ_ONLY_TOKEN);
     admin::check_read_only_token(&reader, admin_read_only_token.as_ref(), admin_token.as_ref());
-    if admin.is_some_and(|address| !address.ip().is_loopback()) && !reader.has("admin_token") {
-        reader.error(
-            "admin_token",
-            "is required if admin is not a loopback address; write { env = \"NAME\" } or { file = \"PATH\" }",
-        );
-    }
 
     // Read the sections that others depend on. `ceiling` is the global allowlist and limits, which
     // no manifest can exceed, and `roots` are the trusted TLS certificates.
@@ -158,6 +154,7 @@ pub fn resolve_settings(
         admin,
         admin_from,
         admin_token,
+        is_admin_open,
         admin_read_only_token,
         admin_prefix: admin::prefix(&reader),
         migrate: match reader.word("migrate", &["auto", "off"]) {
@@ -496,8 +493,8 @@ mod tests {
     }
 
     #[test]
-    fn an_admin_address_that_is_not_loopback_requires_a_token() {
-        let errors = errors("admin = \"0.0.0.0:8787\"\n");
+    fn only_a_loopback_address_can_do_without_a_token() {
+        let errors = errors("admin = '0.0.0.0:8787'\nadmin_token = 'none'");
 
         assert!(errors.len() == 1 && errors[0].contains("admin_token"), "{errors:#?}");
     }
@@ -508,10 +505,10 @@ mod tests {
         std::fs::write(file.path(), "s3cret").unwrap();
         let token = |key: &str| format!("{key} = {{ file = {:?} }}\n", file.path());
 
-        let alone = errors(&token("admin_read_only_token"));
+        let alone = errors(&(token("admin_read_only_token") + "admin_token = 'none'"));
         let same = errors(&(token("admin_token") + &token("admin_read_only_token")));
 
-        assert!(alone.len() == 1 && alone[0].contains("requires admin_token"), "{alone:#?}");
+        assert!(alone.len() == 1 && alone[0].contains("has no effect"), "{alone:#?}");
         assert!(same.len() == 1 && same[0].contains("same value"), "{same:#?}");
     }
 

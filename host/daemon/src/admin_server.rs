@@ -1,6 +1,7 @@
 //! The admin server of `outboxd run`. It serves health and metrics from the start, even while the
 //! database is unavailable. The admin UI and the API are added once the relay is running.
 
+use std::io::{IsTerminal as _, Write as _, stderr};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -16,13 +17,16 @@ use outboxd_admin::{Admin, FleetAdmin, Outboxes, RelayInfo};
 use outboxd_base::handler::Handlers;
 use outboxd_brokers::Brokers;
 use outboxd_plugin::{Candidates, PluginInfo};
+use secrecy::SecretString;
 use tokio::net::TcpListener;
 use tracing::info;
 
 use super::delivery::Delivery;
+use super::generated_token;
 use super::loading::Loading;
 use super::options::plugin_options_with_databases;
 use super::outbox::OpenOutbox;
+use super::process::logging;
 use super::tasks::Tasks;
 use super::tokens::Tokens;
 use outboxd_config::Config;
@@ -30,6 +34,7 @@ use outboxd_config::database_name::canonical_name;
 
 pub struct AdminServer {
     pub address: SocketAddr,
+    pub generated_token: Option<SecretString>,
     metrics: PrometheusHandle,
     /// The routes that are served now. `enable_routes` replaces them.
     router: Arc<ArcSwap<Router>>,
@@ -48,13 +53,15 @@ impl AdminServer {
             format!("cannot serve the admin address {address}, from {from}; choose another with --admin, or \"off\"")
         })?;
         let address = listener.local_addr()?;
+        let generated_token =
+            config.generates_admin_token().then(|| generated_token::generate(address));
         let starting = config.admin_prefix.mount(outboxd_admin::starting(metrics.clone()));
         let router = Arc::new(ArcSwap::from_pointee(starting));
         tasks.start(|end| outboxd_admin::serve(listener, router.clone(), end));
         info!(
             "health and metrics are served at http://{address}; the admin UI follows once the database responds"
         );
-        Ok(AdminServer { address, metrics, router })
+        Ok(AdminServer { address, generated_token, metrics, router })
     }
 
     /// Builds the state that the admin UI and the API need for every outbox.
@@ -88,7 +95,23 @@ impl AdminServer {
         if config.plugin_settings().capture.is_some() {
             router = router.layer(axum::Extension(outboxd_admin::Capturing));
         }
+        if self.generated_token.is_some() {
+            router = router.layer(axum::Extension(outboxd_admin::GeneratedToken));
+        }
         self.router.store(Arc::new(config.admin_prefix.mount(router)));
+        self.say_how_to_log_in();
+    }
+
+    /// The link has the token, so it goes only to a terminal, and never into the log.
+    fn say_how_to_log_in(&self) {
+        let Some(token) = &self.generated_token else { return };
+        if stderr().is_terminal() {
+            logging::flush();
+            let link = generated_token::link(self.address, Some(token));
+            writeln!(stderr(), "\n    Open the admin UI: {link}\n").ok();
+        } else {
+            info!("to open the admin UI, run \"outboxd ui\"");
+        }
     }
 }
 

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_admin::operations::environment::{Owner, refusal};
+use outboxd_admin::operations::environment::{
+    Owner, UNSTAMPED, UNSTAMPED_ADVICE, allows_capture, has_attempts, refusal,
+};
 use outboxd_config::{Config, OutboxConfig};
 use outboxd_store::{OutboxAdmin, OutboxError};
 use tokio::sync::watch;
@@ -137,19 +139,39 @@ impl EnvironmentGuard {
         self.environment_error().await?.map_or(Ok(()), Err)
     }
 
-    /// Returns `Ok(Some(error))` if the outbox belongs to another environment. If it inherits this
-    /// relay's environment from its siblings, it is stamped.
+    /// Returns `Ok(Some(error))` if the outbox may belong to another environment. One without a
+    /// stamp is stamped if it is clearly this relay's.
     pub async fn environment_error(&self) -> Result<Option<OutboxError>, OutboxError> {
         let mut owner = self.read_owner().await?;
         if owner == Owner::Nobody && self.needs_stamp {
             let error = "--capture marks messages as delivered, and this outbox has no stamp; if nobody needs its messages, run \"outboxd environment stamp\"";
             return Ok(Some(OutboxError::broken(error)));
         }
-        if let (Owner::Nobody, Some((_, stamps))) = (&owner, &self.siblings) {
-            owner = Owner::inherited(stamps.owners().iter().flatten());
-            // If stamping fails, the siblings' stamps still protect the outbox.
-            if owner == Owner::Us && self.store.stamp(self.environment.as_deref()).await.is_ok() {
-                info!("the outbox was stamped with the environment of its siblings");
+        if owner == Owner::Nobody
+            && let Some(environment) = self.environment.as_deref()
+        {
+            if let Some((_, stamps)) = &self.siblings {
+                owner = Owner::inherited(stamps.owners().iter().flatten());
+            }
+            let is_ours = match owner {
+                Owner::Other(_) => false,
+                _ if allows_capture(environment) => owner == Owner::Us,
+                // Our stamp on a sibling proves nothing: it may be the only unused one of a copy.
+                _ if has_attempts(&*self.store).await? => {
+                    // Another relay may have stamped it and started to deliver just now.
+                    owner = self.read_owner().await?;
+                    if owner == Owner::Nobody {
+                        return Ok(Some(OutboxError::broken(format!(
+                            "{UNSTAMPED}; {UNSTAMPED_ADVICE}"
+                        ))));
+                    }
+                    false
+                }
+                _ => true,
+            };
+            if is_ours {
+                self.store.stamp(Some(environment)).await?;
+                info!("the outbox was stamped with the environment {environment:?}");
             }
         }
         let Owner::Other(stamp) = owner else { return Ok(None) };

@@ -12,6 +12,7 @@ mod discovery;
 mod environment;
 mod erasures;
 mod fleet;
+pub mod generated_token;
 mod known_plugins;
 mod limit_store;
 mod loading;
@@ -136,7 +137,8 @@ impl Daemon {
 
         // Set up the outboxes. `router` has their admin UI and API, and through `sources` a reload
         // changes the entries of `[outboxes]`.
-        let tokens = Tokens::from_config(&config);
+        let generated_token = server.as_ref().and_then(|server| server.generated_token.clone());
+        let tokens = Tokens::new(&config, generated_token);
         let retention = retention::LiveRetention::new(config.retention, topic_retention);
         let admin =
             server.as_ref().map(|server| server.shared_state(&config, &delivery, tokens.clone()));

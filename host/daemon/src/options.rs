@@ -89,17 +89,19 @@ fn url_reader(file: &Path, url: &str, outbox: &OutboxConfig) -> UrlReader {
     })
 }
 
-/// Folder of compiled plugins. It is never the plugins folder: a relay must not need to write
-/// there.
-fn cache_dir() -> PathBuf {
+/// The cache of a relay that runs under systemd, or without a home folder.
+pub(crate) const SERVICE_CACHE_ROOT: &str = "/var/cache/outboxd";
+
+/// The folder for what a relay saves. It is never the plugins folder: a relay must not need to
+/// write there.
+pub(crate) fn cache_root() -> PathBuf {
     let from_variable =
         |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let dir = from_variable("OUTBOXD_CACHE")
+    from_variable("OUTBOXD_CACHE")
         .or_else(|| from_variable("CACHE_DIRECTORY"))
         .or_else(|| from_variable("XDG_CACHE_HOME").map(|dir| dir.join("outboxd")))
         .or_else(|| from_variable("HOME").map(|dir| dir.join(".cache/outboxd")))
-        .unwrap_or_else(|| Path::new("/var/cache/outboxd").into());
-    dir.join("compiled")
+        .unwrap_or_else(|| SERVICE_CACHE_ROOT.into())
 }
 
 /// The options of the delivery loop, with no more calls than the sandbox's pool has instances for.
@@ -131,7 +133,7 @@ pub(super) fn plugin_options_with_databases(
 ) -> PluginOptions {
     PluginOptions {
         dir: config.plugins.clone(),
-        cache_dir: Some(cache_dir()),
+        cache_dir: Some(cache_root().join("compiled")),
         watch: config.watch,
         trust: config.trust.clone(),
         // The global allowlist and limits, which no manifest may exceed.

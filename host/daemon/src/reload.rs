@@ -198,7 +198,9 @@ fn keys_needing_restart(running: &Config, loaded: &Config) -> Vec<String> {
         key => old.get(key) != new.get(key) || entry_urls(running, key) != entry_urls(loaded, key),
     };
     let mut restart_keys = Vec::new();
-    if running.admin_token.is_some() != loaded.admin_token.is_some() {
+    if running.admin_token.is_some() != loaded.admin_token.is_some()
+        || running.is_admin_open != loaded.is_admin_open
+    {
         restart_keys.push("admin_token".to_owned());
     }
     if running.plugin_settings().overrides != loaded.plugin_settings().overrides {
@@ -278,7 +280,7 @@ mod tests {
         let options = PluginOptions { cache_dir: None, ..plugin_options(&config, vec![]) };
         let plugins = PluginHost::start(options).unwrap();
         let retention = LiveRetention::new(config.retention, TopicRetention::default());
-        let tokens = Tokens::from_config(&config);
+        let tokens = Tokens::new(&config, None);
         let settings = config.relay.settings(config.relay.calls_max());
         let dispatcher =
             Dispatcher::new(adapt(plugins.handlers()), settings, Arc::new(|| Jitter::new(0.5)));

@@ -14,12 +14,12 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    pub fn from_config(config: &Config) -> Tokens {
-        let shared =
-            |token: &Option<SecretString>| Arc::new(ArcSwapOption::from_pointee(token.clone()));
+    /// `generated` is the admin token if none is configured.
+    pub fn new(config: &Config, generated: Option<SecretString>) -> Tokens {
+        let shared = |token| Arc::new(ArcSwapOption::from_pointee(token));
         Tokens {
-            admin: shared(&config.admin_token),
-            read_only: shared(&config.admin_read_only_token),
+            admin: shared(config.admin_token.clone().or(generated)),
+            read_only: shared(config.admin_read_only_token.clone()),
         }
     }
 }

@@ -233,6 +233,15 @@ pub async fn update(
             redact::MASK
         )));
     }
+    // Whoever may edit the URL can't see the headers, and must not get them through another server.
+    let has_new_origin =
+        url.as_ref().is_some_and(|url| !origin(url).eq_ignore_ascii_case(origin(&endpoint.url)));
+    if has_new_origin && headers.is_none() && !endpoint.header_names.is_empty() {
+        return Err(OperationError::Invalid(format!(
+            "the URL leads to another server, so enter the headers again, or remove them: {}",
+            endpoint.header_names.join(", ")
+        )));
+    }
     let fields =
         [("URL", url.is_some()), ("topics", topics.is_some()), ("headers", headers.is_some())];
     let fields: Vec<&str> =
@@ -519,7 +528,15 @@ fn truncate_to_page<T>(items: &mut Vec<T>, limit: u32) -> Option<&T> {
 
 /// Redacts the endpoint's URL, because customers put tokens into their URLs.
 fn redacted(endpoint: Endpoint) -> Endpoint {
-    Endpoint { url: redact::text_with_urls(&endpoint.url).into_owned(), ..endpoint }
+    Endpoint {
+        url: redact::text_with_urls(&redact::endpoint_url(&endpoint.url)).into_owned(),
+        ..endpoint
+    }
+}
+
+/// Returns a URL up to its path. Two spellings of one origin count as different.
+fn origin(url: &str) -> &str {
+    url.match_indices(['/', '?', '#']).nth(2).map_or(url, |(end, _)| &url[..end])
 }
 
 fn audit_name(id: &str, tenant: &str) -> String {

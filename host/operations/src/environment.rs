@@ -1,9 +1,9 @@
 //! Prevents deliveries from a copy of a database, such as a production dump that was restored in
 //! staging.
 //!
-//! `outboxd environment stamp` stores the name of an environment in the outbox. That name is the
-//! outbox's *stamp*. A dump copies the stamp too, and a relay refuses an outbox whose stamp differs
-//! from its own configured environment.
+//! A relay stores the name of its environment in a new outbox. That name is the outbox's *stamp*.
+//! A dump copies the stamp too, and a relay refuses an outbox whose stamp differs from its own
+//! configured environment.
 
 use outboxd_core::State;
 use outboxd_store::{
@@ -38,13 +38,21 @@ pub async fn has_delivered(store: &dyn OutboxAdmin) -> Result<bool, StoreError> 
     Ok(rollups.rows.iter().any(|(_, rollup)| rollup.delivered > 0))
 }
 
-/// Fails unless a relay of `environment` may deliver from the outbox.
-pub async fn check(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<(), StoreError> {
-    match foreign_stamp(store, environment).await? {
-        Some(stamp) => Err(refusal(&stamp, environment)),
-        None => Ok(()),
-    }
+/// Returns whether any message has had an attempt. Without a stamp, such an outbox may be a copy.
+pub async fn has_attempts(store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
+    let failed = Search { failed: true, ..Search::default() };
+    let in_flight = Search { states: vec![State::Processing], ..Search::default() };
+    Ok(has_delivered(store).await?
+        || !find::all(store, &in_flight.into(), None, 1).await?.is_empty()
+        || !find::all(store, &failed.into(), None, 1).await?.is_empty())
 }
+
+/// Why a relay doesn't start on an outbox that [`has_attempts`], and what to do.
+pub const UNSTAMPED: &str =
+    "the outbox has been used and has no stamp, so it may be a copy from another environment";
+pub const UNSTAMPED_ADVICE: &str = "if it is this environment's own, run \"outboxd environment stamp\", after which relays of other \
+    environments, or of none, refuse it; if it is a copy, run \"OUTBOXD_ENVIRONMENT=original outboxd environment stamp\" and then \
+    \"outboxd environment adopt --discard-waiting --disable-endpoints\"";
 
 /// The environment that an outbox belongs to, relative to the configured one.
 #[doc(hidden)]
@@ -101,29 +109,26 @@ impl Owner {
 pub fn refusal(stamp: &str, environment: Option<&str>) -> StoreError {
     let own =
         environment.map_or("no environment".into(), |name| format!("the environment {name:?}"));
-    // Such a stamp on a real outbox comes from a laptop, and discarding would lose its messages.
-    let advice = if allows_capture(stamp) && !environment.is_some_and(allows_capture) {
-        format!(
-            "if it was stamped by mistake, stop any \"run --capture\", and run \"OUTBOXD_ENVIRONMENT={stamp} outboxd replay --captured\" \
-             and then \"outboxd environment adopt\", which lose nothing; otherwise set environment = {stamp:?}"
-        )
-    } else {
-        format!(
-            "set environment = {stamp:?}, or if the database is a copy, set another one and run \
-             \"outboxd environment adopt --discard-waiting --disable-endpoints\""
-        )
-    };
+    let advice = advice(stamp, environment);
     StoreError::Broken(format!(
         "the outbox belongs to the environment {stamp:?}, but this configuration has {own}; {advice}"
     ))
 }
 
-/// Returns the outbox's stamp, if it has one that differs from `environment`.
-pub async fn foreign_stamp(
-    store: &dyn OutboxAdmin,
-    environment: Option<&str>,
-) -> Result<Option<String>, StoreError> {
-    Ok(Owner::read(store, environment).await?.other())
+/// Says what to do about an outbox that is stamped with another environment.
+pub fn advice(stamp: &str, environment: Option<&str>) -> String {
+    // Such a stamp on a real outbox comes from a laptop, and discarding would lose its messages.
+    if allows_capture(stamp) && !environment.is_some_and(allows_capture) {
+        return format!(
+            "if it was stamped by mistake, stop any \"run --capture\", and run \"OUTBOXD_ENVIRONMENT={stamp} outboxd replay --captured\" \
+             and then \"outboxd environment adopt\", which lose nothing; otherwise set environment = {stamp:?}"
+        );
+    }
+    let own_environment = if environment.is_some() { "" } else { "set another environment and " };
+    format!(
+        "if the database is a copy, {own_environment}run \"outboxd environment adopt --discard-waiting --disable-endpoints\"; \
+         if it is the original, set environment = {stamp:?}, and relays then send its messages to their real targets"
+    )
 }
 
 /// Discards every unfinished message, and returns how many.

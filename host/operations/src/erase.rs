@@ -48,7 +48,7 @@ impl Erasure {
     }
 
     /// Like [`Self::find`], but also passes each match to `on_match`, possibly more than once.
-    /// `conditions` has the filters that a [`Search`] has no fields for. It also counts the waiting
+    /// `conditions` has the filters that a [`Search`] has no fields for. It also counts the
     /// messages that it *spares*, because they have the text only inside a longer word.
     pub(super) async fn visit(
         &self,

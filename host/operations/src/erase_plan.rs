@@ -1,6 +1,7 @@
-//! A complete erasure, as the CLI and the API run it. It deletes three things:
+//! A complete erasure, as the CLI and the API run it. It deletes:
 //!
 //! - the messages that match the filter (`erase.rs`),
+//! - their follow-ups, if the filter names a key, a tenant or an ID (`follow_ups.rs`),
 //! - their *dead-letter events*, which were published to a `dead_letter_topic` when they died,
 //! - their *remnants*: data that was derived from them and is stored elsewhere (`remnants.rs`).
 
@@ -16,6 +17,7 @@ use super::bulk::{ChangeError, Done};
 use super::erase::{Erasure, Matches, erase};
 use super::fields::PAYLOADS_AT_ONCE;
 use super::filter::{Filter, Terms};
+use super::follow_ups::{self, Link};
 use super::linked::LinkedMessage;
 use super::remnants::{KeysAndEndpoints, Remnants};
 use super::{OperationError, find};
@@ -40,6 +42,7 @@ pub struct ErasePlan {
     pub filter: Erasure,
     /// The filters that `filter` has no fields for.
     conditions: Filter,
+    plugins: Vec<Routing>,
     /// The names of all filters.
     names: Vec<&'static str>,
     /// Also deletes messages that are pending, held or in flight.
@@ -56,8 +59,10 @@ pub struct ToErase {
     keys_and_endpoints: KeysAndEndpoints,
     /// The number of matches that are waiting or in flight, whether or not they are deleted.
     pub waiting: u64,
-    /// The waiting messages that stay, because they have the text only inside a longer word.
+    /// The messages that stay, because they have the text only inside a longer word.
     pub spared: u64,
+    /// How many of the messages are deleted only because they are follow-ups of others.
+    pub follow_ups: u64,
 }
 
 impl ToErase {
@@ -94,11 +99,13 @@ impl ErasePlan {
             keys: values("key"),
             ..std::mem::take(&mut conditions.query.search)
         };
-        let filter =
-            Erasure { search, tenant: values("tenant").pop().map(|tenant| (tenant, plugins)) };
+        let filter = Erasure {
+            search,
+            tenant: values("tenant").pop().map(|tenant| (tenant, plugins.clone())),
+        };
         let names =
             Terms::ALL_NAMES.into_iter().filter(|name| !terms.values(name).is_empty()).collect();
-        Ok(ErasePlan { filter, conditions, names, includes_waiting })
+        Ok(ErasePlan { filter, conditions, plugins, names, includes_waiting })
     }
 
     /// Finds the messages, and changes nothing.
@@ -195,16 +202,30 @@ impl ErasePlan {
         progress: Progress<'_>,
     ) -> Result<ToErase, StoreError> {
         let mut keys_and_endpoints = KeysAndEndpoints::default();
+        let includes_follow_ups = self.includes_follow_ups();
+        let mut links = Vec::new();
         let mut on_match = |message: &LinkedMessage| {
             if self.includes_waiting || message.is_finished() {
                 keys_and_endpoints.add(message);
             }
+            links.extend(includes_follow_ups.then(|| Link::of(message, &self.plugins)));
         };
-        let (Matches { finished, waiting }, spared) =
+        let (Matches { finished, mut waiting }, spared) =
             self.filter.visit(store, &self.conditions, progress, &mut on_match).await?;
-        let mut matches = finished;
-        if self.includes_waiting {
-            matches.extend(waiting.iter());
+        let mut matches = &finished | &waiting;
+        let mut follow_ups = BTreeSet::new();
+        if !links.is_empty() {
+            let found = follow_ups::find(store, &links, &self.plugins).await?;
+            follow_ups = &found.all - &matches;
+            matches.extend(&follow_ups);
+            waiting.extend(found.unfinished);
+        }
+        if !self.includes_waiting {
+            matches = &matches - &waiting;
+        }
+        let follow_ups = Vec::from_iter(&follow_ups & &matches);
+        for message in LinkedMessage::load_without_payloads(store, &follow_ups).await? {
+            keys_and_endpoints.add(&message);
         }
         let events = self.dead_letter_events(store, &matches).await?;
         Ok(ToErase {
@@ -213,7 +234,17 @@ impl ErasePlan {
             keys_and_endpoints,
             waiting: waiting.len() as u64,
             spared,
+            follow_ups: follow_ups.len() as u64,
         })
+    }
+
+    /// A text or an age says nothing about the follow-ups of its matches.
+    fn includes_follow_ups(&self) -> bool {
+        let search = &self.filter.search;
+        let names_somebody = !search.keys.is_empty()
+            || self.filter.tenant.is_some()
+            || self.conditions.query.id.is_some();
+        names_somebody && search.text.is_none() && search.time_ms == Search::ALWAYS
     }
 
     /// Finds the dead-letter events that are about one of `matches`, or that match the filter by

@@ -40,6 +40,7 @@ pub mod events;
 mod fields;
 pub mod filter;
 pub mod find;
+mod follow_ups;
 pub mod format;
 mod linked;
 pub mod merged;

@@ -1,5 +1,5 @@
-//! Finds the waiting messages that an erasure by text must spare. A search for `ann@example.com`
-//! also finds `joann@example.com`, whose message would be lost.
+//! Finds the messages that an erasure by text must spare. A search for `ann@example.com` also
+//! finds `joann@example.com`, whose message would be lost.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use outboxd_store::{Extent, OutboxAdmin, StoreError, contains_whole_words};
 use super::fields::{FieldSearch, PAYLOADS_AT_ONCE};
 use super::linked::LinkedMessage;
 
-/// Returns the waiting messages that have `text` only inside a longer word or number. A copy lacks
+/// Returns the messages that have `text` only inside a longer word or number. A copy lacks
 /// some of its original's text, so that counts too.
 pub(super) async fn partial_matches(
     store: &dyn OutboxAdmin,
@@ -20,13 +20,12 @@ pub(super) async fn partial_matches(
         return Ok(BTreeSet::new());
     };
     let family = |message: &LinkedMessage| [message.id].into_iter().chain(message.original());
-    let waiting = matches.iter().filter(|message| !message.is_finished());
-    let ids = Vec::from_iter(BTreeSet::from_iter(waiting.clone().flat_map(family)));
+    let ids = Vec::from_iter(BTreeSet::from_iter(matches.iter().flat_map(family)));
     let mut whole = BTreeSet::new();
     for ids in ids.chunks(PAYLOADS_AT_ONCE) {
         whole.extend(whole_matches(store, text, ids).await?);
     }
-    let partial = waiting.filter(|message| !family(message).any(|id| whole.contains(&id)));
+    let partial = matches.iter().filter(|message| !family(message).any(|id| whole.contains(&id)));
     Ok(partial.map(|message| message.id).collect())
 }
 

@@ -69,6 +69,11 @@ pub enum Command {
     Init(super::init::InitArgs),
     /// Run a relay, which delivers messages until it is stopped
     Run(RunArgs),
+    /// Print the link that logs you in to a running relay's admin UI
+    ///
+    /// Unless admin_token is set, a relay generates a token at each start. Only its own account
+    /// and root can read it
+    Ui(super::ui::UiArgs),
     /// Create or upgrade the outbox tables
     Migrate(MigrateArgs),
     /// Print the grant statements for the roles of relays and applications

@@ -25,11 +25,6 @@ fn apply(config: &mut Config, passed: &[String]) -> Result<(), String> {
     if !config.environment.as_deref().is_some_and(allows_capture) {
         return Err("--capture marks messages as delivered, so it needs an outbox that is stamped \"development\" or \"test\"; for such a database, set OUTBOXD_ENVIRONMENT=development and run \"outboxd environment stamp\"".into());
     }
-    if config.admin.is_some_and(|address| !address.ip().is_loopback())
-        && config.admin_token.is_none()
-    {
-        return Err("admin_token has no value here; set it, or pass --admin 127.0.0.1:8787".into());
-    }
     let mut capture = Capture::default();
     for target in passed {
         let invalid = |why| format!("--pass: {why}");

@@ -84,7 +84,7 @@ pub async fn environment(global: &Global, command: EnvironmentCommand) -> anyhow
 async fn show(store: &dyn OutboxAdmin) -> anyhow::Result<()> {
     output::line(match store.environments().await?.first() {
         Some(stamp) => format!("the outbox belongs to the environment {stamp:?}"),
-        None => "the outbox has no stamp, so any relay delivers from it".into(),
+        None => "the outbox has no stamp".into(),
     });
     Ok(())
 }

@@ -18,7 +18,7 @@ use crate::config::WrongSettings;
 /// Erases the messages that match the filters in `args`. `old_enough` comes from `--older-than`.
 pub async fn run(global: &Global, args: &PurgeArgs, old_enough: Range<i64>) -> anyhow::Result<()> {
     let terms = args.filters.terms();
-    let mut routing = filters::routing_for(global, &terms)?;
+    let mut routing = filters::routing(global)?;
     if !terms.values("tenant").is_empty() {
         // Only the manifests say where a message names its tenant, so none of them may be missing.
         let config = settings::load_for_command(global)?;
@@ -72,10 +72,13 @@ async fn erase_in(
     if found.spared > 0 {
         output::note(&format!(
             "keeping {} with that text only inside a longer word or number",
-            counted(found.spared, "waiting message")
+            counted(found.spared, "message")
         ));
     }
-    let count = counted(found.count(), "message");
+    let mut count = counted(found.count(), "message");
+    if found.follow_ups > 0 {
+        count += &format!(" ({})", counted(found.follow_ups, "follow-up"));
+    }
     if args.dry_run {
         output::line(format!("would delete {count}; nothing was changed"));
         return Ok(());

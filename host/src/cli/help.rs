@@ -7,7 +7,7 @@ use clap::Command;
 /// that are easy to confuse with another command.
 pub const GROUPS: [(&str, &[&str]); 7] = [
     ("Get started", &["init", "demo", "publish", "receive"]),
-    ("Run a relay", &["run", "migrate", "privileges", "doctor", "environment"]),
+    ("Run a relay", &["run", "ui", "migrate", "privileges", "doctor", "environment"]),
     ("Inspect messages", &["stats", "ls", "messages", "failures", "changes"]),
     ("Send messages again", &["redrive", "replay", "messages retry-now"]),
     ("Control delivery", &["pause", "resume", "keys", "endpoints", "purge"]),

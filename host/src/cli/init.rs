@@ -156,7 +156,7 @@ database = {database}
 # Each file in this folder is a plugin, which delivers messages. A changed file is reloaded without a restart.
 plugins = "plugins"
 
-# The address of the admin UI. This one is reachable only from this machine.
+# The address of the admin UI. This one is reachable only from this machine. "outboxd ui" prints a link that logs you in.
 admin = "127.0.0.1:8787"
 
 # Plugins cannot reach this machine or its network, unless you allow it here:

@@ -47,6 +47,7 @@ mod show_message;
 mod stats;
 mod suggest;
 mod topic_routes;
+mod ui;
 mod user;
 
 use std::process::ExitCode;
@@ -108,6 +109,7 @@ async fn dispatch(global: &Global, command: Command) -> anyhow::Result<ExitCode>
         Command::Man => shell::man()?,
         Command::Init(args) => init::init(global, args).await?,
         Command::Receive(args) => receive::receive(args).await?,
+        Command::Ui(args) => ui::ui(global, args).await?,
         Command::Migrate(args) => migrate::migrate(global, args).await?,
         Command::Privileges(args) => privileges::privileges(global, args).await?,
         Command::Publish(args) => publish::publish(global, args).await?,

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
@@ -109,10 +110,11 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Creates the file and its folders. Fails if the file exists.
+/// Creates the file and its folders. Fails if the file exists. It has a payload, so other accounts
+/// can't read it.
 fn write_new_file(file: &Path, text: &str) -> std::io::Result<()> {
     if let Some(folder) = file.parent() {
         fs::create_dir_all(folder)?;
     }
-    File::create_new(file)?.write_all(text.as_bytes())
+    File::options().write(true).create_new(true).mode(0o600).open(file)?.write_all(text.as_bytes())
 }

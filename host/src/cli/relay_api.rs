@@ -4,18 +4,26 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use outboxd_daemon::generated_token;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::config::Config;
 use crate::config::database_name::canonical_name;
+use crate::config::{Config, WrongSettings};
 
 /// The timeout for commands that also work without a relay.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
+
+/// Returns the admin address for a command that needs a running relay.
+pub fn address(config: &Config) -> anyhow::Result<SocketAddr> {
+    config.admin.ok_or_else(|| WrongSettings::one(
+        "the admin address is \"off\" in the settings; pass the address of a relay with --admin",
+    ))
+}
 
 /// Returns the JSON at `path`, or `None` if no relay with this database URL and table runs at the
 /// admin address. With `[outboxes]`, the relay must serve one of the entries.
@@ -28,7 +36,7 @@ pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<O
     {
         return Ok(None);
     }
-    let relay = get(address, "/api/relay", config.token_for_reading(), TIMEOUT).await?;
+    let relay = get(config, address, "/api/relay", TIMEOUT).await?;
     let is_same_outbox = if config.outboxes.is_empty() {
         relay["database"] == canonical_name(&config.database) && relay["table"] == config.table
     } else {
@@ -38,7 +46,7 @@ pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<O
     if !is_same_outbox {
         return Ok(None);
     }
-    get(address, path, config.token_for_reading(), TIMEOUT).await.map(Some)
+    get(config, address, path, TIMEOUT).await.map(Some)
 }
 
 /// Returns whether the relay has an entry of the same name. Their URLs may differ, since a command
@@ -46,7 +54,7 @@ pub async fn get_if_same_outbox(config: &Config, path: &str) -> anyhow::Result<O
 async fn serves_an_entry(config: &Config, address: SocketAddr) -> bool {
     for source in &config.outboxes {
         let path = format!("/api/outboxes?outbox={}&limit=1", source.name());
-        if get(address, &path, config.token_for_reading(), TIMEOUT).await.is_ok() {
+        if get(config, address, &path, TIMEOUT).await.is_ok() {
             return true;
         }
     }
@@ -55,6 +63,17 @@ async fn serves_an_entry(config: &Config, address: SocketAddr) -> bool {
 
 /// Returns the JSON at `path` of the API. Fails if that takes longer than `time_limit`.
 pub async fn get(
+    config: &Config,
+    address: SocketAddr,
+    path: &str,
+    time_limit: Duration,
+) -> anyhow::Result<Value> {
+    let configured = config.admin_token.clone().or_else(|| config.admin_read_only_token.clone());
+    let token = configured.or_else(|| generated_token::read(address));
+    get_with_token(address, path, token.as_ref(), time_limit).await
+}
+
+pub async fn get_with_token(
     address: SocketAddr,
     path: &str,
     token: Option<&SecretString>,

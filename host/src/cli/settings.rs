@@ -57,10 +57,15 @@ pub fn load_for_checks(global: &Global) -> anyhow::Result<Config> {
 
 /// Reads the configuration for a command that opens no database.
 pub fn load_without_database(global: &Global) -> anyhow::Result<Config> {
+    load_without_database_with(global, Overrides::default())
+}
+
+/// Like [`load_without_database`], with the command's own flags.
+pub fn load_without_database_with(global: &Global, overrides: Overrides) -> anyhow::Result<Config> {
     // Act as if `--database` named the default, so that the configured URLs aren't needed.
     let global =
         Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
-    Ok(read(&global, Overrides::default(), Purpose::Outbox)?.0.config)
+    Ok(read(&global, overrides, Purpose::Outbox)?.0.config)
 }
 
 /// Returns the URL that the file names, even if a flag or a variable takes precedence.

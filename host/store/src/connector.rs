@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,10 +17,9 @@ use sqlx::{ConnectOptions, Connection};
 use tokio::net::lookup_host;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
-use tracing::warn;
 
 use crate::error::shortage;
-use crate::{ErrorCause, ErrorClass, OutboxError, UrlReader, tls};
+use crate::{ErrorCause, OutboxError, UrlReader, tls};
 
 /// If a server has not responded after this time, the next one is tried in parallel.
 const NEXT_SERVER_AFTER: Duration = Duration::from_secs(1);
@@ -34,9 +33,6 @@ const PROBE_THREADS_AFTER: Duration = Duration::from_secs(1);
 /// What differs between PostgreSQL and MySQL while connecting.
 #[async_trait]
 pub(crate) trait Driver: Connection + Sized + 'static {
-    /// The URL parameter that turns TLS off.
-    const WITHOUT_TLS: &'static str;
-
     /// Whether the server accepts writes.
     async fn is_writable(&mut self) -> sqlx::Result<bool>;
 
@@ -45,9 +41,6 @@ pub(crate) trait Driver: Connection + Sized + 'static {
 
     /// Connects to this address, and still verifies the certificate against the host name.
     fn at_address(server: &Server<Self>, address: IpAddr) -> Self::Options;
-
-    /// Turns TLS off, if the URL only prefers it.
-    fn without_tls(options: &Self::Options) -> Option<Self::Options>;
 
     /// The URL that has the same effect as [`Driver::at_address`].
     fn url_at(server: &Server<Self>, address: IpAddr) -> String;
@@ -316,29 +309,9 @@ async fn open_and_check<C: Driver>(server: Server<C>) -> Result<(Opened<C>, bool
     Ok((opened, is_writable))
 }
 
-/// Connects to one server. Like libpq, it continues without TLS if the URL only prefers TLS and no
-/// handshake is possible.
 async fn open_one<C: Driver>(server: Server<C>) -> Result<Opened<C>, OutboxError> {
-    let error = match server.options.connect().await {
-        Ok(connection) => return Ok(Opened { connection, server }),
-        Err(error) => error,
-    };
-    let handshake_problem = tls::incompatibility(&error);
-    let (Some(reason), Some(options)) = (handshake_problem, C::without_tls(&server.options)) else {
-        return Err(tls::explain(&error, &server.url).unwrap_or_else(|| error.into()));
-    };
-    let connection = options.connect().await.map_err(|error| {
-        let error = OutboxError::from(error)
-            .with_prefix(&format!("{reason}; connecting without TLS failed too: "));
-        match error.class() {
-            ErrorClass::Unavailable | ErrorClass::Broken => error,
-            // No row is involved yet.
-            ErrorClass::Locked | ErrorClass::Refused => OutboxError::unavailable(error.reason()),
-        }
-    })?;
-    static WARNED: Once = Once::new();
-    WARNED.call_once(|| warn!("connections to the database are not encrypted: {reason}"));
-    let separator = if server.url.contains('?') { '&' } else { '?' };
-    let url = format!("{}{separator}{}", server.url, C::WITHOUT_TLS);
-    Ok(Opened { connection, server: Server { url, options, host: server.host } })
+    match server.options.connect().await {
+        Ok(connection) => Ok(Opened { connection, server }),
+        Err(error) => Err(tls::explain(&error, &server.url).unwrap_or_else(|| error.into())),
+    }
 }

@@ -1,6 +1,6 @@
 //! Explains why a TLS connection to the database failed.
 //!
-//! The driver only reports the debug output of its TLS library. So the tables below pair a part of
+//! The driver only reports the debug output of its TLS library. So the table below pairs a part of
 //! that output with an explanation for the operator.
 
 use std::io::ErrorKind;
@@ -8,23 +8,24 @@ use std::io::ErrorKind;
 use crate::OutboxError;
 
 const OLD_CERTIFICATE: &str = "the server has an X.509 version 1 certificate, which outboxd cannot use; issue a version 3 \
-                               certificate, for example with \"openssl req -x509\"";
+                               certificate with \"openssl req -x509\", or connect without encryption, with sslmode=disable";
 const NO_COMMON_PROTOCOL: &str = "the server supports none of outboxd's TLS versions and ciphers; enable TLS 1.3, or TLS 1.2 \
                                  with ECDHE and AES-GCM";
-
-/// Errors after which no handshake with this server can succeed, whatever the URL says.
-const INCOMPATIBLE: [(&str, &str); 4] = [
-    ("UnsupportedCertVersion", OLD_CERTIFICATE),
-    ("peer is incompatible", NO_COMMON_PROTOCOL),
-    ("alert: ProtocolVersion", NO_COMMON_PROTOCOL),
-    ("alert: HandshakeFailure", NO_COMMON_PROTOCOL),
-];
 
 const NO_CLIENT_CERTIFICATE: &str =
     "the server rejects the client certificate; check sslcert and sslkey in the URL";
 
-/// Errors that the operator can fix by changing a certificate or the URL.
-const CERTIFICATE_ERRORS: [(&str, &str); 8] = [
+/// Errors that the operator can fix on the server, or by changing a certificate or the URL.
+const EXPLANATIONS: [(&str, &str); 13] = [
+    ("UnsupportedCertVersion", OLD_CERTIFICATE),
+    ("peer is incompatible", NO_COMMON_PROTOCOL),
+    ("alert: ProtocolVersion", NO_COMMON_PROTOCOL),
+    ("alert: HandshakeFailure", NO_COMMON_PROTOCOL),
+    (
+        "not valid for name",
+        "the server's certificate is for another name, which outboxd checks whenever it verifies one; use that name as the \
+         URL's host",
+    ),
     (
         "UnknownIssuer",
         "the server's certificate is from an unknown authority; name the authority's PEM file in the URL with sslrootcert \
@@ -49,20 +50,13 @@ const CERTIFICATE_ERRORS: [(&str, &str); 8] = [
     ("KeyMismatch", "sslkey is not the key of the certificate in sslcert"),
 ];
 
-fn lookup(error: &sqlx::Error, table: &[(&str, &'static str)]) -> Option<&'static str> {
+fn lookup(error: &sqlx::Error) -> Option<&'static str> {
     // An error that the database itself sent is not from the TLS library.
     if error.as_database_error().is_some() {
         return None;
     }
     let text = error.to_string();
-    table.iter().find(|(name, _)| text.contains(name)).map(|(_, explanation)| *explanation)
-}
-
-/// Explains an error if it means that TLS cannot work with this server.
-pub(crate) fn incompatibility(error: &sqlx::Error) -> Option<&'static str> {
-    // A failed handshake is an I/O error. `Error::Tls` is about our own files, not about the
-    // server.
-    if matches!(error, sqlx::Error::Io(_)) { lookup(error, &INCOMPATIBLE) } else { None }
+    EXPLANATIONS.iter().find(|(name, _)| text.contains(name)).map(|(_, explanation)| *explanation)
 }
 
 /// Explains an error if it is about TLS. Most count as temporary, since a certificate can be
@@ -75,7 +69,7 @@ pub(crate) fn explain(error: &sqlx::Error, url: &str) -> Option<OutboxError> {
         sqlx::Error::Tls(error) if error.to_string().contains("UnsupportedCertVersion") => {
             "the client certificate has X.509 version 1, which outboxd cannot use; issue a version 3 certificate".into()
         }
-        _ => incompatibility(error).or_else(|| lookup(error, &CERTIFICATE_ERRORS))?.into(),
+        _ => lookup(error)?.into(),
     };
     Some(match error {
         sqlx::Error::Configuration(_) => OutboxError::broken(explanation),

@@ -29,12 +29,8 @@ pub fn try_one(text: &str) {
                 {
                     checked.unwrap_or_else(|error| assert_readable(&error));
                 }
-                let is_open = config.admin.is_some_and(|address| !address.ip().is_loopback());
-                assert!(
-                    !is_open || config.admin_token.is_some() || purpose == Purpose::Outbox,
-                    "{:?}",
-                    config.admin
-                );
+                let is_public = config.admin.is_some_and(|address| !address.ip().is_loopback());
+                assert!(!(is_public && config.is_admin_open), "{:?}", config.admin);
                 assert!(config.relay.lease >= Duration::from_secs(1));
                 assert!(config.statement_timeout() < config.relay.lease);
                 assert!(

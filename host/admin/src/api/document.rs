@@ -28,7 +28,7 @@ pub fn base() -> OpenApi {
     let mut document = <BaseDocument as utoipa::OpenApi>::openapi();
     let components = document.components.get_or_insert_default();
     for (name, scheme, description) in [
-        ("bearer", HttpAuthScheme::Bearer, "The admin token, if the relay has one."),
+        ("bearer", HttpAuthScheme::Bearer, "The admin token, which `outboxd ui --token` prints."),
         (
             "basic",
             HttpAuthScheme::Basic,

@@ -112,7 +112,7 @@ pub struct EraseResult {
     changed: u64,
     /// The matches that stay, because they wait and `include_waiting` is not set.
     kept_waiting: u64,
-    /// The waiting messages that stay, because `text` is only inside a longer word or number.
+    /// The messages that stay, because `text` is only inside a longer word or number.
     spared: u64,
     /// Matching messages are still being published. Stop that, and repeat the request.
     more: bool,

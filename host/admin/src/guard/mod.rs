@@ -1,6 +1,7 @@
 //! Decides whether a request to the admin UI or the API is served: [`site`] checks where a browser
 //! sent it from, and [`token`] checks its credentials.
 
+mod login;
 mod refusal;
 mod site;
 mod token;
@@ -23,6 +24,7 @@ use self::refusal::Refusal;
 use self::site::Site;
 use self::token::Credentials;
 pub use self::token::{Access, CSRF_FIELD};
+use crate::GeneratedToken;
 use crate::operations::actor::{Person, Via};
 use crate::server::Peer;
 use crate::token_rate_limit::TokenRateLimit;
@@ -66,10 +68,21 @@ pub struct Session {
 /// The middleware that rejects a request or passes it on, and adds the security headers to the
 /// response.
 pub async fn check_request(State(guard): State<Guard>, request: Request, next: Next) -> Response {
-    let via = if request.uri().path().starts_with("/api/") { Via::Api } else { Via::Page };
-    let mut response = match guard.admit(request, via).await {
-        Ok(request) => next.run(request).await,
-        Err(refusal) => refusal.response(via),
+    let path = request.uri().path();
+    let via = if path.starts_with("/api/") { Via::Api } else { Via::Page };
+    let generated_token = request.extensions().get::<GeneratedToken>().and(guard.token.load_full());
+    let mut response = match generated_token {
+        Some(token) if path == login::PATH => {
+            login::log_in(request.uri(), request.headers(), &token)
+        }
+        // The login page needs them, and they are the same everywhere.
+        Some(_) if matches!(path, "/assets/style.css" | "/assets/icon.svg") => {
+            next.run(request).await
+        }
+        _ => match guard.admit(request, via).await {
+            Ok(request) => next.run(request).await,
+            Err(refusal) => refusal.response(via),
+        },
     };
     // The preview of an email brings a policy of its own.
     for (name, value) in SECURITY_HEADERS {
@@ -95,10 +108,15 @@ impl Guard {
         let requires_token = admin_token.is_some();
         let site = site::check(&head.method, &head.headers, requires_token)?;
         let session = match &admin_token {
+            // It is too long to guess, and a rate limit would let any local account lock out the
+            // operator.
+            Some(admin_token) if head.extensions.get::<GeneratedToken>().is_some() => self
+                .session(admin_token, &credentials)
+                .ok_or_else(|| Refusal::NotLoggedIn { path: head.uri.path().into() })?,
             Some(admin_token) => {
                 self.authenticate(admin_token, &credentials, &head.headers, peer)?
             }
-            // Without a configured token, every request has full access.
+            // With `admin_token = "none"`, every request has full access.
             None => Session::default(),
         };
         if session.access == Access::ReadOnly && !matches!(head.method, Method::GET | Method::HEAD)
@@ -140,15 +158,19 @@ impl Guard {
         if !self.rate_limit.allows(peer) {
             return Err(Refusal::TooManyWrongTokens);
         }
-        let Some(access) = credentials.access(admin_token, self.read_only_token.load().as_deref())
-        else {
+        self.session(admin_token, credentials).ok_or_else(|| {
             self.rate_limit.record_wrong_token(peer, headers[AUTHORIZATION].as_bytes());
-            return Err(Refusal::Unauthorized);
-        };
+            Refusal::Unauthorized
+        })
+    }
+
+    /// Returns `None` if the credentials match neither token.
+    fn session(&self, admin_token: &SecretString, credentials: &Credentials) -> Option<Session> {
+        let access = credentials.access(admin_token, self.read_only_token.load().as_deref())?;
         let csrf_token = match access {
             Access::Full => credentials.csrf_token(),
             Access::ReadOnly => None,
         };
-        Ok(Session { access, csrf_token })
+        Some(Session { access, csrf_token })
     }
 }

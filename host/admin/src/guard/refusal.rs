@@ -19,6 +19,10 @@ pub enum Refusal {
     /// The Origin differs from the Host, and nothing shows that a proxy is the reason.
     ForeignOrigin,
     Unauthorized,
+    /// The request for this path lacks the generated token.
+    NotLoggedIn {
+        path: String,
+    },
     /// The read-only token was used for a change.
     ReadOnly,
     TooManyWrongTokens,
@@ -36,6 +40,10 @@ impl Refusal {
                 let challenges = ["Basic realm=\"outboxd\"", "Bearer"]
                     .map(|challenge| (WWW_AUTHENTICATE, challenge));
                 (status, AppendHeaders(challenges), line).into_response()
+            }
+            Refusal::NotLoggedIn { path } if matches!(via, Via::Page) => super::login::page(&path),
+            Refusal::NotLoggedIn { .. } => {
+                (status, [(WWW_AUTHENTICATE, "Bearer")], line).into_response()
             }
             Refusal::TooManyWrongTokens => {
                 (status, [(RETRY_AFTER, WINDOW.as_secs())], line).into_response()
@@ -62,6 +70,10 @@ impl Refusal {
             Refusal::Unauthorized => (
                 StatusCode::UNAUTHORIZED,
                 "the admin_token is required: as a Bearer token, or as the password with any user name",
+            ),
+            Refusal::NotLoggedIn { .. } => (
+                StatusCode::UNAUTHORIZED,
+                "a Bearer token is required; \"outboxd ui --token\" prints it for the relay's own account and for root",
             ),
             Refusal::ReadOnly => {
                 (StatusCode::FORBIDDEN, "this token is read-only; changes require the admin_token")

@@ -1,6 +1,6 @@
 //! Protects against cross-site requests and DNS rebinding.
 //!
-//! A browser sends Basic credentials automatically, and on loopback no credentials are needed. So
+//! A browser sends its credentials automatically, and `admin_token = "none"` needs none. So
 //! without these checks, a page on another site could act as the operator. They only use headers
 //! that a page cannot set: Host, Origin and Sec-Fetch-Site. `X-Forwarded-*` is ignored, because a
 //! page that uses DNS rebinding can set it.

@@ -20,10 +20,11 @@ pub enum Access {
     ReadOnly,
 }
 
-/// The content of the Authorization header.
+/// The content of the Authorization header, or else of the login's cookie.
 pub enum Credentials {
     None,
     Bearer(String),
+    Cookie(String),
     /// The password is the token.
     Basic {
         user: String,
@@ -47,7 +48,8 @@ impl Credentials {
             Some((scheme, pair)) if scheme.eq_ignore_ascii_case("basic") => {
                 basic(pair.trim()).unwrap_or(Credentials::None)
             }
-            _ => Credentials::None,
+            _ => super::login::token_in_cookie(headers)
+                .map_or(Credentials::None, |token| Credentials::Cookie(token.into())),
         }
     }
 
@@ -57,7 +59,10 @@ impl Credentials {
         token: &SecretString,
         read_only_token: Option<&SecretString>,
     ) -> Option<Access> {
-        let (Credentials::Bearer(given) | Credentials::Basic { password: given, .. }) = self else {
+        let (Credentials::Bearer(given)
+        | Credentials::Cookie(given)
+        | Credentials::Basic { password: given, .. }) = self
+        else {
             return None;
         };
         let matches = |token: &SecretString| {
@@ -76,7 +81,9 @@ impl Credentials {
     /// A Bearer token gets no CSRF token, because a proxy may add it to every request, including
     /// those of a DNS rebinding attack.
     pub fn csrf_token(&self) -> Option<String> {
-        let Credentials::Basic { password, .. } = self else { return None };
+        let (Credentials::Basic { password, .. } | Credentials::Cookie(password)) = self else {
+            return None;
+        };
         Some(
             BASE64_URL_SAFE_NO_PAD
                 .encode(Sha256::digest(format!("outboxd CSRF token\0{password}"))),

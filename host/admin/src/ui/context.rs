@@ -24,16 +24,20 @@ pub struct Context {
 impl Context {
     /// The context of a request for `path`.
     pub fn new(path: &str, outbox: Option<&str>, csrf_token: Option<String>) -> Context {
-        let root = match path.matches('/').count() {
-            0 | 1 => "./".into(),
-            slashes => "../".repeat(slashes - 1),
-        };
-        Context { root, outbox: outbox.map(Into::into), csrf_token }
+        Context { root: root_of(path), outbox: outbox.map(Into::into), csrf_token }
     }
 
     /// Runs `render` with this context.
     pub async fn scope<T>(self, render: impl Future<Output = T>) -> T {
         CONTEXT.scope(self, render).await
+    }
+}
+
+/// Returns the URL of the root, relative to the page at `path`.
+pub fn root_of(path: &str) -> String {
+    match path.matches('/').count() {
+        0 | 1 => "./".into(),
+        slashes => "../".repeat(slashes - 1),
     }
 }
 

@@ -24,6 +24,13 @@ pub fn text_with_urls(text: &str) -> Cow<'_, str> {
     redact_values(text, &Values::of(patterns::urls(text).flat_map(url_credentials)))
 }
 
+/// Masks what may be a token in the path of a customer's URL. Customers can't declare their secrets,
+/// so a short one counts too.
+pub fn endpoint_url(url: &str) -> Cow<'_, str> {
+    let ranges = patterns::generated_segments(url).map(|segment| patterns::range_in(url, segment));
+    apply_masks(url, &Vec::from_iter(ranges))
+}
+
 /// Like [`text_with_urls`], and also redacts JSON fields such as `access_token`. For data that a
 /// plugin stored verbatim.
 pub fn stored_by_plugin(text: &str) -> Cow<'_, str> {

@@ -12,6 +12,8 @@ use super::values::{BYTES_MIN, WINDOW};
 
 /// The text that replaces each credential.
 pub const MASK: &str = "[secret]";
+/// The length of an MD5 digest in hex, which is the shortest signature in use.
+const SIGNATURE_BYTES_MIN: usize = 32;
 /// Longer text before a `=` or `:` is not a name. Bytes.
 const NAME_BYTES_MAX: usize = 64;
 
@@ -44,8 +46,29 @@ pub(super) fn credential_ranges(text: &str, parameters: &BTreeSet<String>) -> Ve
             found.push(range_in(text, value));
         }
     }
+    found.extend(echoed_signatures(text).map(|signature| range_in(text, signature)));
     found.retain(|range| !is_harmless(&text[range.clone()]));
     found
+}
+
+/// Returns the values of headers such as `webhook-signature` that a target has echoed, as JSON or
+/// as lines. Whoever has one can repeat its request.
+fn echoed_signatures(text: &str) -> impl Iterator<Item = &str> {
+    let names = ["ignature", "IGNATURE"].into_iter().flat_map(|name| text.match_indices(name));
+    names.flat_map(|(at, name)| {
+        let rest = text[at + name.len()..]
+            .trim_start_matches(|char: char| char == '-' || char.is_ascii_digit());
+        let value = rest.trim_start_matches(['"', '\'']).strip_prefix(':').unwrap_or_default();
+        let words =
+            value.trim_start_matches([' ', '[', '"', '\'']).split([' ', '"', '\'', '\r', '\n']);
+        words.take_while(|word| word.len() >= SIGNATURE_BYTES_MIN)
+    })
+}
+
+/// Returns the segments of a URL's path that aren't plain words.
+pub(super) fn generated_segments(url: &str) -> impl Iterator<Item = &str> {
+    let before_query = url.split(['?', '#']).next().unwrap_or_default();
+    before_query.split('/').skip(3).filter(|segment| looks_generated(segment))
 }
 
 /// Returns the value that follows a `=`, without its quotes.
@@ -202,7 +225,7 @@ fn name_at_end(text: &str) -> &str {
 }
 
 /// Returns the position of `part`, which must be a slice of `text`.
-fn range_in(text: &str, part: &str) -> Range<usize> {
+pub(super) fn range_in(text: &str, part: &str) -> Range<usize> {
     let start = part.as_ptr().addr() - text.as_ptr().addr();
     start..start + part.len()
 }
@@ -242,6 +265,19 @@ mod tests {
                 expected,
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn an_echoed_signature_is_found_and_a_complaint_is_not() {
+        let signature = "v1,K5oZfzN95Z9UVu1EsfQmfVNQhnkZ2pj9o9NDN/H/pI4=";
+        for (text, count) in [
+            (format!(r#"{{"webhook-signature": "{signature} {signature}", "a": 1}}"#), 2),
+            (format!("X-Hub-Signature-256: {signature}\r\nhost: a"), 1),
+            (format!(r#"{{"HTTP_WEBHOOK_SIGNATURE":["{signature}"]}}"#), 1),
+            ("invalid signature: no timestamp".into(), 0),
+        ] {
+            assert_eq!(Vec::from_iter(echoed_signatures(&text)), vec![signature; count], "{text}");
         }
     }
 

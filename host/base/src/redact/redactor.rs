@@ -96,6 +96,13 @@ impl Redactor {
         }
     }
 
+    /// Like [`Self::watch_url`], and also watches what [`super::endpoint_url`] masks.
+    pub fn watch_endpoint_url(&self, url: &str) {
+        self.watch_url(url);
+        patterns::generated_segments(url)
+            .for_each(|segment| self.0.lock().watch(Kind::Credential, segment));
+    }
+
     /// Stops guessing at the path of a request that a header authenticates. A segment stays masked
     /// if there is another reason, such as a setting or a response's field `token`.
     #[doc(hidden)]

@@ -56,7 +56,7 @@ pub(super) fn kind_of_header(name: &str) -> Option<Kind> {
 }
 
 /// Whether a header holds a signature. A signature is computed anew for each request, so it is
-/// masked in its own header but not searched for in other text.
+/// found by its name, and never searched for by its value.
 pub(super) fn is_signature(header: &str) -> bool {
     ends_with_word(header, "signature")
         || header.split(['-', '_']).any(|word| matches!(word, "signature" | "sig" | "hmac"))

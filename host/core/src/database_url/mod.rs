@@ -7,6 +7,7 @@ mod kind;
 mod mysql;
 mod parts;
 mod postgres;
+mod postgres_tls;
 
 pub use kind::DatabaseKind;
 pub use mysql::{check_mysql_url, mysql_url};

@@ -29,19 +29,19 @@ const IGNORED: [&str; 17] = [
     "sqlmode",
 ];
 
-/// The values of `ssl-mode`, weakest first.
+/// The values of `ssl-mode` that we use, weakest first. Our driver always trusts the public
+/// certificate authorities too, so `verify_ca` would accept anyone's certificate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Tls {
     Disabled,
     Preferred,
     Required,
-    VerifyCa,
     VerifyIdentity,
 }
 
 impl Tls {
     fn as_str(self) -> &'static str {
-        ["disabled", "preferred", "required", "verify_ca", "verify_identity"][self as usize]
+        ["disabled", "preferred", "required", "verify_identity"][self as usize]
     }
 
     /// The mode that a parameter asks for. Both arguments are normalized.
@@ -54,16 +54,17 @@ impl Tls {
             ("sslmode", "disabled" | "disable") => Tls::Disabled,
             ("sslmode", "preferred" | "prefer") | ("tls", "preferred") => Tls::Preferred,
             ("sslmode", "required" | "require" | "trust") => Tls::Required,
-            ("sslmode", "verifyca") => Tls::VerifyCa,
-            ("sslmode", "verifyidentity" | "verifyfull") => Tls::VerifyIdentity,
+            ("sslmode", "verifyca" | "verifyidentity" | "verifyfull") => Tls::VerifyIdentity,
             ("ssl" | "tls" | "usessl", "false" | "0") | ("ssldisabled", "true" | "1") => {
                 Tls::Disabled
             }
             ("usessl" | "requiressl", "true")
             | ("tls", "skipverify")
+            // Without TLS, our driver would ask the server for its public key.
+            | ("allowpublickeyretrieval", "false")
             | ("sslaccept", "acceptinvalidcerts")
             | ("ssl", "{rejectunauthorized:false}") => Tls::Required,
-            ("verifyservercertificate" | "sslverifycert", "true" | "1") => Tls::VerifyCa,
+            ("verifyservercertificate" | "sslverifycert" | "sslverifyservercert", "true" | "1") |
             ("ssl" | "tls" | "sslverifyidentity" | "sslcheckhostname", "true" | "1")
             | ("sslaccept", "strict")
             | ("ssl", "{rejectunauthorized:true}") => Tls::VerifyIdentity,
@@ -118,15 +119,10 @@ pub fn mysql_url(url: &str) -> Result<String, String> {
             ("socket" | "unixsocket" | "socketpath" | "localsocket", _) => {
                 driver_parameters.push(format!("socket={value}"))
             }
-            // `ssl-ca` only names a CA certificate. The spelling `ssl_ca` belongs to the next arm.
-            ("sslca", _) if raw_name != "ssl_ca" => {
-                driver_parameters.push(format!("ssl-ca={value}"))
-            }
-            // The drivers that use these names verify the server whenever they are given a CA
-            // certificate.
+            // Clients verify the server whenever they are given a CA certificate.
             ("sslca" | "sslrootcert" | "serversslcert", _) => {
                 driver_parameters.push(format!("ssl-ca={value}"));
-                implied_mode = implied_mode.max(Some(Tls::VerifyCa));
+                implied_mode = implied_mode.max(Some(Tls::VerifyIdentity));
             }
             ("sslcert", _) => driver_parameters.push(format!("ssl-cert={value}")),
             ("sslkey", _) => driver_parameters.push(format!("ssl-key={value}")),
@@ -202,14 +198,15 @@ mod tests {
         for (query, mode) in [
             ("useSSL=false", "disabled"),
             ("useSSL=true&verifyServerCertificate=false", "required"),
-            ("verifyServerCertificate=true&useSSL=true", "verify_ca"),
+            ("verifyServerCertificate=true&useSSL=true", "verify_identity"),
             ("sslMode=VERIFY_IDENTITY", "verify_identity"),
             ("tls=skip-verify", "required"),
             ("tls=true", "verify_identity"),
             ("sslaccept=strict", "verify_identity"),
             ("ssl={\"rejectUnauthorized\":true}", "verify_identity"),
             ("ssl=%7B%22rejectUnauthorized%22%3Afalse%7D", "required"),
-            ("ssl_ca=/ca.pem", "verify_ca"),
+            ("ssl-ca=/ca.pem", "verify_identity"),
+            ("allowPublicKeyRetrieval=false", "required"),
             ("ssl_mode=required&ssl_verify_identity=True", "verify_identity"),
         ] {
             let url = mysql_url(&format!("mysql://db/shop?{query}")).unwrap();

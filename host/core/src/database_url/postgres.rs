@@ -4,12 +4,10 @@ use std::borrow::Cow;
 
 use super::kind::DatabaseKind;
 use super::parts::{Parts, is_tuning, join, normalized, split_port};
+use super::postgres_tls::{Origin, Security, VARIABLES};
 
-/// The parameters that our driver reads, except for the host, the port and the TLS mode.
-const PASSED_THROUGH: [&str; 14] = [
-    "sslrootcert",
-    "ssl-root-cert",
-    "ssl-ca",
+/// The parameters that our driver reads, except for the host, the port and those of `Security`.
+const PASSED_THROUGH: [&str; 11] = [
     "sslcert",
     "ssl-cert",
     "sslkey",
@@ -24,8 +22,9 @@ const PASSED_THROUGH: [&str; 14] = [
 ];
 
 /// The normalized names of parameters that can be dropped, because outboxd chooses or detects these
-/// settings itself.
-const IGNORED: [&str; 7] = [
+/// settings itself. Supabase's integrations add the last two as labels.
+const IGNORED: [&str; 10] = [
+    "fallbackapplicationname",
     "targetsessionattrs",
     "targetservertype",
     "loadbalancehosts",
@@ -33,6 +32,8 @@ const IGNORED: [&str; 7] = [
     "pgbouncer",
     "stringtype",
     "uselibpqcompat",
+    "supa",
+    "workaround",
 ];
 
 /// A PostgreSQL URL, rewritten for our driver.
@@ -42,18 +43,20 @@ pub struct PostgresUrl {
     pub servers: Vec<String>,
     /// The application's default schema, as in Prisma's `?schema=`. It does not move the outbox.
     pub schema: Option<String>,
-    /// The parameters that outboxd ignores although the user may rely on them. Each is given by its
-    /// quoted name, or by its position if the name could be part of a password.
-    pub unsupported: Vec<String>,
 }
 
 impl PostgresUrl {
     pub fn parse(url: &str) -> Result<Self, String> {
-        Self::parse_with(url, None)
+        Self::parse_with(url, |_| None, |_| false)
     }
 
-    /// `default_mode` is the value of `PGSSLMODE`. Only the URL's own `sslmode` may lower it.
-    pub fn parse_with(url: &str, default_mode: Option<&str>) -> Result<Self, String> {
+    /// Also applies libpq's defaults. `variable` reads an environment variable, and `exists` checks
+    /// for a file.
+    pub fn parse_with(
+        url: &str,
+        variable: impl Fn(&str) -> Option<String>,
+        exists: impl Fn(&str) -> bool,
+    ) -> Result<Self, String> {
         if DatabaseKind::of(url)? != DatabaseKind::Postgres {
             return Err("it does not begin with \"postgres://\"".into());
         }
@@ -62,38 +65,39 @@ impl PostgresUrl {
         let mut driver_parameters = Vec::new();
         let mut hosts = Vec::new();
         let mut ports = Vec::new();
-        // `sslmode` sets the explicit TLS mode. The parameters of other drivers imply a mode, or
-        // require that the server is verified.
-        let mut explicit_mode = None;
-        let mut implied_modes = Vec::new();
-        let mut must_verify = false;
+        let is_in_url = |name: &str| {
+            parts.parameters.iter().any(|(own, _)| normalized(own) == normalized(name))
+        };
+        let defaults = Vec::from_iter(VARIABLES.iter().filter_map(|&(variable_name, name)| {
+            let value =
+                variable(variable_name).filter(|value| !value.is_empty() && !is_in_url(name))?;
+            Some((variable_name, name, value))
+        }));
+        let mut security = Security::default();
+        for (variable_name, name, value) in &defaults {
+            if !security.add(name, value, Origin::Variable) {
+                return Err(format!(
+                    "outboxd cannot apply the variable {variable_name}; correct or unset it"
+                ));
+            }
+        }
+        let origin = if parts.is_jdbc { Origin::JdbcUrl } else { Origin::Url };
         for (index, &(name, value)) in parts.parameters.iter().enumerate() {
-            match (normalized(name).as_str(), normalized(value).as_str()) {
-                ("sslmode", "noverify") => explicit_mode = Some("require"),
-                ("sslmode", _) => explicit_mode = Some(value),
-                ("ssl", "true") if parts.is_jdbc => implied_modes.push("verify-full"),
-                ("ssl", "true" | "1" | "noverify") => implied_modes.push("require"),
-                ("ssl", "require" | "verifyca" | "verifyfull") => implied_modes.push(value),
-                ("ssl", "false" | "0" | "disable" | "prefer")
-                | ("sslaccept", "acceptinvalidcerts") => {}
-                ("sslaccept", "strict") => must_verify = true,
-                // The driver always trusts the public certificate authorities, so only verification
-                // has to be turned on.
-                ("sslrootcert", "system") => must_verify = true,
-                ("channelbinding" | "gssencmode", "disable" | "prefer") => {}
+            if security.add(name, value, origin) {
+                continue;
+            }
+            match normalized(name).as_str() {
                 // SQLAlchemy repeats `host=name:port`. Without ports, the last value wins, as in
                 // libpq.
-                ("host", _) if has_port(&decode_separators(value)) => {
-                    hosts.extend(split_list(value))
-                }
-                ("host", _) => hosts = split_list(value),
-                ("port", _) => ports = split_list(value),
-                ("hostaddr", _) if split_list(value).len() > 1 => {
+                "host" if has_port(&decode_separators(value)) => hosts.extend(split_list(value)),
+                "host" => hosts = split_list(value),
+                "port" => ports = split_list(value),
+                "hostaddr" if split_list(value).len() > 1 => {
                     return Err(
                         "hostaddr lists several addresses; list them as hosts instead".into()
                     );
                 }
-                ("schema" | "currentschema" | "searchpath", _) => {
+                "schema" | "currentschema" | "searchpath" => {
                     parsed.schema = split_list(value).into_iter().next()
                 }
                 // The driver also reads `options[NAME]`, whose bracket may be encoded as `%5B`.
@@ -103,25 +107,19 @@ impl PostgresUrl {
                 {
                     driver_parameters.push(format!("{name}={value}"));
                 }
-                (name, _) if is_tuning(name) || IGNORED.contains(&name) => {}
-                _ => parsed.unsupported.push(parts.describe(index)),
+                name if is_tuning(name) || IGNORED.contains(&name) => {}
+                _ => {
+                    return Err(format!(
+                        "outboxd cannot apply its parameter {}; correct it, or remove it and use sslmode=verify-full",
+                        parts.describe(index)
+                    ));
+                }
             }
         }
-        let mode = if must_verify {
-            // An explicit mode only wins if it verifies too, or if it disables TLS.
-            let verifies = |mode: &str| tls_strength(mode) > tls_strength("require");
-            match explicit_mode {
-                Some(mode) if verifies(mode) || normalized(mode) == "disable" => Some(mode),
-                _ => Some("verify-full"),
-            }
-        } else if explicit_mode.is_some() {
-            explicit_mode
-        } else {
-            // An implied mode only applies if it is stricter than the default.
-            let strictest = implied_modes.into_iter().max_by_key(|mode| tls_strength(mode));
-            strictest.filter(|mode| tls_strength(mode) > default_mode.map_or(0, tls_strength))
+        let default_file = |name: &str| {
+            Some(format!("{}/.postgresql/{name}", variable("HOME")?)).filter(|path| exists(path))
         };
-        driver_parameters.extend(mode.map(|mode| format!("sslmode={mode}")));
+        driver_parameters.extend(security.driver_parameters(default_file)?);
         parsed.servers = server_urls(&parts, &hosts, &ports, &driver_parameters)?;
         Ok(parsed)
     }
@@ -152,14 +150,6 @@ pub fn postgres_url_at(url: &str, host: &str, port: u16) -> Result<String, Strin
     // Keep a JDBC URL recognizable, because its `ssl=true` is stricter than that of other drivers.
     let scheme = if parts.is_jdbc { "jdbc:postgresql" } else { "postgres" };
     Ok(join(scheme, parts.userinfo, &server, parts.path, &driver_parameters))
-}
-
-/// Ranks a TLS mode. Those that allow an unencrypted connection are 0.
-fn tls_strength(mode: &str) -> usize {
-    ["require", "verifyca", "verifyfull"]
-        .iter()
-        .position(|known| *known == normalized(mode))
-        .map_or(0, |rank| rank + 1)
 }
 
 fn decode_separators(value: &str) -> String {
@@ -280,7 +270,12 @@ mod tests {
             ("postgresql://db/shop?sslmode=require&sslaccept=strict", "?sslmode=verify-full"),
             ("postgres://db/shop?sslrootcert=system&ssl=true", "?sslmode=verify-full"),
             ("postgres://db/shop?sslmode=require&sslrootcert=system", "?sslmode=verify-full"),
-            ("postgres://db/shop?ssl=verify-ca&ssl=true", "?sslmode=verify-ca"),
+            ("postgres://db/shop?ssl=verify-ca&ssl=true", "?sslmode=verify-full"),
+            ("postgres://db/shop?sslmode=require&channel_binding=require", "?sslmode=verify-full"),
+            (
+                "postgres://db/shop?sslmode=require&sslrootcert=a",
+                "?sslrootcert=a&sslmode=verify-full",
+            ),
             ("postgres://db/shop?ssl=true", "?sslmode=require"),
             ("postgres://db/shop?sslmode=no-verify", "?sslmode=require"),
             ("postgres://db/shop?sslrootcert=system", "?sslmode=verify-full"),
@@ -292,28 +287,41 @@ mod tests {
             let parsed = PostgresUrl::parse(url).unwrap();
 
             assert_eq!(parsed.servers, [format!("postgres://db/shop{query}")], "{url}");
-            assert_eq!(parsed.unsupported, [""; 0], "{url}");
         }
     }
 
     #[test]
-    fn an_implied_tls_mode_never_lowers_the_default() {
-        let rewritten = |default| {
-            PostgresUrl::parse_with("postgres://db/shop?ssl=true", Some(default)).unwrap().servers
-        };
+    fn the_defaults_of_libpq_apply_unless_the_url_has_its_own() {
+        for (query, variable, file, expected) in [
+            ("ssl=true", ("PGSSLMODE", "verify-full"), "", Ok("?sslmode=verify-full")),
+            ("ssl=true", ("PGSSLMODE", "prefer"), "", Ok("?sslmode=require")),
+            ("sslmode=disable", ("PGSSLMODE", "require"), "", Ok("?sslmode=disable")),
+            ("sslmode=require", ("PGSSLROOTCERT", "a"), "", Ok("?sslmode=verify-full")),
+            ("", ("PGSSLROOTCERT", "a"), "", Ok("")),
+            ("", ("HOME", "/h"), "root.crt", Ok("")),
+            (
+                "sslmode=require",
+                ("HOME", "/h"),
+                "root.crt",
+                Ok("?sslrootcert=/h/.postgresql/root.crt&sslmode=verify-full"),
+            ),
+            ("sslrootcert=a", ("HOME", "/h"), "root.crl", Err("root.crl")),
+            ("", ("PGSSLMODE", "verify"), "", Err("PGSSLMODE")),
+            ("", ("PGREQUIREAUTH", "scram-sha-256"), "", Err("PGREQUIREAUTH")),
+        ] {
+            let parsed = PostgresUrl::parse_with(
+                &format!("postgres://db/shop?{query}"),
+                |name| (name == variable.0).then(|| variable.1.into()),
+                |path| path == format!("/h/.postgresql/{file}"),
+            );
 
-        assert_eq!(rewritten("verify-full"), ["postgres://db/shop"]);
-        assert_eq!(rewritten("prefer"), ["postgres://db/shop?sslmode=require"]);
-    }
-
-    #[test]
-    fn parameters_without_an_effect_are_listed() {
-        let parsed =
-            PostgresUrl::parse("postgres://db/shop?schema=app&channel_binding=require&canary")
-                .unwrap();
-
-        assert_eq!(parsed.schema.as_deref(), Some("app"));
-        assert_eq!(parsed.unsupported, ["\"channel_binding\"", "number 3"]);
+            match expected {
+                Ok(query) => {
+                    assert_eq!(parsed.unwrap().servers, [format!("postgres://db/shop{query}")])
+                }
+                Err(name) => assert!(parsed.is_err_and(|error| error.contains(name)), "{name}"),
+            }
+        }
     }
 
     #[test]
@@ -342,6 +350,8 @@ mod tests {
             ("postgres://shop:canary@db:port/shop", "port is not a number"),
             ("postgres:///shop?password=canary&host=a,b&port=1,2,3", "3 ports for 2 hosts"),
             ("postgres://shop:canary@a,b/shop", "several hosts"),
+            ("postgres://db/shop?sslmdoe=require", "parameter \"sslmdoe\""),
+            ("postgres://db/shop?schema=app&canary", "parameter number 2"),
             ("mysql://shop:canary@db/shop", "postgres://"),
         ] {
             let error = postgres_url(url).unwrap_err();

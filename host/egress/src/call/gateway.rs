@@ -60,10 +60,9 @@ pub(crate) enum Transport {
     Mock(Arc<Script>),
 }
 
-/// The policy and connections for customer endpoints that have grants of their own.
+/// The connections to customer endpoints.
 #[derive(Clone)]
 pub(crate) struct EndpointRoute {
-    pub(crate) policy: EgressPolicy,
     pub(crate) connector: Connector,
     /// A separate pool, because a connection that the handler has opened to a private address must
     /// not carry a request to a customer's URL.

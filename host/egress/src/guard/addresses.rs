@@ -33,6 +33,8 @@ pub struct AddressGuard {
     pub manifest: ManifestName,
     /// The private networks that outboxd.toml allows a manifest to grant, for error messages.
     pub grantable_networks: Vec<IpNet>,
+    /// Whether customers choose the addresses, for error messages.
+    pub is_for_endpoints: bool,
 }
 
 impl AddressGuard {
@@ -81,7 +83,9 @@ impl AddressGuard {
     /// relay's own connections, so the error points to outboxd.toml.
     pub fn check_broker(&self, name: &str, address: SocketAddr) -> Result<(), String> {
         self.check_with(address, |ip| {
-            format!("add \"{ip}\" to private_networks of brokers.{name} in outboxd.toml")
+            format!(
+                "to allow it, add \"{ip}\" to private_networks of brokers.{name} in outboxd.toml"
+            )
         })
     }
 
@@ -94,10 +98,7 @@ impl AddressGuard {
         for ip in embedded_ipv4(address.ip()) {
             if !is_public(ip) && !self.private_networks.iter().any(|network| network.contains(&ip))
             {
-                return Err(format!(
-                    "{address} is not a public address; to allow it, {}",
-                    how_to_grant(ip)
-                ));
+                return Err(format!("{address} is not a public address; {}", how_to_grant(ip)));
             }
         }
         Ok(())
@@ -105,10 +106,15 @@ impl AddressGuard {
 
     /// Returns advice for an error: which line to add to which files in order to allow `ip`.
     fn how_to_grant(&self, ip: IpAddr) -> String {
+        if self.is_for_endpoints {
+            return super::policy::ENDPOINT_ADVICE.into();
+        }
         let grantable = self.grantable_networks.iter().find(|network| network.contains(&ip));
         let network = grantable.copied().unwrap_or(IpNet::from(ip));
-        let line =
-            format!("add \"{network}\" to private_networks in [grants] of {}", self.manifest);
+        let line = format!(
+            "to allow it, add \"{network}\" to private_networks in [grants] of {}",
+            self.manifest
+        );
         match grantable {
             Some(_) => line,
             None => format!("{line}, and in [sandbox] of outboxd.toml"),

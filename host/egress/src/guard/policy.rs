@@ -17,6 +17,9 @@ pub(crate) const URL_BYTES_MAX: usize = 8 << 10;
 pub(crate) const HEADERS_MAX: usize = 100;
 pub(crate) const HEADER_BYTES_MAX: usize = 64 << 10;
 
+pub(crate) const ENDPOINT_ADVICE: &str =
+    "change the endpoint's URL, since whatever grants.endpoints allows is open to every customer";
+
 /// A plugin's network grants. Checking them needs only the request itself, without DNS or other
 /// I/O.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +53,9 @@ impl fmt::Display for ManifestName {
 impl EgressPolicy {
     /// Checks that a request's method and URI are allowed, and returns its destination.
     pub(crate) fn admit(&self, method: &Method, uri: &Uri) -> Result<Destination, EgressError> {
-        self.admit_among(&self.hosts, method, uri)
+        Self::admit_among(&self.hosts, method, uri, |destination| {
+            format!("to allow it, add \"{destination}\" to [grants] hosts of {}", self.manifest)
+        })
     }
 
     /// Like [`Self::admit`], for the URL of a customer endpoint.
@@ -59,14 +64,14 @@ impl EgressPolicy {
         method: &Method,
         uri: &Uri,
     ) -> Result<Destination, EgressError> {
-        self.admit_among(&self.endpoint_hosts, method, uri)
+        Self::admit_among(&self.endpoint_hosts, method, uri, |_| ENDPOINT_ADVICE.into())
     }
 
     fn admit_among(
-        &self,
         hosts: &[HostPattern],
         method: &Method,
         uri: &Uri,
+        advice: impl Fn(&Destination) -> String,
     ) -> Result<Destination, EgressError> {
         let refuse = |why: String| Err(EgressError::Denied(why));
         if *method == Method::CONNECT || *method == Method::TRACE {
@@ -86,10 +91,7 @@ impl EgressPolicy {
         }
         let destination = Destination::of(uri).map_err(EgressError::Denied)?;
         if !hosts.iter().any(|pattern| pattern.matches(&destination)) {
-            return refuse(format!(
-                "{destination} is not granted; to allow it, add \"{destination}\" to [grants] hosts of {}",
-                self.manifest
-            ));
+            return refuse(format!("{destination} is not granted; {}", advice(&destination)));
         }
         Ok(destination)
     }

@@ -27,7 +27,7 @@ use crate::call::gateway::{EndpointRoute, Gateway, Transport};
 use crate::call::state::CallEgress;
 use crate::guard::addresses::AddressGuard;
 use crate::guard::destination::Destination;
-use crate::guard::policy::{self, EgressPolicy, ManifestName, is_reserved_header};
+use crate::guard::policy::{self, is_reserved_header};
 use crate::secrets::WrongKind;
 
 /// Marks a request that goes to an endpoint.
@@ -53,11 +53,10 @@ impl Gateway {
         Arc::new(Gateway { endpoint_route, endpoint_signature: options.signature, ..self.clone() })
     }
 
-    /// Builds the policy, connector and pool for endpoints that have grants of their own. A mock
-    /// transport opens no connections, so it gets `None`.
+    /// Builds the connector and pool for endpoints. A mock transport opens no connections, so it
+    /// gets `None`.
     fn route_to_endpoints(&self, private_networks: Vec<IpNet>) -> Option<EndpointRoute> {
         let Transport::Network(pool) = &self.transport else { return None };
-        let manifest = ManifestName(format!("{}, under [grants.endpoints]", self.policy.manifest));
         let guard = AddressGuard {
             private_networks,
             literals: self
@@ -67,15 +66,11 @@ impl Gateway {
                 .filter(|host| host.literal().is_some())
                 .cloned()
                 .collect(),
-            manifest: manifest.clone(),
+            is_for_endpoints: true,
             ..AddressGuard::clone(&self.connector.guard)
         };
         let connector = Connector { guard: Arc::new(guard), ..self.connector.clone() };
-        Some(EndpointRoute {
-            policy: EgressPolicy { manifest, ..self.policy.clone() },
-            connector,
-            pool: pool.sibling(),
-        })
+        Some(EndpointRoute { connector, pool: pool.sibling() })
     }
 }
 
@@ -118,12 +113,7 @@ impl CallEgress {
                 )
             };
             let uri = parse(&endpoint.url).ok_or_else(invalid)?;
-            let policy = self
-                .gateway
-                .endpoint_route
-                .as_ref()
-                .map_or(&self.gateway.policy, |route| &route.policy);
-            let destination = policy.admit_endpoint(method, &uri)?;
+            let destination = self.gateway.policy.admit_endpoint(method, &uri)?;
             add_headers(&mut headers, endpoint)?;
             Ok((destination, uri, policy::strip_reserved_headers(headers)?))
         };
@@ -134,7 +124,7 @@ impl CallEgress {
     /// Tells the redactor about the endpoint's URL, headers and secrets, which its response could
     /// echo.
     pub(crate) fn watch_endpoint(&self, endpoint: &Recipient) {
-        self.redactor.watch_url(&endpoint.url);
+        self.redactor.watch_endpoint_url(&endpoint.url);
         for value in endpoint.headers.values() {
             self.redactor.watch_secret(&SecretString::from(value.as_str()));
         }

@@ -91,8 +91,11 @@ impl CallEgress {
         if let Some(endpoint) = endpoint {
             self.watch_endpoint(endpoint);
         }
-        let recorded_url = endpoint.map_or(&url.written, |endpoint| &endpoint.url);
-        let record = self.record_request(&method, recorded_url, Some(&headers), endpoint.is_some());
+        let recorded_url = endpoint.map_or(url.written.as_str().into(), |endpoint| {
+            outboxd_base::redact::endpoint_url(&endpoint.url)
+        });
+        let record =
+            self.record_request(&method, &recorded_url, Some(&headers), endpoint.is_some());
         // The call's last request is kept to explain its outcome.
         self.last_response.set(&record);
         if endpoint.is_some() {

@@ -72,8 +72,14 @@ pub(super) fn apply_defaults(
     if matches!(manifest.order, Order::ByKey { .. }) && !reader.has("on_dead") {
         manifest.order = Order::ByKey { on_dead: OnDead::Skip };
     }
-    // Endpoints may be on the hosts of `[grants.endpoints]`, or else on those of `grants.hosts`. If
-    // that list is empty, they may be on any public HTTPS host.
+    // `builtin:webhook` sends only to endpoints, so its own grants can only be meant for them.
+    let is_webhook = reader.string("component").as_deref() == Some("builtin:webhook");
+    let has_own_grants =
+        !manifest.grants.hosts.is_empty() || !manifest.grants.private_networks.is_empty();
+    if has_own_grants && endpoint_hosts.is_none() && !is_webhook {
+        reader.error("endpoints", "customers' URLs don't get the handler's own hosts and private_networks; add grants.endpoints = {} for public HTTPS, or list their hosts there");
+    }
+    // If no hosts are listed, endpoints may be on any public HTTPS host.
     manifest.grants.endpoint_hosts =
         endpoint_hosts.unwrap_or_else(|| manifest.grants.hosts.clone());
     if manifest.grants.endpoint_hosts.is_empty() {
@@ -85,7 +91,7 @@ pub(super) fn apply_defaults(
         }
         manifest.grants.endpoint_hosts.extend(public);
     }
-    if reader.string("component").as_deref() == Some("builtin:webhook") {
+    if is_webhook {
         check_webhook_settings(manifest, reader);
     }
     // The plugin sends to this placeholder, which the host replaces with the endpoint's URL.
@@ -126,6 +132,17 @@ mod tests {
         assert_eq!(manifest.order, Order::Limited { per_key: 4 });
         assert_eq!(manifest.settings["url"], ENDPOINT_URL);
         assert!(manifest.grants.hosts.is_empty() && manifest.grants.endpoint_hosts.len() == 1);
+    }
+
+    #[test]
+    fn endpoints_never_inherit_a_handlers_grants() {
+        let handler = "endpoints.tenant = '{key}'\ngrants.hosts = ['https://crm.internal']\n";
+
+        let errors = parse(handler).unwrap_err();
+        let grants = parse(&format!("{handler}grants.endpoints = {{}}")).unwrap().grants;
+
+        assert!(errors[0].contains("add grants.endpoints = {}"), "{errors:?}");
+        assert_eq!(grants.endpoint_hosts, [HostPattern::parse("https://*:*").unwrap()]);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use crate::limits::MEMORY_BYTES_MAX;
 pub struct Grants {
     pub hosts: Vec<HostPattern>,
     /// The hosts that customer endpoints may have: `grants.endpoints.hosts`, or else
-    /// `grants.hosts`, or else any public HTTPS host. Empty without `endpoints`.
+    /// `builtin:webhook`'s own, or else any public HTTPS host. Empty without `endpoints`.
     pub endpoint_hosts: Vec<HostPattern>,
     /// Private networks that the plugin may reach.
     pub private_networks: Vec<IpNet>,

@@ -328,7 +328,12 @@ fn apply_extras(
     extras: &ManifestExtras,
     text: &str,
 ) -> Result<(), String> {
-    code.setup.gateway = code.setup.gateway.with_endpoints(extras.endpoint_options.clone());
+    if manifest.endpoints.is_some() {
+        let mut options = extras.endpoint_options.clone();
+        // Without `[grants.endpoints]`, only `builtin:webhook` may have any.
+        options.private_networks.get_or_insert_with(|| manifest.grants.private_networks.clone());
+        code.setup.gateway = code.setup.gateway.with_endpoints(options);
+    }
     if extras.records_in_full {
         code.setup.gateway = code.setup.gateway.with_full_records();
     }

@@ -81,12 +81,7 @@ pub async fn examine(
         );
     }
     add("messages", check_messages(admin, folder).await);
-    // An outbox's *stamp* is the name of its environment, which is stored in its database.
-    let other_stamp = environment::foreign_stamp(admin, config.environment.as_deref()).await;
-    add(
-        "environment",
-        other_stamp.map(|stamp| Vec::from_iter(stamp.as_deref().map(other_environment))),
-    );
+    add("environment", check_stamp(admin, config.environment.as_deref()).await.map(Vec::from_iter));
     add(
         "retention",
         retention::examine(admin, config.retention.delivered).await.map(|finding| vec![finding]),
@@ -156,10 +151,27 @@ async fn check_messages(
     Ok([vec![finding], orphans].concat())
 }
 
+/// Reports why a relay of `own` would refuse the outbox. Its *stamp* is the name of its environment.
+async fn check_stamp(
+    store: &dyn OutboxAdmin,
+    own: Option<&str>,
+) -> Result<Option<Finding>, StoreError> {
+    let needs_stamp = own.is_some_and(|name| !environment::allows_capture(name));
+    Ok(match environment::Owner::read(store, own).await? {
+        environment::Owner::Other(stamp) => Some(other_environment(&stamp, own)),
+        environment::Owner::Nobody if needs_stamp && environment::has_attempts(store).await? => {
+            Some(Finding::fail(
+                "environment",
+                environment::UNSTAMPED,
+                environment::UNSTAMPED_ADVICE,
+            ))
+        }
+        _ => None,
+    })
+}
+
 /// The finding for an outbox that is stamped with another environment's name.
-pub fn other_environment(stamp: &str) -> Finding {
-    let advice = format!(
-        "set environment = {stamp:?}, or if this is a copy, run \"outboxd environment adopt\""
-    );
+pub fn other_environment(stamp: &str, own: Option<&str>) -> Finding {
+    let advice = environment::advice(stamp, own);
     Finding::fail("environment", format!("the outbox belongs to the environment {stamp:?}"), advice)
 }

@@ -143,7 +143,7 @@ impl PluginFolder {
     /// Returns whether a plugin owns the topic or subscribes to it. Without a folder that is
     /// unknown, and every topic counts as handled.
     pub fn handles_topic(&self, topic: &str) -> bool {
-        let handles = |plugin: &Routing| {
+        let handles = |plugin: &outboxd_core::Routing| {
             plugin.owns(topic)
                 || plugin.subscribes_to(topic)
                 || (plugin.tenant.is_some() && topic == TEST_TOPIC)

@@ -111,7 +111,10 @@ async fn inherited_stamps(
         if let Some(other_stamp) = guard.inherited_owner(&outbox.handle).await?.other() {
             findings.push(Named {
                 outbox: outbox.name.clone(),
-                item: database::other_environment(&other_stamp),
+                item: database::other_environment(
+                    &other_stamp,
+                    guard.config.environment.as_deref(),
+                ),
             });
         }
     }

@@ -7,7 +7,6 @@ use serde_json::Value;
 use crate::cli::options::Global;
 use crate::cli::settings;
 use crate::cli::{output, relay_api};
-use crate::config::WrongSettings;
 use crate::config::{Overrides, Purpose};
 
 /// Timeout for the relay's response.
@@ -16,13 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub async fn list(global: &Global, admin: Option<String>, json: bool) -> anyhow::Result<()> {
     let config =
         settings::load(global, Overrides { admin, ..Overrides::default() }, Purpose::Outbox)?;
-    let Some(address) = config.admin else {
-        return Err(WrongSettings::one(
-            "the admin address is \"off\" in the settings; pass the address of a relay with --admin",
-        ));
-    };
     let plugins =
-        relay_api::get(address, "/api/plugins", config.token_for_reading(), TIMEOUT).await?;
+        relay_api::get(&config, relay_api::address(&config)?, "/api/plugins", TIMEOUT).await?;
     if json {
         return output::json(&plugins);
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use outboxd_core::mysql_url;
 use sqlx::ConnectOptions;
-use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlSslMode};
+use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
 
 use crate::connector::{Connector, Driver, Server};
 use crate::{OutboxError, StoreOptions};
@@ -21,8 +21,6 @@ pub(crate) fn connector(options: &StoreOptions) -> Result<MySqlConnector, Outbox
 
 #[async_trait]
 impl Driver for MySqlConnection {
-    const WITHOUT_TLS: &'static str = "ssl-mode=disabled";
-
     fn servers(url: &str) -> Result<Vec<Server<Self>>, OutboxError> {
         let url = mysql_url(url).map_err(OutboxError::invalid_url)?;
         let options = MySqlConnectOptions::from_str(&url).map_err(OutboxError::invalid_url)?;
@@ -63,11 +61,6 @@ impl Driver for MySqlConnection {
 
     fn socket(options: &MySqlConnectOptions) -> String {
         options.get_socket().map(|socket| socket.display().to_string()).unwrap_or_default()
-    }
-
-    fn without_tls(options: &MySqlConnectOptions) -> Option<MySqlConnectOptions> {
-        let is_preferred = matches!(options.get_ssl_mode(), MySqlSslMode::Preferred);
-        is_preferred.then(|| options.clone().ssl_mode(MySqlSslMode::Disabled))
     }
 
     async fn is_writable(&mut self) -> sqlx::Result<bool> {

@@ -2,6 +2,7 @@
 //! servers in a database URL.
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -81,16 +82,17 @@ pub(crate) async fn addresses(options: &StoreOptions) -> Result<Vec<SocketAddr>,
 
 #[async_trait]
 impl Driver for PgConnection {
-    const WITHOUT_TLS: &'static str = "sslmode=disable";
-
     fn servers(url: &str) -> Result<Vec<Server<Self>>, OutboxError> {
-        let default_mode = std::env::var("PGSSLMODE").ok();
-        PostgresUrl::parse_with(url, default_mode.as_deref())
-            .map_err(OutboxError::invalid_url)?
-            .servers
-            .into_iter()
-            .map(server)
-            .collect()
+        PostgresUrl::parse_with(
+            url,
+            |name| std::env::var(name).ok(),
+            |path| Path::new(path).exists(),
+        )
+        .map_err(OutboxError::invalid_url)?
+        .servers
+        .into_iter()
+        .map(server)
+        .collect()
     }
 
     fn at_address(server: &Server<Self>, address: IpAddr) -> PgConnectOptions {
@@ -112,11 +114,6 @@ impl Driver for PgConnection {
             folder.unwrap_or_else(|| options.get_host().to_owned()),
             options.get_port()
         )
-    }
-
-    fn without_tls(options: &PgConnectOptions) -> Option<PgConnectOptions> {
-        matches!(options.get_ssl_mode(), PgSslMode::Prefer)
-            .then(|| options.clone().ssl_mode(PgSslMode::Disable))
     }
 
     async fn is_writable(&mut self) -> sqlx::Result<bool> {

@@ -41,7 +41,7 @@ pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, OutboxEr
         let mut connection = open(options).await?;
         let migrated = apply(&mut connection, options).await;
         if migrated.is_ok() {
-            startup_checks::run_and_log(&mut connection, options).await;
+            startup_checks::run_and_log(&mut connection, options).await?;
         }
         // The result is already known, so an error while closing is ignored.
         let _ = connection.close().await;
@@ -114,6 +114,8 @@ async fn apply(
         execute(&mut transaction, adopt::check_sql(&names, options.adopts)).await?;
     }
 
+    let was_exposed =
+        !creates_outbox && exposure::examine(&mut transaction, table).await?.is_some();
     execute(&mut transaction, sql.create_versions_table.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.render(migration.text)).await?;
@@ -133,6 +135,8 @@ async fn apply(
         // An adopted table may have rows that violate the new check constraint.
         execute(&mut transaction, sql.repair_rows.clone()).await?;
         comparison.log_creation();
+    }
+    if !was_exposed {
         // Supabase grants every new object to the roles that serve browsers, so revoke that.
         let scope =
             if is_adopted { exposure::Scope::ExceptAdoptedTable } else { exposure::Scope::All };
@@ -317,7 +321,7 @@ pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, Ou
         Ok(plan)
     });
     if version.is_ok() {
-        startup_checks::run_and_log(&mut connection, options).await;
+        startup_checks::run_and_log(&mut connection, options).await?;
     }
     let _ = connection.close().await;
     version

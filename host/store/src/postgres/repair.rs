@@ -113,8 +113,9 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Out
             index.definition.replacen("index if not exists", "index concurrently if not exists", 1);
         execute(&mut connection, names.render(&create)).await?;
     }
+    let exposure = super::exposure::repair(&mut connection, table).await?;
     let _ = connection.close().await;
-    Ok(description)
+    Ok(description.into_iter().chain(exposure).reduce(|first, second| format!("{first}; {second}")))
 }
 
 /// Repairs everything except the indexes. Returns what was wrong, and a new comparison.

@@ -203,7 +203,7 @@ async fn version_if_up_to_date(
     let Some((plan, comparison)) = inspected? else { return Ok(None) };
     let version = require_version_min(plan, options)?;
     comparison.log();
-    startup_checks::run_and_log(connection, options).await;
+    startup_checks::run_and_log(connection, options).await?;
     Ok(Some(version))
 }
 

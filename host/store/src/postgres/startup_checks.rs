@@ -3,13 +3,12 @@
 //! reports them at any time.
 
 use outboxd_core::PostgresUrl;
-use sqlx::postgres::{PgConnection, PgSslMode};
+use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection as _};
 use tracing::warn;
 
 use super::objects::OBJECTS;
 use super::{Statements, adopt, citus, exposure, repair, sequence};
-use crate::connector::Driver;
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
 use crate::objects::Kind;
@@ -18,13 +17,22 @@ use crate::{OutboxError, StoreOptions};
 
 /// Advances the `seq` sequence if it is behind, and logs a warning for each failed check. If the
 /// checks' queries fail, nothing is logged, since the relay's own statements report the error.
-pub(super) async fn run_and_log(connection: &mut PgConnection, options: &StoreOptions) {
+/// Fails only if visitors can do anything to the outbox.
+pub(super) async fn run_and_log(
+    connection: &mut PgConnection,
+    options: &StoreOptions,
+) -> Result<(), OutboxError> {
     sequence::advance_if_behind(connection, options).await;
     for finding in run(connection, options).await.unwrap_or_default() {
-        if finding.verdict != Verdict::Ok {
-            warn!("{}", finding.describe());
+        match finding.verdict {
+            Verdict::Ok => {}
+            Verdict::Fail if finding.check == exposure::CHECK => {
+                return Err(OutboxError::broken(finding.describe()));
+            }
+            _ => warn!("{}", finding.describe()),
         }
     }
+    Ok(())
 }
 
 /// Runs all checks, and returns their findings.
@@ -51,13 +59,11 @@ pub(super) async fn run(
     let unpublished = unpublished_columns(&mut transaction, &names).await?;
     transaction.rollback().await?;
     let url = PostgresUrl::parse(&options.url).map_err(OutboxError::invalid_url)?;
-    let server = PgConnection::servers(&options.url)?.swap_remove(0);
     let first_schema = url.schema.as_deref().or(current_schema.as_deref());
     let mut findings = vec![
         hidden_rows.unwrap_or_else(|| Finding::ok(ROW_SECURITY, "hides nothing from this role")),
         columns(&column_problems, &names),
         search_path(options, first_schema),
-        encryption(&server.url, &server.options.get_ssl_mode()),
     ];
     // The remaining checks may have nothing to report.
     if !defects.is_empty() {
@@ -67,7 +73,6 @@ pub(super) async fn run(
     findings.extend(citus_finding);
     findings.extend(exposure_finding);
     findings.extend(unpublished);
-    findings.extend(ignored_url_parameters(&url));
     Ok(findings)
 }
 
@@ -96,15 +101,6 @@ async fn unpublished_columns(
 fn table_names(names: &Names) -> Vec<String> {
     let tables = OBJECTS.iter().filter(|object| object.kind == Kind::Table);
     tables.map(|table| names.render(&table.name).to_string()).collect()
-}
-
-fn ignored_url_parameters(url: &PostgresUrl) -> Option<Finding> {
-    let found = format!(
-        "outboxd ignores these parameters of the database URL: {}",
-        url.unsupported.join(", ")
-    );
-    (!url.unsupported.is_empty())
-        .then(|| Finding::warn("url", found, "check their spelling, or remove them"))
 }
 
 const ROW_SECURITY: &str = "row security";
@@ -202,24 +198,6 @@ fn search_path(options: &StoreOptions, first_schema: Option<&str>) -> Finding {
     }
 }
 
-/// Warns if the URL names a root certificate, but its `sslmode` doesn't verify the server.
-fn encryption(url: &str, mode: &PgSslMode) -> Finding {
-    const CHECK: &str = "encryption";
-    let has_root_certificate = ["sslrootcert=", "ssl-root-cert=", "ssl-ca="]
-        .iter()
-        .any(|parameter| url.contains(parameter));
-    match mode {
-        PgSslMode::Require | PgSslMode::Prefer | PgSslMode::Allow if has_root_certificate => {
-            Finding::warn(
-                CHECK,
-                "the URL names a root certificate, but its sslmode does not have the server's certificate verified",
-                "write sslmode=verify-full",
-            )
-        }
-        _ => Finding::ok(CHECK, "as set by the URL's sslmode"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -243,15 +221,5 @@ mod tests {
             advice.contains("create policy outboxd on outbox to relay using (true)"),
             "{advice}"
         );
-    }
-
-    #[test]
-    fn an_unused_root_certificate_causes_a_warning() {
-        let verdict =
-            |mode| encryption("postgres://db/shop?sslrootcert=/etc/ca.pem", &mode).verdict;
-
-        assert_eq!(verdict(PgSslMode::Require), Verdict::Warn);
-        assert_eq!(verdict(PgSslMode::VerifyFull), Verdict::Ok);
-        assert_eq!(encryption("postgres://db/shop", &PgSslMode::Require).verdict, Verdict::Ok);
     }
 }

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use sqlx::ConnectOptions;
@@ -18,8 +19,16 @@ pub(super) async fn open(connect: &SqliteConnectOptions) -> Result<SqliteConnect
     connect.connect().await.map_err(|error| open_error(&error, connect.get_filename()))
 }
 
-/// Opens a file, and creates it if it is missing.
+/// Opens a file, and creates it for this account alone if it is missing. SQLite gives its WAL the
+/// same permissions.
 pub(super) async fn create(connect: SqliteConnectOptions) -> Result<SqliteConnection, OutboxError> {
+    // If this fails, the file exists, or SQLite reports why it can't.
+    fs::OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(connect.get_filename())
+        .ok();
     open(&connect.create_if_missing(true)).await.map_err(|error| match error.cause() {
         // This is the migration that the error would advise.
         ErrorCause::MissingFile => error.with_advice(CHECK_FOLDER),

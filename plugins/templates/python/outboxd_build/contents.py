@@ -2,12 +2,13 @@
 
 import os
 import re
+import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from outboxd_runtime.plan import PACKAGES, PROJECT, SDK
 
-from .ignore import Rules
+from .ignore import Rules, is_ignored_by_git
 
 IGNORE_FILE = Path("build.ignore")
 # Other patterns of that file apply only to the project, so that `*.json` does not break a package.
@@ -26,6 +27,8 @@ AWS_SERVICES = ["botocore/data", "boto3/data"]
 UNIT_TEST = re.compile(rb"^(from|import) outboxd(\.| import )testing\b", re.MULTILINE)
 # pytest and its dependencies, with their other files.
 TEST_TOOLS = {"pytest": ["/_pytest/", "/py.py"], "iniconfig": [], "packaging": [], "pluggy": [], "pygments": []}
+PRIVATE_KEY = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY")
+KEY_STORES = (".p12", ".pfx", ".jks")
 NATIVE = re.compile(r"\.(so(\.[\d.]+)?|pyd|dylib|dll)$")
 
 
@@ -42,13 +45,14 @@ class Contents:
 
 def collect(name: str, site_packages: Path) -> Contents:
     here = Path()
-    lines = IGNORE_FILE.read_text(encoding="utf-8").splitlines() if IGNORE_FILE.exists() else []
+    lines = IGNORE_FILE.read_text(encoding="utf-8-sig").splitlines() if IGNORE_FILE.exists() else []
     package_rules = [FOR_PACKAGES.sub(r"\1/", line) for line in lines if FOR_PACKAGES.match(line)]
     installed = installed_in(here)
     left_out = [f"/{name}.toml", f"/{name}.tests/", *(f"/{entry}" for entry in installed)]
     files = Rules([*EVERYWHERE, *IN_PROJECT, *left_out, *lines]).walk(here)
     project = {f"{PROJECT}/{path}": Path(path).read_bytes() for path, _ in files}
     contents = Contents({path: data for path, data in project.items() if not UNIT_TEST.search(data)})
+    refuse_secrets(contents, Rules(lines))
 
     words = {
         word.decode() for source in sources(contents).values() for word in re.findall(rb"[\"']([a-z0-9-]+)(?=[\"'])", source)
@@ -61,6 +65,18 @@ def collect(name: str, site_packages: Path) -> Contents:
     add_packages(contents, site_packages, PACKAGES, Rules([*rules, *package_rules]))
     add_packages(contents, here, PROJECT, Rules(["/*", *(f"!/{entry}" for entry in installed), *rules, *package_rules]))
     return contents
+
+
+def refuse_secrets(contents: Contents, own_rules: Rules) -> None:
+    """Stops at a data file that is probably private, since whoever gets the plugin can read it."""
+    for mounted, data in contents.project.items():
+        path = mounted.removeprefix(f"{PROJECT}/")
+        if path.endswith(".py") or own_rules.names(path):
+            continue
+        is_key = PRIVATE_KEY.search(data) or path.endswith(KEY_STORES)
+        if is_key or is_ignored_by_git(Path(path)):
+            why = "has a private key" if is_key else "is ignored by Git"
+            sys.exit(f'{path} {why}; add "/{path}" to build.ignore, or "!/{path}" if anyone who gets the plugin may read it')
 
 
 def sources(contents: Contents) -> dict[str, bytes]:

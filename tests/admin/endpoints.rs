@@ -30,7 +30,7 @@ pub async fn requests(admin: &Admin) -> Vec<(String, Option<Value>)> {
             "/api/replay".into(),
             Some(json!({ "topic": "orders", "dry_run": true, "with_selection": true })),
         ),
-        own("/update", Some(json!({ "url": "https://b.example/" }))),
+        own("/update", Some(json!({ "url": "https://b.example/", "headers": {} }))),
         own("/rotate", Some(json!({ "grace": "1h" }))),
         own("/disable", Some(json!({ "reason": "unpaid" }))),
         own("?tenant=acme", None),

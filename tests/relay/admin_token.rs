@@ -16,7 +16,9 @@ fn routes() -> Vec<String> {
     let api: Value =
         serde_json::from_str(include_str!("../../docs/reference/openapi.json")).unwrap();
     let quoted = include_str!("../../host/admin/src/ui/mod.rs").split('"');
-    let pages = quoted.filter(|text| text.starts_with('/') && !text.starts_with("/assets/"));
+    let pages = quoted.filter(|text| {
+        text.starts_with('/') && !text.contains(' ') && !text.starts_with("/assets/")
+    });
     let paths = api["paths"].as_object().unwrap().keys().map(String::as_str).chain(pages);
     let paths = paths.chain(["/api/openapi.json"]).map(|path| path.replace(['{', '}'], ""));
     paths.flat_map(|path| ["GET", "POST"].map(|method| format!("{method} {path}"))).collect()

@@ -295,7 +295,7 @@ fn a_custom_plugin_gets_its_own_body_signed_for_the_current_endpoint_only() {
     let elsewhere = shop.receiver.url("/elsewhere");
     shop.write(
         "hooks.toml",
-        &format!("subscribe = [\"orders.*\"]\ninstances.reuse = 9\nlimits.concurrency = 1\n{BY_HEADER}{LOOPBACK}"),
+        &format!("subscribe = [\"orders.*\"]\ninstances.reuse = 9\nlimits.concurrency = 1\n{BY_HEADER}{LOOPBACK}{}", LOOPBACK.replace("grants", "grants.endpoints")),
     );
     shop.write(
         "hooks.js",

@@ -89,7 +89,6 @@ fn the_check_needs_no_database_or_secret_and_warns_of_what_is_never_used() {
     for file in ["shop.ts", "verbs.ts", "billing/invoices.ts"] {
         write(&stage, file, HANDLER);
     }
-    write(&stage, "shop.toml", "[settings]\nordered = true");
     write(&stage, "totals.js", "import './money.js';\nexport default function handle() {}");
     for file in ["money.js", "_off.js", "shop.test.js", "crm.py"] {
         write(&stage, file, "export const total = 1;");
@@ -102,13 +101,12 @@ fn the_check_needs_no_database_or_secret_and_warns_of_what_is_never_used() {
         "ok      mail",
         "\"verbs.ts\" is not loaded",
         "invoices.ts\" is not loaded",
-        "\"ordered\" under",
         "\"totals.js\" is not loaded, because it does not export",
         "\"crm.py\" is not loaded, because it needs a build",
     ] {
         assert!(checked.contains(words), "{checked}");
     }
-    assert_eq!(checked.matches("WARNING").count(), 5, "{checked}");
+    assert_eq!(checked.matches("WARNING").count(), 4, "{checked}");
 }
 
 #[test]

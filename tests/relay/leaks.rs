@@ -27,7 +27,10 @@ fn add_endpoint(stage: &Stage, url: &str, more: &[&str]) -> String {
 }
 
 fn publish_for_acme(stage: &Stage) {
-    stage.outboxd(&["publish", "orders", "--header", "tenant=acme", "--payload", "1"]).ok();
+    execute(
+        &stage.database,
+        r#"insert into outbox (topic, headers, payload) values ('orders', '{"tenant": "acme"}', '1')"#,
+    );
 }
 
 /// Runs the commands that `advice` quotes in a shell, and confirms their questions.
@@ -184,12 +187,14 @@ fn a_short_token_in_an_endpoints_path_and_an_echoed_signature_are_redacted() {
 #[test]
 fn other_accounts_cannot_read_the_database_or_a_recorded_message() {
     let stage = Stage::sqlite();
+    let database = stage.database.trim_start_matches("sqlite:");
+    std::fs::remove_file(database).unwrap();
+    stage.outboxd(&["migrate"]).ok();
     let id = stage.publish("orders", "1");
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     relay.admin();
     stage.outboxd(&["messages", "record", &id, "-o", "case.json"]).ok();
 
-    let database = stage.database.trim_start_matches("sqlite:");
     for file in [database, &format!("{database}-wal"), "case.json"] {
         let mode = stage.path().join(file).metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{file}");

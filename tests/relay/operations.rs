@@ -145,11 +145,17 @@ fn the_documented_curl_command_redrives() {
     stage.outboxd(&["run", "--once"]).ok();
     assert_eq!(stage.show(&id)["state"], "dead");
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+    let outboxd = format!("$({:?} ui --admin 127.0.0.1:8787", outboxd_test_support::binary());
     let shown = block(include_str!("../../docs/reference/admin-api.md"), "Admin API")
+        .replace("$(outboxd ui", &outboxd)
         .replace("127.0.0.1:8787", &relay.admin());
 
-    let output =
-        Command::new("sh").args(["-euc", &shown]).env("no_proxy", "*").output().expect("sh runs");
+    let output = Command::new("sh")
+        .args(["-euc", &shown])
+        .env("no_proxy", "*")
+        .env("OUTBOXD_CACHE", outboxd_test_support::stage::cache())
+        .output()
+        .expect("sh runs");
 
     assert_eq!(String::from_utf8_lossy(&output.stdout), r#"{"changed":1,"more":false}"#);
 }

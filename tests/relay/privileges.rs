@@ -33,7 +33,12 @@ fn install_every_feature(stage: &Stage, receiver: &Receiver) {
     stage.configure("[limits.vendor]\nrate = '100/s'\n[retention]\ndelivered = '1h'");
     let publisher = "grants.publish = ['next']\nretry.dead_letter_topic = 'dead'";
     stage.install("verbs", &guests::guest("verbs"), publisher);
-    install_webhook(stage, "next", "topics = ['next', 'dead', 'binary']\nordered = true", receiver);
+    install_webhook(
+        stage,
+        "next",
+        "topics = ['next', 'dead', 'binary']\nordered = true\norder_per_topic = true",
+        receiver,
+    );
     install_webhook(stage, "vendor", "limits.shared = 'vendor'", receiver);
     install_webhook(stage, "crm", "subscribe = ['orders']", receiver);
     install_webhook(stage, "report", "schedule.cron = '0 0 1 1 *'", receiver);

@@ -24,7 +24,7 @@ fn replace(stage: &Stage, key: &str, version: u32) {
         Some("mysql") => {
             format!("begin; call outbox_replace({values}, null, null, null, null, null); commit")
         }
-        _ => format!("select outbox_replace({values})"),
+        _ => format!("begin; select pg_current_xact_id(); select outbox_replace({values}); commit"),
     };
     execute(&stage.database, &sql);
 }

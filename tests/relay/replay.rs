@@ -21,7 +21,7 @@ fn install(stage: &Stage, name: &str, head: &str, url: Option<String>) {
         format!("settings.url = {url:?}")
     });
     let manifest = format!(
-        "component = \"builtin:webhook\"\n{head}\n{target}\n\
+        "component = \"builtin:webhook\"\norder_per_topic = true\n{head}\n{target}\n\
          grants.hosts = [\"http://127.0.0.1:*\"]\ngrants.private_networks = [\"127.0.0.0/8\"]\n"
     );
     std::fs::write(stage.plugins().join(format!("{name}.toml")), manifest).unwrap();

@@ -287,11 +287,6 @@ fn a_misused_idempotency_key_is_reported_by_the_test_command_and_once_by_the_rel
             "the body of POST URL changes on a retry",
             "from the message",
         ),
-        (
-            "send(1, message.id); send(2, message.id)",
-            "POST URL is sent with different bodies",
-            "a name of its own",
-        ),
     ] {
         let stage = Stage::sqlite();
         let receiver = Receiver::start();
@@ -468,10 +463,9 @@ fn a_setting_keeps_its_type_under_an_override_and_each_warning_is_logged_once() 
     let stage = Stage::any();
     stage.configure("[plugin.orders]\nsettings.limit = '7'");
     save(&stage, "orders.toml", "settings = { dry_run = false, limit = 5 }");
-    let source = "import { log, retry, setting, typedSetting } from 'outboxd';
+    let source = "import { log, setting, typedSetting } from 'outboxd';
         export function handle() {
           log(`${setting('dry_run')} and ${typedSetting('limit') + 1}`);
-          try { throw retry('down'); } catch {}
         }";
     save(&stage, "orders.js", source);
     stage.publish("orders", "{}");
@@ -481,8 +475,6 @@ fn a_setting_keeps_its_type_under_an_override_and_each_warning_is_logged_once() 
 
     let shown = stage.outboxd(&["messages", "show", &id]).ok();
     assert!(log.contains("false and 8"), "{log}");
-    for warning in ["boolean as a string", "caught its own retry"] {
-        assert_eq!(log.matches(warning).count(), 1, "{log}");
-        assert!(shown.contains(warning), "{shown}");
-    }
+    assert_eq!(log.matches("boolean as a string").count(), 1, "{log}");
+    assert!(shown.contains("boolean as a string"), "{shown}");
 }

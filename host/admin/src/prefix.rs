@@ -18,6 +18,14 @@ const ROUTES: [&str; 12] = [
     "metrics", "readyz", "try",
 ];
 
+/// Returns the URL of the root, relative to the page at `path`. It works under any prefix.
+pub(crate) fn root_of(path: &str) -> String {
+    match path.matches('/').count() {
+        0 | 1 => "./".into(),
+        slashes => "../".repeat(slashes - 1),
+    }
+}
+
 /// A path such as `/outbox`, without a trailing slash. The default is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prefix(String);

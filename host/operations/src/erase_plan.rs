@@ -57,7 +57,9 @@ pub struct ToErase {
     events: Vec<MessageId>,
     /// The keys and endpoints of the matches, by which their remnants are found.
     keys_and_endpoints: KeysAndEndpoints,
-    /// The number of matches that are waiting or in flight, whether or not they are deleted.
+    /// Whether a message that the filter itself matches is waiting.
+    has_waiting_match: bool,
+    /// The number of messages that are deleted only with `includes_waiting`.
     pub waiting: u64,
     /// The messages that stay, because they have the text only inside a longer word.
     pub spared: u64,
@@ -168,7 +170,7 @@ impl ErasePlan {
                 .map_err(|error| ChangeError { changed, error })?;
             // A later replace finds waiting copies through the replace key, so erase the replace
             // keys only if no message is left waiting.
-            let leaves_none_waiting = self.includes_waiting || found.waiting == 0;
+            let leaves_none_waiting = self.includes_waiting || !found.has_waiting_match;
             if leaves_none_waiting {
                 remnants.add_replace_keys(&found.matches);
             }
@@ -212,6 +214,7 @@ impl ErasePlan {
         };
         let (Matches { finished, mut waiting }, spared) =
             self.filter.visit(store, &self.conditions, progress, &mut on_match).await?;
+        let has_waiting_match = !waiting.is_empty();
         let mut matches = &finished | &waiting;
         let mut follow_ups = BTreeSet::new();
         if !links.is_empty() {
@@ -232,6 +235,7 @@ impl ErasePlan {
             matches: Vec::from_iter(matches),
             events,
             keys_and_endpoints,
+            has_waiting_match,
             waiting: waiting.len() as u64,
             spared,
             follow_ups: follow_ups.len() as u64,

@@ -202,8 +202,8 @@ impl World {
         };
         let order = match plugin.order {
             Order::None => "",
-            Order::Block => "ordered = true\non_dead = \"block\"",
-            Order::Skip => "ordered = true\non_dead = \"skip\"",
+            Order::Block => "ordered = true\norder_per_topic = true\non_dead = \"block\"",
+            Order::Skip => "ordered = true\norder_per_topic = true\non_dead = \"skip\"",
             Order::PerKey => "limits.per_key = 2",
         };
         self.versions += 1;

@@ -105,7 +105,7 @@ fn a_missing_subscriber_gets_copies_until_it_is_disabled_and_they_wait(stage: St
     let receiver = Receiver::start();
     let [relay] = start(&stage, &receiver);
     stage.outboxd(&["pause", "crm/orders"]).ok();
-    publish(&stage, "before", 1..=1);
+    publish(&stage, "gap", 1..=1);
     wait_for_rows(&stage, "topic = 'crm/orders'", 1);
     fs::remove_file(stage.plugins().join("crm.toml")).unwrap();
     relay.wait_for_log("plugin crm was removed");

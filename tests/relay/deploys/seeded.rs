@@ -59,7 +59,7 @@ fn run(seed: u64) {
     println!("OUTBOXD_DEPLOYS_SEED={seed}");
     let stage = &Stage::any();
     // A killed relay's messages would wait for longer than the test does.
-    use_defaults(stage, "relay.lease = '5s'");
+    use_defaults(stage, "relay.lease = '5s'\nadmin_token = 'none'");
     let mut world = World {
         stage,
         receiver: Receiver::start(),

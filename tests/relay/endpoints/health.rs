@@ -110,7 +110,7 @@ fn an_ordered_endpoint_resumes_when_it_is_enabled_and_after_a_dead_letter() {
     for (on_dead, delivered) in [("on_dead = \"block\"", 0), ("", 1)] {
         let shop = Shop::open(
             Stage::sqlite(),
-            &format!("ordered = true\n{on_dead}\nretry.max_attempts = 1"),
+            &format!("ordered = true\norder_per_topic = true\n{on_dead}\nretry.max_attempts = 1"),
         );
         let acme = shop.add("acme", "/acme", "*");
         shop.change(&acme, EndpointChange::Disable { reason: "manual".into() });

@@ -195,7 +195,7 @@ fn a_response_that_crashes_a_custom_plugin_does_not_park_it() {
     let shop = Shop::open(Stage::sqlite(), "");
     shop.write(
         "hooks.toml",
-        &format!("topics = [\"orders.*\"]\nretry.max_attempts = 1\n{BY_HEADER}{LOOPBACK}"),
+        &format!("topics = [\"orders.*\"]\nretry.max_attempts = 1\n{BY_HEADER}grants.endpoints.hosts = ['http://127.0.0.1:*']"),
     );
     let handler = "export function handle() { JSON.parse(post(setting('url'), {}).text); }";
     shop.write("hooks.js", &format!("import {{ post, setting }} from 'outboxd';\n{handler}"));

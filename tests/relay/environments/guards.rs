@@ -2,7 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 
-use outboxd_test_support::http::{get, wait_until};
+use outboxd_test_support::http::{generated_token, get, wait_until};
 use outboxd_test_support::receiver::Receiver;
 use outboxd_test_support::sql::{execute, number};
 use outboxd_test_support::stage::{Finished, PATIENCE, Stage};
@@ -93,12 +93,15 @@ fn an_idle_relay_reports_another_environments_outbox_and_changes_nothing_until_i
     let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_ENVIRONMENT", "staging")]);
     let admin = relay.admin();
 
-    run_in(&stage, "production", "environment stamp").ok();
+    run_in(&stage, "production", "environment adopt --yes").ok();
 
     wait_until(&admin, "/readyz", "not ready: the outbox belongs to the environment");
     assert!(get(&admin, "/").contains("This relay delivers nothing"));
     assert!(get(&admin, "/metrics").contains("outboxd_delivery_stopped 1"));
-    assert_eq!(status(&admin, "POST /api/messages/actions/redrive", "none"), 503);
+    assert_eq!(
+        status(&admin, "POST /api/messages/actions/redrive", &generated_token(&admin).unwrap()),
+        503
+    );
     write(&stage, "orders.toml", &built_in("print", "schedule.cron = '* * * * * *'"));
     std::thread::sleep(std::time::Duration::from_secs(3));
     let ticks = || number(&stage.database, "select count(*) from outbox");
@@ -171,6 +174,7 @@ fn an_unused_override_holds_back_only_a_plugin_that_is_new_to_its_environment() 
     stage.configure(&format!("[plugin.old-name]\nsettings.url = '{}'", receiver.url("/staging")));
     stage.install_webhook(&receiver.url("/production"));
     let delivers = |environment| {
+        run_in(&stage, environment, "environment adopt --yes").ok();
         let id = stage.publish("orders", "1");
         let log = run_in(&stage, environment, "run --once").stderr;
         let is_delivered = stage.show(&id)["state"] == "delivered";

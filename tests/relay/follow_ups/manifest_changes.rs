@@ -1,7 +1,6 @@
 //! Changes of subscribers' manifests, and the fixes that `doctor` and the admin UI print for the
 //! copies left behind.
 
-use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::Command;
 
@@ -28,11 +27,7 @@ fn advice(stage: &Stage) -> Vec<String> {
 }
 
 fn overview(address: &str) -> String {
-    let mut stream = std::net::TcpStream::connect(address).unwrap();
-    let mut page = String::new();
-    write!(stream, "GET / HTTP/1.0\r\nHost: {address}\r\n\r\n").unwrap();
-    stream.read_to_string(&mut page).unwrap();
-    page
+    outboxd_test_support::http::get(address, "/")
 }
 
 #[test]

@@ -51,7 +51,12 @@ fn an_ordered_subscriber_gets_a_keys_messages_in_order() {
     let stage = Stage::any();
     let receiver = Receiver::start();
     install_webhook(&stage, "lake", "subscribe = [\"*\"]", &receiver);
-    install_webhook(&stage, "stock", &format!("{ORDERS}\nordered = true"), &receiver);
+    install_webhook(
+        &stage,
+        "stock",
+        &format!("{ORDERS}\nordered = true\norder_per_topic = true"),
+        &receiver,
+    );
     let numbers: Vec<String> = (0..30).map(|number| number.to_string()).collect();
     stage.publish_lines("users", &numbers);
     // Without order the others would be copied before the first.

@@ -179,6 +179,7 @@ fn no_command_changes_more_than_its_arguments_name() {
 #[test]
 fn no_route_changes_more_than_its_arguments_name() {
     let stage = two_customers();
+    run_as(&stage, "staging", "environment stamp").ok();
     let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_ENVIRONMENT", "staging")]);
     let admin = relay.admin();
     let run = |path: &str, body: &str, argument: Option<&str>| {
@@ -192,7 +193,7 @@ fn no_route_changes_more_than_its_arguments_name() {
         check(&stage, &format!("{path} {body}"), |argument| run(path, body, argument));
     }
 
-    run_as(&stage, "production", "environment stamp").ok();
+    run_as(&stage, "production", "environment adopt --yes").ok();
     outboxd_test_support::http::wait_until(&admin, "/readyz", "belongs to the environment");
     for (path, body) in ROUTES {
         assert!(run(path, body, None).unwrap_err().contains(" 503 "), "{path}");

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::*;
 
 crate::on_every_database! {
-    no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up,
+    no_secret_is_stored_and_an_erasure_leaves_nothing,
     the_audit_log_loses_the_filters_that_found_an_erased_message,
 }
 
@@ -100,7 +100,7 @@ fn tables_with<'a>(dump: &'a str, text: &str) -> Vec<&'a str> {
     tables
 }
 
-fn no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up(stage: Stage) {
+fn no_secret_is_stored_and_an_erasure_leaves_nothing(stage: Stage) {
     let target = Receiver::start();
     plant(&stage, &target);
     let relay = stage.relay();
@@ -131,13 +131,15 @@ fn no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up(stage: Stage) {
     // An open connection keeps SQLite from deleting the WAL when the command ends.
     let mut application = outboxd_test_support::sql::Session::open(&stage.database).unwrap();
     application.execute("update outbox set attempts = attempts + 1").unwrap();
-    let erased = stage.outboxd(&["purge", "--key", ADDRESS, "--yes"]);
+    stage.outboxd(&["purge", "--key", ADDRESS, "--yes"]).ok();
+    assert_eq!(number(&stage.database, "select count(*) from outbox where topic = 'dead'"), 0);
+    let erased = stage.outboxd(&["purge", "--key", ADDRESS, "--include-waiting", "--yes"]);
 
     assert!(erased.status.success() && !erased.stderr.contains("may remain"), "{}", erased.stderr);
     assert!(std::fs::read(stage.path().join("outbox.db-wal")).unwrap_or_default().is_empty());
     let after = dump(&stage.database);
     let left = Vec::from_iter(after.lines().filter(|row| row.contains(NAME)));
-    assert!(!left.is_empty() && left.iter().all(|row| row.contains(" receipts")), "{left:#?}");
+    assert!(left.is_empty(), "{left:#?}");
 }
 
 #[test]

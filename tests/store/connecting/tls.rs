@@ -139,6 +139,7 @@ async fn postgres_refuses_every_server_that_psql_refuses() {
     let rules = good.socket_folder().join("data/pg_hba.conf");
     std::fs::write(rules, "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n")
         .unwrap();
+    good.stop_with(outboxd_test_support::process::SIGINT);
     good.restart();
 
     for (parameters, expected) in LIBPQ {

@@ -1,15 +1,15 @@
 //! Logs a browser in with a generated token. The link `/login?token=…` stores it in a cookie.
 
 use axum::extract::Query;
-use axum::http::header::{COOKIE, HOST, SET_COOKIE, WWW_AUTHENTICATE};
+use axum::http::header::{SET_COOKIE, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{DOCTYPE, html};
 use secrecy::{ExposeSecret as _, SecretString};
 
-use super::token::secrets_match;
+use super::token::{cookie_name, secrets_match};
+use crate::prefix::root_of;
 use crate::query::Fields;
-use crate::ui::root_of;
 
 pub const PATH: &str = "/login";
 
@@ -28,21 +28,6 @@ pub fn log_in(uri: &Uri, headers: &HeaderMap, token: &SecretString) -> Response 
     // prefix of a proxy.
     let cookie = format!("{}={token}; HttpOnly; SameSite=Lax", cookie_name(headers));
     ([(SET_COOKIE, cookie)], Redirect::to("./")).into_response()
-}
-
-pub fn token_in_cookie(headers: &HeaderMap) -> Option<&str> {
-    let name = cookie_name(headers);
-    let cookies =
-        headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    cookies
-        .filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('='))
-        .find_map(|(known, value)| (known == name).then_some(value))
-}
-
-/// All ports of a host share their cookies, so the name has the port. Two relays then keep theirs.
-fn cookie_name(headers: &HeaderMap) -> String {
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok()?.parse::<Uri>().ok());
-    format!("outboxd-{}", host.and_then(|host| host.port_u16()).unwrap_or(80))
 }
 
 /// The page that a browser gets at `path` until it has logged in.

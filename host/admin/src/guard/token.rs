@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use axum::body::Bytes;
-use axum::http::HeaderMap;
-use axum::http::header::AUTHORIZATION;
+use axum::http::header::{AUTHORIZATION, COOKIE, HOST};
+use axum::http::{HeaderMap, Uri};
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use secrecy::{ExposeSecret, SecretString};
@@ -48,7 +48,7 @@ impl Credentials {
             Some((scheme, pair)) if scheme.eq_ignore_ascii_case("basic") => {
                 basic(pair.trim()).unwrap_or(Credentials::None)
             }
-            _ => super::login::token_in_cookie(headers)
+            _ => token_in_cookie(headers)
                 .map_or(Credentials::None, |token| Credentials::Cookie(token.into())),
         }
     }
@@ -106,6 +106,21 @@ impl Credentials {
             format!("somebody from {peer}")
         }
     }
+}
+
+fn token_in_cookie(headers: &HeaderMap) -> Option<&str> {
+    let name = cookie_name(headers);
+    let cookies =
+        headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    cookies
+        .filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().split_once('='))
+        .find_map(|(known, value)| (known == name).then_some(value))
+}
+
+/// All ports of a host share their cookies, so the name has the port. Two relays then keep theirs.
+pub fn cookie_name(headers: &HeaderMap) -> String {
+    let host = headers.get(HOST).and_then(|host| host.to_str().ok()?.parse::<Uri>().ok());
+    format!("outboxd-{}", host.and_then(|host| host.port_u16()).unwrap_or(80))
 }
 
 /// Compares digests, so that the time taken reveals nothing about the secret.

@@ -8,6 +8,7 @@ use maud::{Markup, html};
 
 use super::layout::{hidden, link};
 use crate::guard::CSRF_FIELD;
+use crate::prefix::root_of;
 
 tokio::task_local! {
     static CONTEXT: Context;
@@ -30,14 +31,6 @@ impl Context {
     /// Runs `render` with this context.
     pub async fn scope<T>(self, render: impl Future<Output = T>) -> T {
         CONTEXT.scope(self, render).await
-    }
-}
-
-/// Returns the URL of the root, relative to the page at `path`.
-pub fn root_of(path: &str) -> String {
-    match path.matches('/').count() {
-        0 | 1 => "./".into(),
-        slashes => "../".repeat(slashes - 1),
     }
 }
 

@@ -38,8 +38,6 @@ mod schedules;
 mod status;
 mod waits;
 
-pub use context::root_of;
-
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::from_fn_with_state;

@@ -59,8 +59,8 @@ impl ManifestExtras {
             dead_letter_topic: dead_letter::read(reader),
             endpoint_options: endpoint_options::read(reader),
             read_secrets: reader.section("grants").strings("read_secrets").unwrap_or_default(),
-            accepts_reordering: reader.bool("ordered") == Some(false)
-                || reader.bool("order_per_topic") == Some(true)
+            accepts_reordering: reader.bool("order_per_topic") == Some(true)
+                || reader.bool("ordered") == Some(false)
                 || limits.has("per_key")
                 || limits.has("per_key_rate"),
             renamed_from: reader.string("renamed_from").inspect(|name| {

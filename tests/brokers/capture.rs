@@ -57,6 +57,7 @@ const MANIFESTS: [(&str, &[&str]); 12] = [
         "kafka",
         &[
             "component = 'builtin:broker'",
+            "ordered = false",
             "batch.count = 5",
             "grants.brokers.events = ['*']",
             "settings.broker = 'events'",
@@ -98,7 +99,7 @@ fn only_a_passed_target_sees_a_connection() {
     write("crm.tests/found.json", TEST_CASE);
     write("crm.js", HANDLER);
     write("denied.js", HANDLER);
-    let denied = stage.publish("denied", "{}");
+    let denied = stage.publish_lines_of_key("denied", "acme", &["{}".into()]).remove(0);
     let payload = json!({ "to": "ada@example.com", "subject": "Hello", "text": "It has shipped." })
         .to_string();
     let ids = MANIFESTS.map(|(name, lines)| {

@@ -41,7 +41,7 @@ fn a_header_with_a_reserved_name_gets_a_prefix() {
     for (protocol, name, expected) in [
         (Kafka, "outboxd-id", "outboxd-id header-outboxd-id"),
         (Amqp, "BCC", "header-BCC"),
-        (Nats, "Nats-Rollup", "Nats-Msg-Id header-Nats-Rollup"),
+        (Nats, "Nats-Rollup", "outboxd-id header-Nats-Rollup"),
         (Redis, "payload", "id header-payload"),
         (Redis, "key", "id key"),
     ] {

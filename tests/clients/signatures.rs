@@ -59,6 +59,8 @@ fn request(received: &Received, secret: &str) -> Value {
         .keys()
         .filter_map(|name| Some((name.as_str(), received.header(name.as_str())?)))
         .collect();
+    // The JavaScript library needs the padding.
+    let secret = if secret == OLD { format!("{OLD}=") } else { secret.into() };
     json!({ "secret": secret, "headers": headers, "body": String::from_utf8_lossy(&received.body) })
 }
 

@@ -252,7 +252,7 @@ fn an_interval_that_is_left_running_is_reported_unless_it_has_no_ref() {
 }
 
 #[test]
-fn an_ignored_error_response_is_logged_once_and_marks_each_delivered_attempt() {
+fn an_ignored_error_response_fails_the_attempt_and_its_error_has_no_path() {
     for (export, batch) in [("handle", ""), ("handleBatch", "[batch]\ncount = 2")] {
         let target = Receiver::start();
         target.answer(|_| Answer::status(503));
@@ -267,12 +267,15 @@ fn an_ignored_error_response_is_logged_once_and_marks_each_delivered_attempt() {
 
         let log = stage.outboxd(&["run", "--once"]).stderr;
 
-        let warning = format!("the handler ignored HTTP 503 from {}, so", target.address());
-        assert_eq!(log.matches(&warning).count(), 1, "{log}");
         for id in ids {
-            stage.wait_until(&id, "delivered");
-            let shown = stage.outboxd(&["messages", "show", &id]).ok();
-            assert!(shown.contains(&warning) && !shown.contains("chatter"), "{shown}");
+            let message = stage.show(&id);
+            let error = message["last_error"].as_str().expect(&log);
+            assert_ne!(message["state"], "delivered");
+            assert!(
+                error.contains(&format!("HTTP 503 from {}", target.address()))
+                    && !error.contains("confidential"),
+                "{error}"
+            );
         }
     }
 }

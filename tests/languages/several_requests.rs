@@ -83,10 +83,13 @@ fn no_write_of_a_drawn_handler_is_lost_and_one_that_keeps_its_step_takes_effect_
     let shared = target.clone();
     source.target.answer(move |request| shared.lock().unwrap().respond(request));
     let mut for_orders = random.fork();
-    let mut draw_group = |first: u64| {
+    let mut draw_group = |first: u64, names_in_header: bool| {
+        let is_concurrent = random.bool();
+        // A write that was never sent can't be told from an earlier one with a random header.
+        let looks_up = random.bool() && (is_concurrent || !names_in_header);
         json!({
             "items": [first, first + 1, first + 2], "tries": random.u8(1..3),
-            "looksUp": random.bool(), "isConcurrent": random.bool(), "saves": random.bool(),
+            "looksUp": looks_up, "isConcurrent": is_concurrent, "saves": random.bool(),
         })
     };
     let orders = Vec::from_iter((0..60).map(|order| {
@@ -94,7 +97,7 @@ fn no_write_of_a_drawn_handler_is_lost_and_one_that_keeps_its_step_takes_effect_
         let names_in_header = order % 3 == 1;
         let drawn = json!({
             "namesInHeader": names_in_header, "randomHeader": !names_in_header && for_orders.bool(),
-            "order": order, "groups": ([0, 3, 6].map(&mut draw_group)),
+            "order": order, "groups": ([0, 3, 6].map(|first| draw_group(first, names_in_header))),
             "cachesLogin": for_orders.bool(), "continues": order % 3 == 0, "changes": !names_in_header && for_orders.bool(),
         });
         drawn.to_string()

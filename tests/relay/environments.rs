@@ -213,7 +213,14 @@ fn only_the_owning_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
         run_in("staging", "doctor").stdout.contains("belongs to the environment \"production\"")
     );
     run_in("staging", "environment stamp").fails(1);
-    run_in("staging", "environment adopt --discard-waiting").fails(2);
+    for (options, missing) in
+        [("--yes", "add --discard-waiting"), ("--yes --discard-waiting", "add --disable-endpoints")]
+    {
+        assert!(
+            run_in("staging", &format!("environment adopt {options}")).fails(1).contains(missing)
+        );
+    }
+    run_in("staging", "environment adopt --discard-waiting --keep-sending").fails(2);
     for environment in ["production", ""] {
         run_in(environment, "environment adopt --discard-waiting --yes").fails(1);
     }

@@ -27,7 +27,8 @@ impl CallEgress {
     }
 
     /// Returns the replay that a message belongs to. In a batch, only its ID can tell. If the
-    /// handler made that up, it counts as a part of the latest replay, which risks only a duplicate.
+    /// handler made that up, it counts as a part of the latest replay, which risks only a
+    /// duplicate.
     pub(crate) fn replay_of(&self, message: &Outgoing) -> Option<String> {
         let claims = self.batch.get().map_or(self.claim.as_slice(), AsRef::as_ref);
         let latest = claims.iter().filter_map(|claim| claim.replay.as_ref()).max()?;

@@ -155,6 +155,12 @@ pub async fn discard_waiting(
     .changed)
 }
 
+pub async fn has_enabled_endpoints(store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
+    let enabled = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
+    Ok(store.schema().await?.has_endpoints
+        && !store.list_endpoints(&enabled, None, 1).await?.is_empty())
+}
+
 /// Disables every enabled endpoint, and returns how many.
 pub async fn disable_endpoints(store: &dyn OutboxAdmin) -> Result<u64, StoreError> {
     if !store.schema().await?.has_endpoints {

@@ -71,8 +71,8 @@ pub enum Command {
     Run(RunArgs),
     /// Print the link that logs you in to a running relay's admin UI
     ///
-    /// Unless admin_token is set, a relay generates a token at each start. Only its own account
-    /// and root can read it
+    /// Unless admin_token is set, a relay generates a token at each start. Run this as the
+    /// relay's account, or as root if the relay runs under systemd
     Ui(super::ui::UiArgs),
     /// Create or upgrade the outbox tables
     Migrate(MigrateArgs),

@@ -44,6 +44,10 @@ pub struct AdoptArgs {
     /// Disable all customer endpoints
     #[arg(long)]
     disable_endpoints: bool,
+    /// Keep the waiting messages or the endpoints that no other option covers. Relays then send to
+    /// the original's targets and customers
+    #[arg(long)]
+    keep_sending: bool,
     /// Skip the confirmation. Scripts need this
     #[arg(long, short)]
     yes: bool,
@@ -159,6 +163,21 @@ fn check_database_matches_file(global: &Global, config: &Config) -> anyhow::Resu
     )
 }
 
+/// Fails if waiting messages or enabled endpoints would remain.
+async fn check_nothing_is_sent(store: &dyn OutboxAdmin, args: &AdoptArgs) -> anyhow::Result<()> {
+    let (what, option) =
+        if !args.discard_waiting && store.stats().await?.iter().any(|topic| topic.live() > 0) {
+            ("its waiting messages", "--discard-waiting")
+        } else if !args.disable_endpoints && environment::has_enabled_endpoints(store).await? {
+            ("to its customers' endpoints", "--disable-endpoints")
+        } else {
+            return Ok(());
+        };
+    bail!(
+        "this environment's relays would send {what}; add {option}, or --keep-sending if you mean that; nothing was changed"
+    )
+}
+
 /// Checks that the outbox is a copy, asks for confirmation, and replaces its stamp.
 async fn adopt(
     guard: &ChangeGuard<'_>,
@@ -176,7 +195,7 @@ async fn adopt(
     let is_clearly_copy = configured.is_some() && other_stamp.is_some();
     if is_destructive && !is_clearly_copy {
         bail!(
-            "this outbox may not be a copy: these options require a configured environment, and a different one in the stamp; nothing was changed"
+            "this outbox may not be a copy: these options require a configured environment, and a different one in the stamp; nothing was changed. A copy without a stamp first needs \"OUTBOXD_ENVIRONMENT=original outboxd environment stamp\""
         );
     }
     let options = outbox::command_options(&guard.config, outbox)?;
@@ -190,6 +209,14 @@ async fn adopt(
             "a relay at {address} uses {}, so it may be the original; nothing was changed. If it is a copy, stop that relay first",
             outbox.described()
         );
+    }
+    // A stamp for capturing is that of a laptop, whose messages have no real customers.
+    let may_send_for_others = match &other_stamp {
+        Some(stamp) => !allows_capture(stamp),
+        None => configured.is_some() && store.environments().await?.is_empty(),
+    };
+    if may_send_for_others && !args.keep_sending {
+        check_nothing_is_sent(store, args).await?;
     }
     change::note_database(outbox);
     let question = match &other_stamp {

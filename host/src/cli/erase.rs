@@ -71,7 +71,7 @@ async fn erase_in(
     }
     if found.spared > 0 {
         output::note(&format!(
-            "keeping {} with that text only inside a longer word or number",
+            "keeping {} with that text only inside a longer word or number; list those with \"outboxd ls --text\", and purge them by --id",
             counted(found.spared, "message")
         ));
     }

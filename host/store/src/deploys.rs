@@ -61,7 +61,8 @@ pub trait OutboxDeploys: Send + Sync {
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError>;
 
     /// Returns whether a key of an ordered topic has unfinished messages whose ID is less than
-    /// `before`, or the topic has too many to tell. A dead letter that blocks its key is unfinished.
+    /// `before`, or the topic has too many to tell. A dead letter that blocks its key is
+    /// unfinished.
     async fn may_have_backlog(
         &self,
         topic: &str,

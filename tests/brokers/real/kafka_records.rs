@@ -70,7 +70,9 @@ fn a_handler_sets_the_options_too() {
     let peer = TestBroker::shared(Kafka);
     let topic = peer.destination();
     let stage = Stage::sending_to(&peer.url(), "");
-    stage.manifest(&MANIFEST.replace("component = \"builtin:broker\"", ""));
+    stage.manifest(
+        &MANIFEST.replace("component = \"builtin:broker\"", "").replace("ordered = false", ""),
+    );
     let handler = "import { sendToBroker } from 'outboxd';
         const options = { key: Uint8Array.of(0, 255), partition: 3, timestampMs: 1500, valueConverter: 'json' };
         export const handle = (message) => sendToBroker('events', message.topic, message.payload, options);";

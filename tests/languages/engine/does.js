@@ -32,7 +32,7 @@ const actions = {
     for (const init of [
       { method: 'post', headers, body: 'é\ud800' },
       { method: 'PUT', headers: { ...headers, 'Content-Type': 'image/png' }, body: Uint8Array.of(1, 2, 3).subarray(1) },
-      { method: 'POST', headers: { ...headers, Empty: 'again', other: undefined }, body: '' },
+      { method: 'POST', headers: { ...headers, Empty: 'again', other: true }, body: '' },
       { headers, body: null, signal: null },
     ]) {
       await fetch(`${url}/a b`, init);

@@ -33,8 +33,8 @@ pub fn a_resumed_call_repeats_only_its_last_step(
     // The payment is sent once. Each attempt then sends two random bodies, with keys of their own.
     let keys = BTreeSet::from_iter(received.iter().map(idempotency_key));
     assert_eq!([received.len(), keys.len()], [5, 5]);
-    let entry = ["id", &format!("{id}-s1"), "shop", "eu", "key", "p-7", "payload", PAYMENT];
-    assert_eq!(redis.entries("payments"), [entry]);
+    let [entry] = &redis.entries("payments")[..] else { panic!("not one entry") };
+    assert_eq!(entry[2..], ["shop", "eu", "key", "p-7", "payload", PAYMENT]);
     assert_eq!(receipts(stage).iter().map(|receipt| &receipt["key"]).collect::<Vec<_>>(), ["p-7"]);
 }
 

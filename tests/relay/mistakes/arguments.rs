@@ -193,7 +193,7 @@ fn no_route_changes_more_than_its_arguments_name() {
         check(&stage, &format!("{path} {body}"), |argument| run(path, body, argument));
     }
 
-    run_as(&stage, "production", "environment adopt --yes").ok();
+    run_as(&stage, "production", "environment adopt --keep-sending --yes").ok();
     outboxd_test_support::http::wait_until(&admin, "/readyz", "belongs to the environment");
     for (path, body) in ROUTES {
         assert!(run(path, body, None).unwrap_err().contains(" 503 "), "{path}");

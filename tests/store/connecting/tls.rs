@@ -88,7 +88,8 @@ const ENCRYPTED: Accepted = [true, true, false];
 const VERIFIED: Accepted = [true, false, false];
 const NONE: Accepted = [false; 3];
 
-/// Every parameter of libpq about TLS, certificates and authentication. `@` is the authority's file.
+/// Every parameter of libpq about TLS, certificates and authentication. `@` is the authority's
+/// file.
 const LIBPQ: [(&str, Accepted); 32] = [
     ("", ANY),
     ("sslmode=disable", ANY),
@@ -157,8 +158,8 @@ async fn postgres_refuses_every_server_that_psql_refuses() {
     }
 }
 
-/// The options of the client `mariadb`, and the parameters with the same meaning in its own words or
-/// in those of `mysql`.
+/// The options of the client `mariadb`, and the parameters with the same meaning in its own words
+/// or in those of `mysql`.
 const MYSQL: [(&str, &str, Accepted); 15] = [
     ("", "", ANY),
     ("--skip-ssl", "ssl-mode=disabled", ANY),

@@ -30,7 +30,7 @@ def warehouse(secret: str) -> Blueprint:
     def create_shipment() -> ResponseReturnValue:
         try:
             payment = Webhook(secret).verify(request.get_data(), dict(request.headers))
-        except (WebhookVerificationError, ValueError):
+        except WebhookVerificationError, ValueError:
             return {"error": "invalid signature"}, 401
         # A duplicate has the same ID.
         shipments.setdefault(request.headers["webhook-id"], payment)

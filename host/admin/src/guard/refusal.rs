@@ -73,7 +73,7 @@ impl Refusal {
             ),
             Refusal::NotLoggedIn { .. } => (
                 StatusCode::UNAUTHORIZED,
-                "a Bearer token is required; \"outboxd ui --token\" prints it for the relay's own account and for root",
+                "a Bearer token is required; \"outboxd ui --token\" prints it if you run it as the relay's account, with the relay's OUTBOXD_CACHE if it has one",
             ),
             Refusal::ReadOnly => {
                 (StatusCode::FORBIDDEN, "this token is read-only; changes require the admin_token")

@@ -24,10 +24,10 @@ pub fn text_with_urls(text: &str) -> Cow<'_, str> {
     redact_values(text, &Values::of(patterns::urls(text).flat_map(url_credentials)))
 }
 
-/// Masks what may be a token in the path of a customer's URL. Customers can't declare their secrets,
-/// so a short one counts too.
+/// Masks what may be a token in a customer's URL. Customers can't declare their secrets, so a
+/// short one counts too.
 pub fn endpoint_url(url: &str) -> Cow<'_, str> {
-    let ranges = patterns::generated_segments(url).map(|segment| patterns::range_in(url, segment));
+    let ranges = patterns::generated_parts(url).map(|part| patterns::range_in(url, part));
     apply_masks(url, &Vec::from_iter(ranges))
 }
 

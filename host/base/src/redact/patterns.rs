@@ -65,10 +65,11 @@ fn echoed_signatures(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the segments of a URL's path that aren't plain words.
-pub(super) fn generated_segments(url: &str) -> impl Iterator<Item = &str> {
+/// Returns the path segments and query values of a URL that aren't plain words.
+pub(super) fn generated_parts(url: &str) -> impl Iterator<Item = &str> {
     let before_query = url.split(['?', '#']).next().unwrap_or_default();
-    before_query.split('/').skip(3).filter(|segment| looks_generated(segment))
+    let values = outboxd_core::query_parameters(url).map(|(_, value)| value);
+    before_query.split('/').skip(3).chain(values).filter(|part| looks_generated(part))
 }
 
 /// Returns the value that follows a `=`, without its quotes.

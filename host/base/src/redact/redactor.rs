@@ -99,8 +99,7 @@ impl Redactor {
     /// Like [`Self::watch_url`], and also watches what [`super::endpoint_url`] masks.
     pub fn watch_endpoint_url(&self, url: &str) {
         self.watch_url(url);
-        patterns::generated_segments(url)
-            .for_each(|segment| self.0.lock().watch(Kind::Credential, segment));
+        patterns::generated_parts(url).for_each(|part| self.0.lock().watch(Kind::Credential, part));
     }
 
     /// Stops guessing at the path of a request that a header authenticates. A segment stays masked

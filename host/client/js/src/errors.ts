@@ -52,7 +52,7 @@ const CAUSES_MAX = 8;
 /** An error and those that it wraps: Drizzle's are in `cause`, Prisma's in `meta`, and Sequelize's in `original`. */
 export function causes(error: unknown): Cause[] {
   const found: Cause[] = [];
-  for (let next = error; next != null && found.length < CAUSES_MAX; ) {
+  for (let next = error; next != null && found.length < CAUSES_MAX;) {
     const wrapper = Object(next);
     found.push(wrapper);
     next = wrapper.meta ?? wrapper.driverAdapterError ?? wrapper.original ?? wrapper.cause;

@@ -105,7 +105,8 @@ function mapToObject(map: Map<unknown, unknown>): object {
 /** Says what JSON loses of `parent[field]`, if anything. `value` is what remains of it after `toJSON`. */
 function describeChange(parent: Record<string, unknown>, field: string, value: unknown): string | undefined {
   if (typeof value === 'function' || typeof value === 'symbol') return `is a ${typeof value}, which JSON leaves out`;
-  if (value === null) return builtinType(parent[field]) === 'Date' ? 'is an invalid Date, and would be written as null' : undefined;
+  if (value === null)
+    return builtinType(parent[field]) === 'Date' ? 'is an invalid Date, and would be written as null' : undefined;
   if (typeof value !== 'object') return undefined;
   if (builtinType(value) === 'Error' && !Object.keys(value).includes('message')) {
     return 'is an Error, and would be written without its message';

@@ -69,10 +69,16 @@ export const DRIVERS: Record<string, Driver> = {
 
 async function openNodeSqlite() {
   const database = new DatabaseSync(SQLITE_FILE, { timeout: 60_000 });
+  // `administer` uses another copy of SQLite, which can't see this one's locks. Closing its last connection would delete the WAL.
+  const other = new BetterSqlite3(SQLITE_FILE);
+  onBetterSqlite3(other, 'select count(*) from orders');
   return plain(
     database,
     (sql) => database.prepare(sql).all(),
-    () => database.close(),
+    () => {
+      database.close();
+      other.close();
+    },
   );
 }
 DRIVERS['node:sqlite'] = driver('sqlite', openNodeSqlite, SYNCHRONOUS);

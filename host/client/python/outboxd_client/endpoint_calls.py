@@ -12,7 +12,7 @@ from uuid import UUID
 
 from . import mysql
 from .errors import EndpointNotFound, Invalid, InvalidEndpoint
-from .flow import Result, Row, Steps, as_text
+from .flow import Row, Steps, as_text
 from .message import check_text, milliseconds
 from .routines import Call
 from .statements import Placeholders
@@ -53,7 +53,7 @@ class Endpoint:
     created_at: datetime
 
 
-class _Change(Call[Result]):
+class _Change[Result](Call[Result]):
     """A call of one of the routines for endpoints."""
 
     def _name_in_errors(self) -> str:
@@ -85,7 +85,7 @@ class _Change(Call[Result]):
         return as_text((yield f"select {variable}", ())[0][0]) if variable else ""
 
 
-class _Read(_Change[Result]):
+class _Read[Result](_Change[Result]):
     """Selects a tenant's endpoints, each as JSON, which every driver returns alike."""
 
     def _on_postgres(self, placeholders: Placeholders, autocommit: bool) -> Steps[str]:
@@ -158,7 +158,7 @@ def get(table: str, tenant: str, id: str) -> Call[Endpoint | None]:
     return _Read(table, "endpoints", {"tenant": _text("tenant", tenant)}, find)
 
 
-def _change(table: str, action: str, tenant: str, id: str, more: Row, parse: Callable[[str], Result]) -> Call[Result]:
+def _change[Result](table: str, action: str, tenant: str, id: str, more: Row, parse: Callable[[str], Result]) -> Call[Result]:
     return _Change(table, f"endpoint_{action}", {"tenant": _text("tenant", tenant), "id": _text("ID", id), **more}, parse)
 
 

@@ -23,7 +23,7 @@ _CHECKS = {
 
 def require_features(
     database: str, placeholders: Placeholders, table: str
-) -> Generator[tuple[str, tuple[str, ...]], Sequence[Any], None]:
+) -> Generator[tuple[str, tuple[str, ...]], Sequence[Any]]:
     suffix, sql = _CHECKS[database]
     advice = f'{_FEATURE} is not enabled: stop all older relays, then run "outboxd migrate --enable-features"'
     try:

@@ -4,7 +4,7 @@ import json
 from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 from uuid import UUID
 
 from .binary import CONTENT_TYPE_HEADER
@@ -47,22 +47,20 @@ Rows = Sequence[Sequence[Any]]
 Row = dict[str, Any]
 """A message as the statements take it."""
 
-Result = TypeVar("Result")
-_Result_co = TypeVar("_Result_co", covariant=True)
 
-Steps = Generator[tuple[str, tuple[str, ...]], Rows, Result]
+type Steps[Result] = Generator[tuple[str, tuple[str, ...]], Rows, Result]
 """Yields a statement and its parameters, is sent its rows or thrown its error, and ends with an answer."""
 
 Flow = Steps[list[Published]]
 
 
-class Operation(Protocol[_Result_co]):
+class Operation[Result](Protocol):
     """What a driver runs in the caller's transaction: a `Plan`, or a call of cancel or replace."""
 
     @property
     def table(self) -> str: ...
 
-    def flow(self, database: str, placeholders: Placeholders, *, autocommit: bool = False) -> Steps[_Result_co]:
+    def flow(self, database: str, placeholders: Placeholders, *, autocommit: bool = False) -> Steps[Result]:
         """The statements for PostgreSQL or SQLite."""
         ...
 
@@ -76,7 +74,7 @@ class Plan:
     table: str
 
     @classmethod
-    def of(cls, messages: Iterable[NewMessage], table: str, payload_max: int, default: Default | None = None) -> "Plan":
+    def of(cls, messages: Iterable[NewMessage], table: str, payload_max: int, default: Default | None = None) -> Plan:
         """Checks the messages and gives them ids."""
         messages = list(messages)
         own_ids = {str(_own_id(message.id)) for message in messages if message.id is not None}
@@ -142,7 +140,7 @@ class Plan:
         raise DedupKeyUnsettled(f"dedup key {quoted(row['dedup_key'] or '')} is taken and freed too fast")
 
 
-def on_table(table: str, steps: Steps[Result]) -> Steps[Result]:
+def on_table[Result](table: str, steps: Steps[Result]) -> Steps[Result]:
     """Runs steps that use the outbox. If its table is missing, the driver's error says how to create it."""
     try:
         return (yield from steps)
@@ -152,7 +150,7 @@ def on_table(table: str, steps: Steps[Result]) -> Steps[Result]:
         raise
 
 
-def run(flow: Steps[Result], execute: Callable[[str, tuple[str, ...]], Rows]) -> Result:
+def run[Result](flow: Steps[Result], execute: Callable[[str, tuple[str, ...]], Rows]) -> Result:
     """Runs a flow by a function that executes a statement and fetches its rows."""
     try:
         sql, parameters = next(flow)
@@ -167,7 +165,7 @@ def run(flow: Steps[Result], execute: Callable[[str, tuple[str, ...]], Rows]) ->
         return end.value
 
 
-async def run_async(flow: Steps[Result], execute: Callable[[str, tuple[str, ...]], Awaitable[Rows]]) -> Result:
+async def run_async[Result](flow: Steps[Result], execute: Callable[[str, tuple[str, ...]], Awaitable[Rows]]) -> Result:
     """The same with a function that is awaited."""
     try:
         sql, parameters = next(flow)

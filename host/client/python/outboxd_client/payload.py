@@ -56,5 +56,5 @@ def _no_number(constant: str) -> NoReturn:
 def _is_object_or_array(text: str) -> bool:
     try:
         return text.lstrip().startswith(("{", "[")) and json.loads(text, parse_int=str) is not None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False

@@ -5,13 +5,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Generic
 from uuid import UUID
 
 from . import mysql
 from .encoding import Default
 from .errors import Invalid, has_code
-from .flow import Insertion, Published, Result, Row, Steps, as_text, guarded_write
+from .flow import Insertion, Published, Row, Steps, as_text, guarded_write
 from .ids import new_id
 from .message import PAYLOAD_BYTES_MAX_DEFAULT, NewMessage, check_text, checked, milliseconds
 from .statements import Placeholders, guarded, require_supported
@@ -34,7 +33,7 @@ class Cancelled:
 
 
 @dataclass(frozen=True)
-class Call(Generic[Result]):
+class Call[Result]:
     """A call of one routine."""
 
     table: str

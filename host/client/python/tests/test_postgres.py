@@ -17,7 +17,7 @@ from outboxd_client import Insertion, Invalid, Published, publish
     ("end", "insertion"), [(psycopg.Connection.commit, Insertion.DUPLICATE), (psycopg.Connection.rollback, Insertion.INSERTED)]
 )
 def test_a_dedup_key_is_decided_by_the_transaction_that_came_first(
-    end: Callable[["psycopg.Connection[tuple[object, ...]]"], None], insertion: Insertion
+    end: Callable[[psycopg.Connection[tuple[object, ...]]], None], insertion: Insertion
 ) -> None:
     dedup_key = str(uuid4())
     second: list[Published] = []

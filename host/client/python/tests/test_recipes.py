@@ -34,7 +34,8 @@ def test_alembic_ignores_the_outbox_and_nothing_else(database: Database) -> None
     database.script("create table outbox_items (id integer primary key)")
 
     def dropped(context: MigrationContext) -> set[str]:
-        return {change[1].name for change in compare_metadata(context, sqlalchemy.MetaData()) if change[0] == "remove_table"}
+        changes: list[Any] = compare_metadata(context, sqlalchemy.MetaData())
+        return {change[1].name for change in changes if change[0] == "remove_table"}
 
     contexts: list[MigrationContext] = []
     with database.engine.connect() as connection:
@@ -139,7 +140,7 @@ def test_a_relay_delivers_the_changes_of_a_row_in_order(database: Database, tmp_
     (tmp_path / "plugins").mkdir()
 
     with target(lambda _, change: totals.append(change["new"]["total"])) as url:
-        manifest = ['component = "builtin:webhook"', 'topics = ["orders.*"]', "ordered = true"]
+        manifest = ['component = "builtin:webhook"', 'topics = ["orders.changed"]', "ordered = true"]
         (tmp_path / "plugins/hook.toml").write_text(
             "\n".join([*manifest, f'grants.hosts = ["{url}"]', f'settings.url = "{url}"'])
         )

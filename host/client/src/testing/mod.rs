@@ -207,6 +207,7 @@ fn decode_message(row: Row) -> sqlx::Result<Message> {
     let text = |column: usize| row[column].as_deref().unwrap_or_default();
     let mut headers: BTreeMap<String, String> =
         serde_json::from_str(text(4)).map_err(sqlx::Error::decode)?;
+    headers.remove(outboxd_core::REPLACE_KEY_HEADER);
     let content_type = headers.remove(binary::CONTENT_TYPE_HEADER);
     let is_binary = content_type.is_some();
     let stored_payload = text(2);

@@ -23,7 +23,8 @@ const PASSED_THROUGH: [&str; 11] = [
 
 /// The normalized names of parameters that can be dropped, because outboxd chooses or detects these
 /// settings itself. Supabase's integrations add the last two as labels.
-const IGNORED: [&str; 10] = [
+const IGNORED: [&str; 11] = [
+    "serverversion",
     "fallbackapplicationname",
     "targetsessionattrs",
     "targetservertype",
@@ -110,7 +111,7 @@ impl PostgresUrl {
                 name if is_tuning(name) || IGNORED.contains(&name) => {}
                 _ => {
                     return Err(format!(
-                        "outboxd cannot apply its parameter {}; correct it, or remove it and use sslmode=verify-full",
+                        "outboxd cannot apply its parameter {}; correct or remove it",
                         parts.describe(index)
                     ));
                 }

@@ -119,7 +119,7 @@ impl<'a> Security<'a> {
             mode = Some(Mode::VerifyFull);
             if let Some(file) = default_file("root.crl") {
                 return Err(format!(
-                    "outboxd cannot check the revocation list {file:?}; remove it"
+                    "outboxd cannot check the revocation list {file:?}; run it with a HOME that has none"
                 ));
             }
         }

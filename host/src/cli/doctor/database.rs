@@ -151,7 +151,8 @@ async fn check_messages(
     Ok([vec![finding], orphans].concat())
 }
 
-/// Reports why a relay of `own` would refuse the outbox. Its *stamp* is the name of its environment.
+/// Reports why a relay of `own` would refuse the outbox. Its *stamp* is the name of its
+/// environment.
 async fn check_stamp(
     store: &dyn OutboxAdmin,
     own: Option<&str>,

@@ -14,15 +14,22 @@ pub fn contains_whole_words(text: &str, typed: &str) -> bool {
     let joiners = if typed.contains('@') { ".-+'" } else { "." };
     let is_word = |char: char| char.is_alphanumeric() || char == '_';
     let continues = |edge: Option<char>, outside: &mut dyn Iterator<Item = char>| {
-        edge.is_some_and(is_word)
-            && outside.next().is_some_and(|next| {
-                is_word(next) || (joiners.contains(next) && outside.next().is_some_and(is_word))
-            })
+        let Some(edge) = edge.filter(|edge| is_word(*edge)) else { return false };
+        let joins = |char| is_word(char) && has_no_spaces(char) == has_no_spaces(edge);
+        outside.next().is_some_and(|next| {
+            joins(next) || (joiners.contains(next) && outside.next().is_some_and(joins))
+        })
     };
     text.match_indices(&needle.text).any(|(at, found)| {
         !continues(found.chars().next(), &mut text[..at].chars().rev())
             && !continues(found.chars().next_back(), &mut text[at + found.len()..].chars())
     })
+}
+
+/// Returns whether a letter is Thai, Chinese, Japanese or Korean. Those follow a word of another
+/// script without a space.
+fn has_no_spaces(letter: char) -> bool {
+    matches!(letter, '\u{e00}'..='\u{e7f}' | '\u{3000}'..='\u{d7af}')
 }
 
 fn decode(text: &str) -> String {
@@ -60,6 +67,7 @@ mod tests {
             ("ann@example.com", r"\\nann@example.com", "jo.ann@example.com"),
             ("ann@example.com", "joann@example.com,ann@example.com", "ann@example.com.au"),
             ("@example.com", "ann@example.com", "ann@example.company"),
+            ("ann@example.com", "请联系ann@example.com谢谢", "请联系joann@example.com"),
             ("42", "[1,42]", "420 142 42.5"),
             ("customer-7", "customer-7-orders", "customer-70"),
             ("müller", r"M\u00dcLLER", r"m\u00fcllerin"),

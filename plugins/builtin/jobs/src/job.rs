@@ -132,8 +132,15 @@ mod tests {
     use super::*;
 
     fn parse(format: &str, fields: &str) -> Result<String, String> {
-        let entries =
-            [("broker", "b"), ("format", format), ("tasks", "a, shop.*"), ("queues", "q, mail")];
+        let options =
+            if ["sidekiq", "active_job"].contains(&format) { r#"{"retry": true}"# } else { "{}" };
+        let entries = [
+            ("broker", "b"),
+            ("format", format),
+            ("tasks", "a, shop.*"),
+            ("queues", "q, mail"),
+            ("options", options),
+        ];
         let settings =
             Settings::parse(entries.map(|(name, value)| (name.into(), value.into())).into())?;
         let payload = format!(r#"{{"task": "shop.ship", {fields}}}"#);

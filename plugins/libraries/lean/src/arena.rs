@@ -31,10 +31,7 @@ impl Arena {
         let start =
             |used: usize| (base.addr() + used).next_multiple_of(layout.align()) - base.addr();
         let end = |used| start(used).checked_add(layout.size()).filter(|end| *end <= ARENA_BYTES);
-        self.used
-            .try_update(Relaxed, Relaxed, end)
-            .ok()
-            .map(|used| base.wrapping_add(start(used)))
+        self.used.try_update(Relaxed, Relaxed, end).ok().map(|used| base.wrapping_add(start(used)))
     }
 
     fn contains(&self, block: *mut u8) -> bool {

@@ -138,7 +138,7 @@ def typed_setting(name: str) -> Any:
         raise retry(f'the type of "{name}" is unknown: give it a value in the manifest\'s [settings], or upgrade this relay')
     try:
         return PARSERS[kind](text)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise retry(f'the setting "{name}" is not a valid {kind}: correct it, or read it with setting()') from None
 
 

@@ -129,5 +129,5 @@ def retry_after_ms(headers: dict[str, str]) -> int | None:
 def seconds_of(date: str) -> float | None:
     try:
         return parsedate_to_datetime(date).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

@@ -42,7 +42,7 @@ def parse(source: bytes) -> ast.AST:
         warnings.simplefilter("ignore")
         try:
             return ast.parse(source)
-        except (SyntaxError, ValueError):
+        except SyntaxError, ValueError:
             # The plugin's Python may be newer than this one, so it is the one to report syntax errors.
             names = re.findall(rb"^(?:import|from) +(\w[\w.]*)", source, re.MULTILINE)
             return ast.Module([ast.Import([ast.alias(name.decode())]) for name in names], [])

@@ -39,10 +39,10 @@ class StandIn(type):
 
     cause: tuple[str, str]
 
-    def __getattr__(cls, name: str) -> "StandIn":
+    def __getattr__(cls, name: str) -> StandIn:
         return attribute(name, cls.cause)
 
-    def __call__(cls, *_: object, **__: object) -> "StandIn":
+    def __call__(cls, *_: object, **__: object) -> StandIn:
         # Libraries such as google-auth make constants of cryptography's classes, for signatures that the relay makes instead.
         caller = sys._getframe(1).f_code
         if cls.cause[1] == "cryptography" and caller.co_name == "<module>" and caller.co_filename not in archive.project:
@@ -52,7 +52,7 @@ class StandIn(type):
     def __iter__(cls) -> NoReturn:
         raise Unavailable(*cls.cause)
 
-    def __getitem__(cls, _: object) -> "StandIn":
+    def __getitem__(cls, _: object) -> StandIn:
         return cls
 
 

@@ -30,7 +30,7 @@ def begin(packages: dict[str, int]) -> None:
             if path.endswith(".py"):
                 try:
                     archive.bytecode[path] = cached(path, compiled)
-                except (SyntaxError, ValueError):
+                except SyntaxError, ValueError:
                     pass  # It is packed as data, and fails if it is ever imported.
 
 

@@ -63,7 +63,7 @@ class Context:
     load_verify_locations = set_default_verify_paths = set_ciphers = set_ecdh_curve = _set_alpn_protocols = ignore
     load_cert_chain = refuse_certificate
 
-    def __new__(cls, protocol: int) -> "Context":
+    def __new__(cls, protocol: int) -> Context:
         context = super().__new__(cls)
         vars(context)["protocol"] = protocol
         return context

@@ -88,7 +88,7 @@ class PrismaSession implements MySqlSession {
   }
 
   async insert(table: string, messages: Values[]): Promise<void> {
-    for (let isInserted = false; !isInserted; ) isInserted = await this.#tryInsert(table, messages);
+    for (let isInserted = false; !isInserted;) isInserted = await this.#tryInsert(table, messages);
     await this.query('do last_insert_id(@outboxd_last_insert_id)', []);
   }
 

@@ -65,7 +65,7 @@ export async function read({ database, query }: Adapter, table: string): Promise
   return rows.map((row) => {
     const texts = database === 'mysql' ? row.map((hex) => (hex === null ? null : fromHex(String(hex)))) : row;
     const [id, topic, payload, key, headers, dedupKey, delayMs] = texts as Row;
-    const { [CONTENT_TYPE_HEADER]: contentType, ...ownHeaders } = JSON.parse(headers);
+    const { [CONTENT_TYPE_HEADER]: contentType, 'outboxd-replace-key': _, ...ownHeaders } = JSON.parse(headers);
     return {
       id: database === 'mysql' ? uuidOfHex(id) : id,
       topic,

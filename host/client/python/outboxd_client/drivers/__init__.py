@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from ..errors import Invalid
-from ..flow import Operation, Result
+from ..flow import Operation
 from . import django, mysql, postgres, sqlalchemy, sqlite
 
 _DRIVERS: dict[str, Callable[[Any, Operation[Any]], Any]] = {
@@ -69,7 +69,7 @@ _NOT_A_CONNECTION = {
 }
 
 
-def publish(connection: object, plan: Operation[Result]) -> Result:
+def publish[Result](connection: object, plan: Operation[Result]) -> Result:
     """Runs the plan on a connection or session that is not async."""
     names = class_names(connection)
     for name in names:
@@ -80,7 +80,7 @@ def publish(connection: object, plan: Operation[Result]) -> Result:
     raise refusal(names)
 
 
-async def publish_async(connection: object, plan: Operation[Result]) -> Result:
+async def publish_async[Result](connection: object, plan: Operation[Result]) -> Result:
     """Runs the plan on an async connection or session."""
     names = class_names(connection)
     for name in names:

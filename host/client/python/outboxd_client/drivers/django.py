@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ..errors import no_transaction, quoted, transaction_ended
-from ..flow import Operation, Result, Rows, run
+from ..flow import Operation, Rows, run
 from ..statements import PERCENT
 from . import mysql, sqlite
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from django.db.backends.base.base import BaseDatabaseWrapper
 
 
-def on_connection(connection: "BaseDatabaseWrapper", plan: Operation[Result]) -> Result:
+def on_connection[Result](connection: BaseDatabaseWrapper, plan: Operation[Result]) -> Result:
     if not connection.in_atomic_block and connection.get_autocommit():
         raise no_transaction(_where(connection.alias))
     if _is_only_in_test_case(connection):
@@ -37,7 +37,7 @@ def on_connection(connection: "BaseDatabaseWrapper", plan: Operation[Result]) ->
         return run(flow, execute)
 
 
-def _is_only_in_test_case(connection: "BaseDatabaseWrapper") -> bool:
+def _is_only_in_test_case(connection: BaseDatabaseWrapper) -> bool:
     """Django marks the blocks that wrap a test, and ignores them in the same way for `atomic(durable=True)`."""
     blocks: list[object] = getattr(connection, "atomic_blocks", [])
     return (

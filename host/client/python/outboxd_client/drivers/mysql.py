@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from .. import mysql
 from ..errors import Invalid, has_code, no_transaction, transaction_ended
-from ..flow import Operation, Plan, Result, Rows, Steps, run, run_async
+from ..flow import Operation, Plan, Rows, Steps, run, run_async
 from ..routines import Call
 from ..statements import PERCENT, PERCENT_UNESCAPED, Placeholders
 
@@ -14,7 +14,7 @@ _SERVER_STATUS_IN_TRANS = 1
 _ER_SP_DOES_NOT_EXIST = 1305
 
 
-def on_connection(connection: Any, plan: Operation[Result]) -> Result:
+def on_connection[Result](connection: Any, plan: Operation[Result]) -> Result:
     flow = _own_flow(connection, plan, "after")
     with connection.cursor() as cursor:
 
@@ -25,7 +25,7 @@ def on_connection(connection: Any, plan: Operation[Result]) -> Result:
         return run(flow, execute)
 
 
-async def on_async_connection(connection: Any, plan: Operation[Result]) -> Result:
+async def on_async_connection[Result](connection: Any, plan: Operation[Result]) -> Result:
     flow = _own_flow(connection, plan, "after await")
     opened = connection.cursor()
     async with await opened if isawaitable(opened) else opened as cursor:
@@ -37,7 +37,7 @@ async def on_async_connection(connection: Any, plan: Operation[Result]) -> Resul
         return await run_async(flow, execute)
 
 
-def checked_flow(connection: Any, plan: Operation[Result], placeholders: Placeholders, outside: Invalid) -> Steps[Result]:
+def checked_flow[Result](connection: Any, plan: Operation[Result], placeholders: Placeholders, outside: Invalid) -> Steps[Result]:
     """Publishes on a driver's connection, or raises `outside` if it is in autocommit without a transaction.
 
     These drivers run one statement at a time and have no queue, so the transaction cannot end between check and insert.
@@ -50,7 +50,7 @@ def checked_flow(connection: Any, plan: Operation[Result], placeholders: Placeho
     return flow
 
 
-def _own_flow(connection: Any, plan: Operation[Result], after: str) -> Steps[Result]:
+def _own_flow[Result](connection: Any, plan: Operation[Result], after: str) -> Steps[Result]:
     placeholders, begin = (PERCENT_UNESCAPED, "start_transaction") if _is_connector(connection) else (PERCENT, "begin")
     return checked_flow(connection, plan, placeholders, no_transaction(f"{after} connection.{begin}()"))
 

@@ -4,7 +4,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from ..errors import no_transaction
-from ..flow import Operation, Result, Rows, Steps, is_marked, run, run_async
+from ..flow import Operation, Rows, Steps, is_marked, run, run_async
 from ..statements import DOLLAR, PERCENT
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _IDLE = 0
 
 
-def on_psycopg(connection: "psycopg.Connection[Any]", plan: Operation[Result]) -> Result:
+def on_psycopg[Result](connection: psycopg.Connection[Any], plan: Operation[Result]) -> Result:
     import psycopg
     from psycopg.rows import tuple_row
 
@@ -36,7 +36,7 @@ def on_psycopg(connection: "psycopg.Connection[Any]", plan: Operation[Result]) -
         return run(_flow(connection, plan), execute)
 
 
-async def on_psycopg_async(connection: "psycopg.AsyncConnection[Any]", plan: Operation[Result]) -> Result:
+async def on_psycopg_async[Result](connection: psycopg.AsyncConnection[Any], plan: Operation[Result]) -> Result:
     import psycopg
     from psycopg.rows import tuple_row
 
@@ -71,7 +71,7 @@ def _checking(cursor_class: Any, where: str) -> Any:
     return Checking
 
 
-def on_psycopg2(connection: "psycopg2.extensions.connection", plan: Operation[Result]) -> Result:
+def on_psycopg2[Result](connection: psycopg2.extensions.connection, plan: Operation[Result]) -> Result:
     import psycopg2.extensions
 
     where = 'inside "with connection:", in this order'
@@ -86,7 +86,7 @@ def on_psycopg2(connection: "psycopg2.extensions.connection", plan: Operation[Re
         return run(_flow(connection, plan), execute)
 
 
-async def on_asyncpg(connection: "asyncpg.Connection", plan: Operation[Result]) -> Result:
+async def on_asyncpg[Result](connection: asyncpg.Connection, plan: Operation[Result]) -> Result:
     # asyncpg rejects overlapping operations, so no rollback can come between this check and the statements.
     if not connection.is_in_transaction():
         raise no_transaction('inside "async with connection.transaction():"')
@@ -94,7 +94,7 @@ async def on_asyncpg(connection: "asyncpg.Connection", plan: Operation[Result]) 
     return await run_async(plan.flow("postgresql", DOLLAR), lambda sql, values: connection.fetch(sql, *values))
 
 
-def _flow(connection: Any, plan: Operation[Result]) -> Steps[Result]:
+def _flow[Result](connection: Any, plan: Operation[Result]) -> Steps[Result]:
     # In pipeline mode, and while another thread runs a statement, the connection's status does not show the transaction.
     return plan.flow("postgresql", PERCENT, autocommit=connection.autocommit)
 

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from ..errors import Invalid, no_transaction, transaction_ended
-from ..flow import Operation, Result, Rows, run
+from ..flow import Operation, Rows, run
 from ..statements import COLON, PERCENT, PERCENT_UNESCAPED, QUESTION_MARK
 from . import mysql, sqlite
 from .sqlalchemy_binds import writing_connection
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 _AUTOCOMMIT = "the connection is in autocommit: take one from an engine without isolation_level=AUTOCOMMIT"
 
 
-def on_session(session: "sqlalchemy.orm.Session", plan: Operation[Result]) -> Result:
+def on_session[Result](session: sqlalchemy.orm.Session, plan: Operation[Result]) -> Result:
     import sqlalchemy.exc
 
     transaction = session.get_transaction()
@@ -36,7 +36,7 @@ def on_session(session: "sqlalchemy.orm.Session", plan: Operation[Result]) -> Re
     return on_connection(connection, plan)
 
 
-def on_connection(connection: "sqlalchemy.Connection", plan: Operation[Result]) -> Result:
+def on_connection[Result](connection: sqlalchemy.Connection, plan: Operation[Result]) -> Result:
     transaction = connection.get_transaction()
     if transaction is None or not transaction.is_active:
         raise no_transaction('inside "with connection.begin():"')
@@ -45,13 +45,15 @@ def on_connection(connection: "sqlalchemy.Connection", plan: Operation[Result]) 
         return _publish(connection, transaction, plan)
 
 
-def _require_active(transaction: "sqlalchemy.RootTransaction") -> None:
+def _require_active(transaction: sqlalchemy.RootTransaction) -> None:
     """Another task may have ended the transaction during a wait. SQLAlchemy would begin a new one."""
     if not transaction.is_active:
         raise transaction_ended()
 
 
-def _publish(connection: "sqlalchemy.Connection", transaction: "sqlalchemy.RootTransaction", plan: Operation[Result]) -> Result:
+def _publish[Result](
+    connection: sqlalchemy.Connection, transaction: sqlalchemy.RootTransaction, plan: Operation[Result]
+) -> Result:
     import sqlalchemy
 
     dialect = connection.dialect
@@ -75,15 +77,15 @@ def _publish(connection: "sqlalchemy.Connection", transaction: "sqlalchemy.RootT
     return run(flow, execute)
 
 
-async def on_async_session(session: "sqlalchemy.ext.asyncio.AsyncSession", plan: Operation[Result]) -> Result:
+async def on_async_session[Result](session: sqlalchemy.ext.asyncio.AsyncSession, plan: Operation[Result]) -> Result:
     return await session.run_sync(on_session, plan)
 
 
-async def on_async_connection(connection: "sqlalchemy.ext.asyncio.AsyncConnection", plan: Operation[Result]) -> Result:
+async def on_async_connection[Result](connection: sqlalchemy.ext.asyncio.AsyncConnection, plan: Operation[Result]) -> Result:
     return await connection.run_sync(on_connection, plan)
 
 
-def _is_autocommit(connection: "sqlalchemy.Connection") -> bool:
+def _is_autocommit(connection: sqlalchemy.Connection) -> bool:
     """Asks the driver's own connection: SQLAlchemy reports an open transaction even in autocommit."""
     if connection.dialect.name == "sqlite":
         return sqlite.is_autocommit(connection.connection.driver_connection)

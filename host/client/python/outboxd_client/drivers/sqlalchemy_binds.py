@@ -17,8 +17,8 @@ _ADVICE = 'flush it and pass the connection of your rows, such as session.connec
 
 
 def writing_connection(
-    session: "sqlalchemy.orm.Session", transaction: "sqlalchemy.orm.SessionTransaction", table: str
-) -> "sqlalchemy.Connection":
+    session: sqlalchemy.orm.Session, transaction: sqlalchemy.orm.SessionTransaction, table: str
+) -> sqlalchemy.Connection:
     """The connection that the session sends writes to. Raises `Invalid` if the transaction wrote only on other ones."""
     # The public `transaction.connections` requires SQLAlchemy 2.1.7.
     opened = {entry[0] for entry in transaction._connections.values()}
@@ -38,7 +38,7 @@ def writing_connection(
     return connection
 
 
-def _write_bind(session: "sqlalchemy.orm.Session", table: str) -> "sqlalchemy.Engine | sqlalchemy.Connection | None":
+def _write_bind(session: sqlalchemy.orm.Session, table: str) -> sqlalchemy.Engine | sqlalchemy.Connection | None:
     """The bind for an insert into the outbox. None if the session only has binds for its models or shards."""
     import sqlalchemy
     import sqlalchemy.exc
@@ -58,7 +58,7 @@ def _write_bind(session: "sqlalchemy.orm.Session", table: str) -> "sqlalchemy.En
         session._flushing = was_flushing
 
 
-def _may_have_written(connection: "sqlalchemy.Connection") -> bool:
+def _may_have_written(connection: sqlalchemy.Connection) -> bool:
     """False if the connection's transaction is known to have only read. MySQL does not tell an unprivileged user."""
     if connection.dialect.name == "postgresql":
         return bool(connection.exec_driver_sql("select txid_current_if_assigned() is not null").scalar())

@@ -21,7 +21,7 @@ class _Publisher:
         self.lock = asyncio.Lock()
         self.task: asyncio.Task[Any] | None = None
 
-    def before_end(self, connection: "sqlalchemy.Connection", *_: object) -> None:
+    def before_end(self, connection: sqlalchemy.Connection, *_: object) -> None:
         """Makes a commit or rollback wait for another task's publish."""
         if self.lock.locked() and self.task is not asyncio.current_task() and not connection.invalidated:
             try:
@@ -33,11 +33,11 @@ class _Publisher:
             self.lock.release()
 
 
-_publishers: "WeakKeyDictionary[sqlalchemy.Connection, _Publisher]" = WeakKeyDictionary()
+_publishers: WeakKeyDictionary[sqlalchemy.Connection, _Publisher] = WeakKeyDictionary()
 
 
 @contextmanager
-def exclusive(connection: "sqlalchemy.Connection") -> Iterator[None]:
+def exclusive(connection: sqlalchemy.Connection) -> Iterator[None]:
     """Waits for a commit or rollback that is in flight, and holds back later ones. The caller then checks its transaction."""
     import sqlalchemy.event
 
@@ -72,7 +72,7 @@ async def _until_idle(name: str, driver: Any) -> None:
         await asyncio.sleep(0)
 
 
-def _run_async(connection: "sqlalchemy.Connection", function: Callable[[Any], Any]) -> None:
+def _run_async(connection: sqlalchemy.Connection, function: Callable[[Any], Any]) -> None:
     """Awaits a function of the driver's connection from SQLAlchemy's synchronous code."""
     adapter: Any = connection.connection.dbapi_connection
     adapter.run_async(function)

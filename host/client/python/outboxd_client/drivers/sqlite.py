@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from ..errors import no_transaction
-from ..flow import Operation, Result, run
+from ..flow import Operation, run
 from ..statements import QUESTION_MARK
 
 if TYPE_CHECKING:
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     import aiosqlite
 
 
-def on_sqlite3(connection: "sqlite3.Connection", plan: Operation[Result], after: str = "after") -> Result:
+def on_sqlite3[Result](connection: sqlite3.Connection, plan: Operation[Result], after: str = "after") -> Result:
     import sqlite3
 
     if not connection.in_transaction:
@@ -23,7 +23,7 @@ def on_sqlite3(connection: "sqlite3.Connection", plan: Operation[Result], after:
     return run(plan.flow("sqlite", QUESTION_MARK), lambda sql, values: cursor.execute(sql, values).fetchall())
 
 
-async def on_aiosqlite(connection: "aiosqlite.Connection", plan: Operation[Result]) -> Result:
+async def on_aiosqlite[Result](connection: aiosqlite.Connection, plan: Operation[Result]) -> Result:
     """Runs the check and all statements as one job of aiosqlite's thread, so that a queued rollback cannot come between them."""
     return await connection._execute(on_sqlite3, connection._conn, plan, "after await")
 

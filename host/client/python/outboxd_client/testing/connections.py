@@ -7,7 +7,7 @@ test would then fail to begin one, or get a savepoint whose changes are never co
 from collections.abc import Awaitable, Callable
 from contextlib import closing, nullcontext
 from inspect import isawaitable
-from typing import Any, TypeVar
+from typing import Any
 
 from .. import flow
 from ..drivers import class_names, refusal
@@ -16,9 +16,7 @@ from ..drivers.sqlalchemy_binds import writing_connection
 from ..errors import Invalid, has_code
 from ..flow import Rows, Steps
 
-_Result = TypeVar("_Result")
-
-Operation = Callable[[str, str], Steps[_Result]]
+type Operation[Result] = Callable[[str, str], Steps[Result]]
 """Takes the kind of database and the table."""
 
 # libpq's PQTRANS_IDLE: connected, and not in a transaction.
@@ -26,7 +24,7 @@ _IDLE = 0
 _ER_CANT_CHANGE_TX_CHARACTERISTICS = 1568
 
 
-def run(connection: object, table: str, operation: Operation[_Result]) -> _Result:
+def run[Result](connection: object, table: str, operation: Operation[Result]) -> Result:
     names = class_names(connection)
     for name in names:
         if name in _DRIVERS:
@@ -36,7 +34,7 @@ def run(connection: object, table: str, operation: Operation[_Result]) -> _Resul
     raise refusal(names)
 
 
-async def run_async(connection: object, table: str, operation: Operation[_Result]) -> _Result:
+async def run_async[Result](connection: object, table: str, operation: Operation[Result]) -> Result:
     names = class_names(connection)
     for name in names:
         if name in _ASYNC_DRIVERS:
@@ -46,7 +44,7 @@ async def run_async(connection: object, table: str, operation: Operation[_Result
     raise refusal(names)
 
 
-def _steps(database: str, table: str, operation: Operation[_Result]) -> Steps[_Result]:
+def _steps[Result](database: str, table: str, operation: Operation[Result]) -> Steps[Result]:
     """The operation on a database that is named as SQLAlchemy and Django do."""
     if database == "sqlite":
         # A savepoint is a transaction if none is open. `sqlite3` begins none for a schema change.
@@ -59,7 +57,7 @@ def _steps(database: str, table: str, operation: Operation[_Result]) -> Steps[_R
     return operation("mysql" if database == "mariadb" else database, table)
 
 
-def _between(begin: str, steps: Steps[_Result], commit: str, rollback: list[str]) -> Steps[_Result]:
+def _between[Result](begin: str, steps: Steps[Result], commit: str, rollback: list[str]) -> Steps[Result]:
     yield begin, ()
     try:
         result = yield from steps
@@ -71,7 +69,7 @@ def _between(begin: str, steps: Steps[_Result], commit: str, rollback: list[str]
     return result
 
 
-def _in_mysql_transaction(steps: Steps[_Result]) -> Steps[_Result]:
+def _in_mysql_transaction[Result](steps: Steps[Result]) -> Steps[Result]:
     try:
         # Fails only inside a transaction, which not every driver can report.
         yield "set transaction read write", ()
@@ -83,7 +81,7 @@ def _in_mysql_transaction(steps: Steps[_Result]) -> Steps[_Result]:
     return (yield from steps)
 
 
-def _on_cursor(cursor: Any, steps: Steps[_Result]) -> _Result:
+def _on_cursor[Result](cursor: Any, steps: Steps[Result]) -> Result:
     def execute(sql: str, _: object) -> Rows:
         cursor.execute(sql)
         return as_tuples(cursor.fetchall()) if cursor.description else []
@@ -92,7 +90,7 @@ def _on_cursor(cursor: Any, steps: Steps[_Result]) -> _Result:
         return flow.run(steps, execute)
 
 
-async def _on_async_cursor(opened: Any, steps: Steps[_Result]) -> _Result:
+async def _on_async_cursor[Result](opened: Any, steps: Steps[Result]) -> Result:
     async with await opened if isawaitable(opened) else opened as cursor:
 
         async def execute(sql: str, _: object) -> Rows:
@@ -102,21 +100,21 @@ async def _on_async_cursor(opened: Any, steps: Steps[_Result]) -> _Result:
         return await flow.run_async(steps, execute)
 
 
-def _on_psycopg(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+def _on_psycopg[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     from psycopg.rows import tuple_row
 
     with connection.transaction():
         return _on_cursor(connection.cursor(row_factory=tuple_row), operation("postgresql", table))
 
 
-async def _on_psycopg_async(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+async def _on_psycopg_async[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     from psycopg.rows import tuple_row
 
     async with connection.transaction():
         return await _on_async_cursor(connection.cursor(row_factory=tuple_row), operation("postgresql", table))
 
 
-def _on_psycopg2(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+def _on_psycopg2[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     from psycopg2.extensions import cursor
 
     is_idle = connection.info.transaction_status == _IDLE
@@ -131,47 +129,47 @@ def _on_psycopg2(connection: Any, table: str, operation: Operation[_Result]) -> 
             connection.commit()
 
 
-async def _on_asyncpg(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+async def _on_asyncpg[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     async with nullcontext() if connection.is_in_transaction() else connection.transaction():
         return await flow.run_async(operation("postgresql", table), lambda sql, _: connection.fetch(sql))
 
 
-def _on_mysql(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+def _on_mysql[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     return _on_cursor(connection.cursor(), _in_mysql_transaction(operation("mysql", table)))
 
 
-async def _on_mysql_async(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+async def _on_mysql_async[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     return await _on_async_cursor(connection.cursor(), _in_mysql_transaction(operation("mysql", table)))
 
 
-def _on_sqlite3(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+def _on_sqlite3[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     cursor = connection.cursor()
     cursor.row_factory = None
     return _on_cursor(cursor, _steps("sqlite", table, operation))
 
 
-async def _on_aiosqlite(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+async def _on_aiosqlite[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     return await connection._execute(_on_sqlite3, connection._conn, table, operation)
 
 
-def _on_django(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+def _on_django[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     from django.db.transaction import Atomic
 
     with Atomic(connection.alias, savepoint=False, durable=False) if connection.get_autocommit() else nullcontext():
         return _on_cursor(connection.cursor(), _steps(connection.vendor, table, operation))
 
 
-def _on_engine(engine: Any, table: str, operation: Operation[_Result]) -> _Result:
+def _on_engine[Result](engine: Any, table: str, operation: Operation[Result]) -> Result:
     with engine.connect() as connection:
         return _on_connection(connection, table, operation)
 
 
-async def _on_async_engine(engine: Any, table: str, operation: Operation[_Result]) -> _Result:
+async def _on_async_engine[Result](engine: Any, table: str, operation: Operation[Result]) -> Result:
     async with engine.connect() as connection:
         return await connection.run_sync(_on_connection, table, operation)
 
 
-def _on_connection(connection: Any, table: str, operation: Operation[_Result]) -> _Result:
+def _on_connection[Result](connection: Any, table: str, operation: Operation[Result]) -> Result:
     def execute(sql: str, _: object) -> Rows:
         result = connection.exec_driver_sql(sql, execution_options={"no_parameters": True})
         return result.all() if result.returns_rows else []
@@ -180,7 +178,7 @@ def _on_connection(connection: Any, table: str, operation: Operation[_Result]) -
         return flow.run(_steps(connection.dialect.name, table, operation), execute)
 
 
-def _on_session(session: Any, table: str, operation: Operation[_Result]) -> _Result:
+def _on_session[Result](session: Any, table: str, operation: Operation[Result]) -> Result:
     with nullcontext() if session.in_transaction() else session.begin():
         # Flush events and triggers may publish.
         session.flush()

@@ -50,7 +50,7 @@ class Expected:
         key: str | None,
         headers: Mapping[str, str] | None,
         content_type: str | None = None,
-    ) -> "Expected":
+    ) -> Expected:
         given = {"topic": topic, "key": key, "headers": dict(headers) if headers else None, "content_type": content_type}
         # A key of another type would match nothing, and `assert_not_published` would always pass.
         for name in ("topic", "key", "content_type"):
@@ -96,7 +96,7 @@ def _contains(actual: object, expected: object) -> bool:
     if isinstance(expected, dict):
         return isinstance(actual, dict) and all(key in actual and _contains(actual[key], expected[key]) for key in expected)
     if isinstance(expected, list):
-        return isinstance(actual, list) and len(actual) == len(expected) and all(map(_contains, actual, expected))
+        return isinstance(actual, list) and len(actual) == len(expected) and all(map(_contains, actual, expected, strict=True))
     # In Python, True == 1.
     return actual == expected and isinstance(actual, bool) == isinstance(expected, bool)
 

@@ -106,6 +106,7 @@ def _message(database: str, row: Sequence[Any]) -> Message:
     topic, payload, key, headers, dedup_key = map(text, row[1:6])
     delay = timedelta(microseconds=int(row[6]))
     headers = json.loads(headers)
+    headers.pop("outboxd-replace-key", None)
     content_type = headers.pop(binary.CONTENT_TYPE_HEADER, None)
     payload = json.loads(payload) if content_type is None else binary.decode(payload)
     return Message(UUID(as_text(row[0])), topic, payload, key, headers, dedup_key, delay, content_type)

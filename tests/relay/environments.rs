@@ -213,12 +213,11 @@ fn only_the_owning_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
         run_in("staging", "doctor").stdout.contains("belongs to the environment \"production\"")
     );
     run_in("staging", "environment stamp").fails(1);
-    for (options, missing) in
-        [("--yes", "add --discard-waiting"), ("--yes --discard-waiting", "add --disable-endpoints")]
-    {
-        assert!(
-            run_in("staging", &format!("environment adopt {options}")).fails(1).contains(missing)
-        );
+    for (line, missing) in [
+        ("environment adopt --yes", "add --discard-waiting"),
+        ("environment adopt --yes --discard-waiting", "add --disable-endpoints"),
+    ] {
+        assert!(run_in("staging", line).fails(1).contains(missing));
     }
     run_in("staging", "environment adopt --discard-waiting --keep-sending").fails(2);
     for environment in ["production", ""] {

@@ -34,7 +34,7 @@ def test_alembic_ignores_the_outbox_and_nothing_else(database: Database) -> None
     database.script("create table outbox_items (id integer primary key)")
 
     def dropped(context: MigrationContext) -> set[str]:
-        changes: list[Any] = compare_metadata(context, sqlalchemy.MetaData())
+        changes: Any = compare_metadata(context, sqlalchemy.MetaData())
         return {change[1].name for change in changes if change[0] == "remove_table"}
 
     contexts: list[MigrationContext] = []

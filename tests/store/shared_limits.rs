@@ -74,7 +74,7 @@ async fn the_upgrade_grants_the_table_to_relays_and_not_to_browsers() {
     let store = TestStore::postgres_on(&server).await;
     back_to_version_7(&store).await;
     store
-        .execute("create role relay; create role anon; grant all on outbox_control to relay, anon")
+        .execute("create role relay; create role anon; grant select, delete on outbox_control to relay, anon")
         .await
         .unwrap();
     store.execute("alter default privileges grant all on tables to anon").await.unwrap();

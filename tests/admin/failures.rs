@@ -8,7 +8,8 @@ use axum::http::Request;
 use outboxd::admin::Admin;
 use outboxd::metrics::{Metered, Recent};
 use outboxd_core::{AttemptRecord, Clues, Lane, Order, Reason, Settlement, Transition};
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxStore as _, Period, Tally};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{MemoryMessage, MemoryStore, Period, Tally};
 use serde_json::json;
 
 use crate::router::{admin, get, post_json, send, submit};
@@ -26,7 +27,7 @@ async fn settle_with_status(store: &Arc<MemoryStore>, count: u32, status: u16) {
         });
     }
     let claimed = relay
-        .claim(&[Lane::new("orders", count, Order::None)], Duration::from_secs(30), 3)
+        .claim_oldest(&[Lane::new("orders", count, Order::None)], Duration::from_secs(30), 3)
         .await
         .unwrap();
     for claim in claimed.claims {
@@ -39,7 +40,10 @@ async fn settle_with_status(store: &Arc<MemoryStore>, count: u32, status: u16) {
         };
         let dead = Transition::Dead { reason: Reason::Retry, error: claim.message.id.to_string() };
         let transition = if status == 200 { Transition::Delivered } else { dead };
-        relay.settle(&[Settlement { record, ..Settlement::of(&claim, transition) }]).await.unwrap();
+        relay
+            .settle_only(&[Settlement { record, ..Settlement::of(&claim, transition) }])
+            .await
+            .unwrap();
     }
     recent.tallying.share(&**store).await;
 }

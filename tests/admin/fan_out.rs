@@ -10,9 +10,8 @@ use outboxd_core::{
     AttemptRecord, EndpointCopy, Lane, MessageId, Order, Original, Reason, Routing, Settlement,
     Subscription, TenantSource, TopicPattern, Transition,
 };
-use outboxd_store::{
-    MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin as _, OutboxStore as _,
-};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin as _};
 use serde_json::{Value, json};
 
 use crate::router::{admin, post_json};
@@ -80,13 +79,14 @@ impl FanOutFixture {
     /// handled has a digest.
     pub async fn finish(&self, topic: &str, transition: Transition) {
         let lanes = [Lane::new(topic, 20_000, Order::None)];
-        let claims = self.store.claim(&lanes, Duration::from_secs(30), 3).await.unwrap().claims;
+        let claims =
+            self.store.claim_oldest(&lanes, Duration::from_secs(30), 3).await.unwrap().claims;
         let digest = (topic == "mail" || topic.contains('/')).then(|| "5c1e09af".into());
         let settlements = claims.iter().map(|claim| Settlement {
             record: AttemptRecord { digest: digest.clone(), ..AttemptRecord::of(claim.attempt) },
             ..Settlement::of(claim, transition.clone())
         });
-        self.store.settle(&Vec::from_iter(settlements)).await.unwrap();
+        self.store.settle_only(&Vec::from_iter(settlements)).await.unwrap();
     }
 
     pub async fn finished(&self, message: MemoryMessage, transition: Transition) -> MessageId {

@@ -7,7 +7,9 @@ use axum::http::StatusCode;
 use outboxd_core::{
     KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition,
 };
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::DeliveryStore as _;
+use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, Selection};
 use serde_json::{Value, json};
 
 use crate::router::{admin, get, post_json, submit};
@@ -26,7 +28,7 @@ async fn blocked() -> (Arc<MemoryStore>, MessageId) {
     }
     let lanes = [Lane::new("orders", 2, Order::ByKey { on_dead: OnDead::Block })];
     let claim = store
-        .claim(&lanes, Duration::from_secs(30), u32::MAX)
+        .claim_oldest(&lanes, Duration::from_secs(30), u32::MAX)
         .await
         .expect("in memory")
         .claims
@@ -34,7 +36,7 @@ async fn blocked() -> (Arc<MemoryStore>, MessageId) {
     let transition =
         Transition::Dead { reason: Reason::Cancelled, error: "the account is closed".into() };
     let settlement = Settlement::of(&claim, transition);
-    store.settle(&[settlement]).await.expect("in memory");
+    store.settle_only(&[settlement]).await.expect("in memory");
     (store, claim.message.id)
 }
 
@@ -118,7 +120,7 @@ async fn the_ui_shows_why_a_limited_key_is_paused_and_a_form_resumes_it() {
     put();
     let lanes = [Lane::new("orders", 1, Order::Limited { per_key: 2 })];
     let claim = store
-        .claim(&lanes, Duration::from_secs(30), u32::MAX)
+        .claim_oldest(&lanes, Duration::from_secs(30), u32::MAX)
         .await
         .expect("in memory")
         .claims
@@ -129,7 +131,7 @@ async fn the_ui_shows_why_a_limited_key_is_paused_and_a_form_resumes_it() {
         failures: Some(5),
     };
     store
-        .settle(&[Settlement { rest, ..Settlement::of(&claim, Transition::Delivered) }])
+        .settle_only(&[Settlement { rest, ..Settlement::of(&claim, Transition::Delivered) }])
         .await
         .expect("in memory");
     put();

@@ -12,8 +12,9 @@ use outboxd::admin::{Admin, router};
 use outboxd::metrics::{Metered, Recent};
 use outboxd::plugin::{CanaryInfo, LimitsInfo, PluginInfo};
 use outboxd_core::{AttemptRecord, Clues, Lane, OnDead, Order, Reason, Settlement, Transition};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{
-    MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Store, StoreError, StoreOptions,
+    MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxError, Store, StoreOptions,
 };
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::repository;
@@ -83,7 +84,7 @@ async fn populated() -> (Admin, String) {
     let recent = Arc::new(Recent::default());
     let relay = Metered::new(store.clone(), recent.clone());
     let lanes = [Lane::new("orders", 1, Order::ByKey { on_dead: OnDead::Block })];
-    let claim = relay.claim(&lanes, hour, 3).await.unwrap().claims.remove(0);
+    let claim = relay.claim_oldest(&lanes, hour, 3).await.unwrap().claims.remove(0);
     let clues = Clues {
         request: Some("POST https://a.example/".into()),
         unanswered: true,
@@ -95,7 +96,7 @@ async fn populated() -> (Admin, String) {
         ..AttemptRecord::of(claim.attempt)
     };
     let dead = Transition::Dead { reason: Reason::Retry, error: "busy".into() };
-    relay.settle(&[Settlement { record, ..Settlement::of(&claim, dead) }]).await.unwrap();
+    relay.settle_only(&[Settlement { record, ..Settlement::of(&claim, dead) }]).await.unwrap();
     recent.tallying.share(&*store).await;
     store.advance(hour / 30);
     let admin = admin(store.clone(), store.stats().await.unwrap(), vec![plugin()]);
@@ -193,7 +194,7 @@ async fn real_responses_of_every_route_validate() {
 
     let mut exchanges = Vec::new();
     for admin in
-        [admin.clone(), broken(StoreError::Unavailable), broken(StoreError::Broken), locked]
+        [admin.clone(), broken(OutboxError::unavailable), broken(OutboxError::broken), locked]
     {
         for (path, body) in &requests {
             exchanges.push(exchange(&admin, path, body.clone(), None).await);

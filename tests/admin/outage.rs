@@ -1,5 +1,6 @@
 //! The admin UI and the API while the database fails, is unavailable or responds slowly.
 
+use std::any::Any;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,17 +10,15 @@ use axum::http::StatusCode;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use outboxd::bulk::{self, Change, Done};
 use outboxd::metrics::{Gauges, Recent, watch_until};
-use outboxd_core::{Checkpoint, MessageId, Reason};
+use outboxd_core::Reason;
 use outboxd_store::{
-    Changed, Extent, Finished, Intervention, KeyFilter, KeySummary, Listed, MemoryMessage,
-    MemoryStore, MessageDetail, MessageFilter, MessageStatus, MessageSummary, OutboxAdmin,
-    OutboxRecords, OutboxSchedules, Period, Scanned, Search, Selection, SpacedTopic, StoreError,
-    StoredSchedules, Tallies, Tally, Tick, TopicStats,
+    MemoryMessage, MemoryStore, OutboxAdmin, OutboxError, OutboxRecords, Period, Selection, Tally,
 };
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use crate::intercepted::{Intercepted, Interceptor};
 use crate::overview::OneParked;
 use crate::router::{NoHandlers, admin, get, post_json, submit};
 
@@ -27,10 +26,11 @@ const ALL: Selection = Selection::Matching { topic: None, reason: None };
 
 /// A store in memory that fails after a number of statements. Its `stats` method waits until the
 /// test adds a permit to `counts`.
-pub struct FaultyStore {
-    memory: MemoryStore,
+pub type FaultyStore = Intercepted<Faults>;
+
+pub struct Faults {
     good: AtomicU32,
-    error: fn(String) -> StoreError,
+    error: fn(String) -> OutboxError,
     counts: Semaphore,
     /// Gets a permit when a count has begun.
     counting: Semaphore,
@@ -39,12 +39,13 @@ pub struct FaultyStore {
 }
 
 impl FaultyStore {
-    pub fn after(good: u32, error: fn(String) -> StoreError) -> Arc<FaultyStore> {
+    pub fn after(good: u32, error: fn(String) -> OutboxError) -> Arc<FaultyStore> {
         let memory = MemoryStore::default();
         let good = AtomicU32::new(good);
         let counts = Semaphore::new(0);
         let counting = Semaphore::new(0);
-        Arc::new(FaultyStore { memory, good, error, counts, counting, dies_again: false })
+        let interceptor = Faults { good, error, counts, counting, dies_again: false };
+        Arc::new(FaultyStore { memory, interceptor })
     }
 
     fn put(&self) {
@@ -57,187 +58,60 @@ impl FaultyStore {
         };
         self.memory.put(message);
     }
+}
 
-    fn statement(&self) -> Result<(), StoreError> {
+#[async_trait]
+impl Interceptor for Faults {
+    async fn before(&self, operation: &str) -> Result<(), OutboxError> {
+        const FAILING: [&str; 18] = [
+            "scan",
+            "scan_failures",
+            "scan_recipients",
+            "scan_failed_recipients",
+            "list",
+            "show",
+            "bounded_stats",
+            "stats",
+            "redrive",
+            "discard",
+            "retry_now",
+            "purge",
+            "pause",
+            "resume",
+            "keys",
+            "skip_key",
+            "resume_key",
+            "ping",
+        ];
+        if operation == "add_tallies" {
+            // Like a database, it lets other tasks run meanwhile.
+            tokio::task::yield_now().await;
+        }
+        if !FAILING.contains(&operation) {
+            return Ok(());
+        }
         let counted =
             self.good.try_update(Ordering::Relaxed, Ordering::Relaxed, |good| good.checked_sub(1));
         counted.map(drop).map_err(|_| (self.error)("the disk is full".into()))
     }
-}
 
-#[async_trait]
-impl OutboxRecords for FaultyStore {
-    async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
-        self.statement()?;
-        self.memory.scan(search, window, limit).await
-    }
-
-    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
-        self.memory.listed(ids, extent).await
-    }
-
-    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
-        self.memory.statuses(ids).await
-    }
-
-    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
-        self.memory.whole(id).await
-    }
-
-    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
-        self.memory.checkpoint(id).await
-    }
-
-    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.memory.take_back(ids).await
-    }
-
-    async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError> {
-        self.memory.keep(intervention).await
-    }
-
-    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
-        self.memory.interventions(limit).await
-    }
-
-    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
-        // Like a database, it lets other tasks run meanwhile.
-        tokio::task::yield_now().await;
-        self.memory.add_tallies(tallies).await
-    }
-
-    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
-        self.memory.tallies(period).await
-    }
-}
-
-crate::endpoints_in_memory::endpoints_in_memory!(FaultyStore, faulty => &faulty.memory);
-
-#[async_trait]
-impl OutboxSchedules for FaultyStore {
-    async fn schedules(&self) -> Result<StoredSchedules, StoreError> {
-        self.memory.schedules().await
-    }
-
-    async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError> {
-        self.memory.register_schedule(name, timetable).await
-    }
-
-    async fn publish_tick(&self, tick: &Tick) -> Result<bool, StoreError> {
-        self.memory.publish_tick(tick).await
-    }
-}
-
-#[async_trait]
-impl OutboxAdmin for FaultyStore {
-    async fn list(
-        &self,
-        filter: &MessageFilter,
-        after: Option<MessageId>,
-        limit: u32,
-    ) -> Result<Vec<MessageSummary>, StoreError> {
-        self.statement()?;
-        self.memory.list(filter, after, limit).await
-    }
-
-    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
-        self.statement()?;
-        self.memory.show(id).await
-    }
-
-    async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
-        self.statement()?;
-        let stats = self.memory.stats().await;
-        self.counting.add_permits(1);
-        self.counts.acquire().await.expect("never closed").forget();
-        stats
-    }
-
-    async fn redrive(
-        &self,
-        of: &Selection,
-        limit: u32,
-        first: Duration,
-        spacing: Duration,
-    ) -> Result<u64, StoreError> {
-        self.statement()?;
-        let redriven = self.memory.redrive(of, limit, first, spacing).await;
-        if self.dies_again {
-            self.memory.discard(&ALL, u32::MAX).await?;
+    async fn after(&self, operation: &str, memory: &MemoryStore) -> Option<Box<dyn Any + Send>> {
+        if operation.ends_with("stats") {
+            self.counting.add_permits(1);
+            self.counts.acquire().await.expect("never closed").forget();
         }
-        redriven
-    }
-
-    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
-        self.statement()?;
-        self.memory.discard(selection, limit).await
-    }
-
-    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
-        self.statement()?;
-        self.memory.retry_now(selection, limit).await
-    }
-
-    async fn purge(
-        &self,
-        state: Finished,
-        older_than: Duration,
-        limit: u32,
-    ) -> Result<u64, StoreError> {
-        self.statement()?;
-        self.memory.purge(state, older_than, limit).await
-    }
-
-    async fn pause(&self, topic: &str) -> Result<Changed, StoreError> {
-        self.statement()?;
-        self.memory.pause(topic).await
-    }
-
-    async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
-        self.statement()?;
-        self.memory.resume(topic).await
-    }
-
-    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
-        self.statement()?;
-        self.memory.keys(filter, limit).await
-    }
-
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.statement()?;
-        self.memory.skip_key(topic, key).await
-    }
-
-    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.statement()?;
-        self.memory.resume_key(topic, key).await
-    }
-
-    async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
-        self.statement()?;
-        self.memory.spaced().await
-    }
-
-    async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
-        self.statement()?;
-        self.memory.ordered_topics().await
-    }
-
-    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        self.statement()?;
-        self.memory.unorder(topic, limit).await
-    }
-
-    async fn ping(&self) -> Result<(), StoreError> {
-        self.statement()
+        if operation == "redrive" && self.dies_again {
+            memory.discard(&ALL, u32::MAX).await.expect("in memory");
+        }
+        None
     }
 }
 
 #[tokio::test]
 async fn an_error_of_the_database_has_its_own_status() {
     for (error, status) in [
-        (StoreError::Unavailable as fn(String) -> StoreError, StatusCode::SERVICE_UNAVAILABLE),
-        (StoreError::Broken, StatusCode::INTERNAL_SERVER_ERROR),
+        (OutboxError::unavailable as fn(String) -> OutboxError, StatusCode::SERVICE_UNAVAILABLE),
+        (OutboxError::broken, StatusCode::INTERNAL_SERVER_ERROR),
     ] {
         let admin = admin(FaultyStore::after(0, error), vec![], vec![]);
         let nothing = format!("/api/messages/{}", uuid::Uuid::nil());
@@ -272,7 +146,7 @@ async fn an_error_of_the_database_has_its_own_status() {
 
 #[tokio::test]
 async fn a_failure_halfway_reports_how_many_messages_were_changed() {
-    let store = FaultyStore::after(3, StoreError::Unavailable);
+    let store = FaultyStore::after(3, OutboxError::unavailable);
     for _ in 0..1500 {
         store.put();
     }
@@ -293,8 +167,8 @@ async fn a_failure_halfway_reports_how_many_messages_were_changed() {
 
 #[tokio::test]
 async fn a_redrive_ends_even_if_every_message_dies_again() {
-    let mut store = FaultyStore::after(u32::MAX, StoreError::Unavailable);
-    Arc::get_mut(&mut store).expect("nobody else has it").dies_again = true;
+    let mut store = FaultyStore::after(u32::MAX, OutboxError::unavailable);
+    Arc::get_mut(&mut store).expect("nobody else has it").interceptor.dies_again = true;
     for _ in 0..1100 {
         store.put();
     }
@@ -330,7 +204,7 @@ async fn the_ui_says_that_the_database_is_unavailable_and_how_old_the_counts_are
 
 #[tokio::test(start_paused = true)]
 async fn a_count_that_began_before_a_pause_does_not_undo_it() {
-    let store = FaultyStore::after(u32::MAX, StoreError::Unavailable);
+    let store = FaultyStore::after(u32::MAX, OutboxError::unavailable);
     store.put();
     let mut admin = admin(store.clone(), vec![], vec![]);
     admin.snapshot = Arc::default();
@@ -344,7 +218,7 @@ async fn a_count_that_began_before_a_pause_does_not_undo_it() {
         Gauges::Own,
         end.clone().into(),
     ));
-    let begun = async || store.counting.acquire().await.expect("never closed").forget();
+    let begun = async || store.interceptor.counting.acquire().await.expect("never closed").forget();
     begun().await;
     assert!(get(&admin, "/").await.text.contains("The messages have not been counted yet."));
     assert_eq!(
@@ -354,7 +228,7 @@ async fn a_count_that_began_before_a_pause_does_not_undo_it() {
     );
 
     submit(&admin, "/do/topics/pause", "topic=orders").await;
-    store.counts.add_permits(1);
+    store.interceptor.counts.add_permits(1);
     // A second count has begun, so the first is over.
     begun().await;
 
@@ -363,7 +237,7 @@ async fn a_count_that_began_before_a_pause_does_not_undo_it() {
         page.contains("Paused: ") && page.contains("The messages have not been counted yet."),
         "{page}"
     );
-    store.counts.add_permits(1);
+    store.interceptor.counts.add_permits(1);
     // The watcher ends only after its second count.
     end.cancel();
     watching.await.expect("it ends");
@@ -383,7 +257,7 @@ async fn late_messages_are_measured_though_counting_fails() {
     });
     outbox.advance(Duration::from_secs(400));
     let end = CancellationToken::new();
-    let away = FaultyStore::after(1, StoreError::Unavailable);
+    let away = FaultyStore::after(1, OutboxError::unavailable);
     let watching = tokio::spawn(watch_until(
         away,
         outbox,
@@ -411,7 +285,7 @@ async fn late_messages_are_measured_though_counting_fails() {
 
 #[tokio::test]
 async fn sharing_the_counts_waits_for_a_write_in_flight() {
-    let store = FaultyStore::after(u32::MAX, StoreError::Broken);
+    let store = FaultyStore::after(u32::MAX, OutboxError::broken);
     let recent = Recent::default();
     recent.tallying.note(Tally { topic: "orders".into(), delivered: 1, ..Tally::default() });
     let share_and_read = async {

@@ -7,7 +7,8 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use outboxd::admin::{Admin, FleetAdmin, Outbox, Outboxes, fleet_router};
 use outboxd_core::{AttemptRecord, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, StoreError};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxError};
 use serde_json::{Value, json};
 
 use crate::outage::FaultyStore;
@@ -53,10 +54,11 @@ async fn add_with_dead_letter(fleet: &FleetAdmin, name: &str) -> (Arc<MemoryStor
         ..MemoryMessage::default()
     });
     let lanes = [Lane::new("orders", 1, Order::ByKey { on_dead: OnDead::Block })];
-    let claim = store.claim(&lanes, Duration::from_secs(60), 3).await.unwrap().claims.remove(0);
+    let claim =
+        store.claim_oldest(&lanes, Duration::from_secs(60), 3).await.unwrap().claims.remove(0);
     let dead = Transition::Dead { reason: Reason::Retry, error: MARKUP.into() };
     store
-        .settle(&[Settlement {
+        .settle_only(&[Settlement {
             record: AttemptRecord::of(claim.attempt),
             ..Settlement::of(&claim, dead)
         }])
@@ -254,7 +256,7 @@ async fn outboxes_that_fail_are_shown_as_such_beside_the_others() {
     add(
         &fleet,
         "failing",
-        Ok(admin(FaultyStore::after(0, StoreError::Unavailable), vec![], vec![])),
+        Ok(admin(FaultyStore::after(0, OutboxError::unavailable), vec![], vec![])),
     );
     add_with_dead_letter(&fleet, "well").await;
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::http::{Request, StatusCode};
 use outboxd::admin::Admin;
 use outboxd_core::{Lane, MessageId, OnDead, Order, Reason, Settlement, Transition};
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _};
 use serde_json::{Value, json};
 
 use crate::router::{TestResponse, admin, get, post_json, send, submit};
@@ -24,8 +25,9 @@ fn outbox() -> (Arc<MemoryStore>, Admin) {
 
 /// Ends an attempt of every due message of the topic.
 async fn settle(store: &MemoryStore, topic: &str, order: Order, transition: Transition) {
-    for claim in store.claim(&[Lane::new(topic, 100, order)], HOUR, 3).await.unwrap().claims {
-        store.settle(&[Settlement::of(&claim, transition.clone())]).await.unwrap();
+    for claim in store.claim_oldest(&[Lane::new(topic, 100, order)], HOUR, 3).await.unwrap().claims
+    {
+        store.settle_only(&[Settlement::of(&claim, transition.clone())]).await.unwrap();
     }
 }
 

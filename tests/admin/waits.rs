@@ -7,7 +7,8 @@ use outboxd::handler::{Handlers, Route};
 use outboxd_core::{
     KeyPause, KeyPauseCause, Lane, MessageId, OnDead, Order, Reason, Settlement, Transition,
 };
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, Selection};
 
 use crate::overview::OneParked;
 use crate::router::{admin, get};
@@ -38,12 +39,12 @@ fn message(topic: &str, key: Option<&str>) -> MemoryMessage {
 
 async fn settle_first(store: &MemoryStore, topic: &str, transition: Transition, rest: KeyPause) {
     let claim = store
-        .claim(&[Lane::new(topic, 2, ORDERED)], HOUR, u32::MAX)
+        .claim_oldest(&[Lane::new(topic, 2, ORDERED)], HOUR, u32::MAX)
         .await
         .unwrap()
         .claims
         .remove(0);
-    store.settle(&[Settlement { rest, ..Settlement::of(&claim, transition) }]).await.unwrap();
+    store.settle_only(&[Settlement { rest, ..Settlement::of(&claim, transition) }]).await.unwrap();
 }
 
 async fn waits(store: &Arc<MemoryStore>, id: MessageId) -> String {

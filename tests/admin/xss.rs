@@ -1,22 +1,22 @@
 //! Puts hostile text into every field that producers, targets and plugin authors can write. An HTML
 //! parser then checks that the structure of each page is unchanged.
 
+use std::any::Any;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd::admin::Admin;
 use outboxd::plugin::PluginInfo;
-use outboxd_core::{Checkpoint, MessageId};
+use outboxd_core::MessageId;
+use outboxd_store::MemoryStore;
 use outboxd_store::{
-    Changed, Extent, Finished, HistoryEntry, Intervention, KeyFilter, KeySummary, Listed,
-    MessageDetail, MessageFilter, MessageStatus, MessageSummary, OutboxAdmin, OutboxRecords,
-    OutboxSchedules, Period, Scanned, Search, Selection, SpacedTopic, StoreError, StoredSchedules,
-    Tallies, Tally, Tick, TopicStats,
+    HistoryEntry, Intervention, KeySummary, Listed, MessageDetail, MessageStatus, MessageSummary,
+    OutboxError, Scanned, Tallies, Tally, TopicStats,
 };
 use scraper::Html;
 use uuid::Uuid;
 
+use crate::intercepted::{Intercepted, Interceptor};
 use crate::router::{admin, get};
 
 pub const CORPUS: &str = include_str!("xss_corpus.txt");
@@ -86,107 +86,15 @@ impl HostileStore {
             last_error: Some(self.at("error")),
         };
         admin(
-            Arc::new(self.clone()),
+            Arc::new(Intercepted { memory: MemoryStore::default(), interceptor: self.clone() }),
             vec![TopicStats { topic: self.at("topic"), ..stats }],
             vec![plugin],
         )
     }
 }
 
-#[async_trait]
-impl OutboxRecords for HostileStore {
-    async fn scan(&self, _: &Search, _: u32, _: u32) -> Result<Scanned, StoreError> {
-        Ok(Scanned { ids: vec![MessageId(Uuid::nil())], stopped_at: None })
-    }
-
-    async fn listed(&self, _: &[MessageId], _: Extent) -> Result<Vec<Listed>, StoreError> {
-        Ok(vec![Listed { summary: self.summary(), last: None, payload_start: self.at("payload") }])
-    }
-
-    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
-        let status = |id: &MessageId| MessageStatus {
-            id: *id,
-            state: outboxd_core::State::Dead,
-            reason: None,
-            attempts: 1,
-            dead_at_ms: None,
-            is_due: true,
-            is_expired: false,
-            is_head: false,
-            may_become_head: false,
-        };
-        Ok(ids.iter().map(status).collect())
-    }
-
-    async fn whole(&self, _: MessageId) -> Result<Option<MessageDetail>, StoreError> {
-        Ok(None)
-    }
-
-    async fn checkpoint(&self, _: MessageId) -> Result<Option<Checkpoint>, StoreError> {
-        Ok(None)
-    }
-
-    async fn take_back(&self, _: &[MessageId]) -> Result<u64, StoreError> {
-        Ok(0)
-    }
-
-    async fn keep(&self, _: &Intervention) -> Result<(), StoreError> {
-        Ok(())
-    }
-
-    async fn interventions(&self, _: u32) -> Result<Vec<Intervention>, StoreError> {
-        Ok(vec![Intervention {
-            who: self.at("key"),
-            what: self.at("topic"),
-            ..Intervention::default()
-        }])
-    }
-
-    async fn add_tallies(&self, _: &[Tally]) -> Result<(), StoreError> {
-        Ok(())
-    }
-
-    async fn tallies(&self, _: Period) -> Result<Tallies, StoreError> {
-        let cause = self.listed(&[], Extent::CAUSES).await?[0].cause();
-        Ok(Tallies {
-            slot_now: 100,
-            rows: vec![(
-                100,
-                Tally { topic: self.at("topic"), cause, failed: 1, ..Tally::default() },
-            )],
-        })
-    }
-}
-
-crate::endpoints_in_memory::endpoints_in_memory!(HostileStore, _hostile => &outboxd_store::MemoryStore::default());
-
-#[async_trait]
-impl OutboxSchedules for HostileStore {
-    async fn schedules(&self) -> Result<StoredSchedules, StoreError> {
-        Ok(StoredSchedules::default())
-    }
-
-    async fn register_schedule(&self, _: &str, _: &str) -> Result<(), StoreError> {
-        Ok(())
-    }
-
-    async fn publish_tick(&self, _: &Tick) -> Result<bool, StoreError> {
-        Ok(false)
-    }
-}
-
-#[async_trait]
-impl OutboxAdmin for HostileStore {
-    async fn list(
-        &self,
-        _: &MessageFilter,
-        _: Option<MessageId>,
-        _: u32,
-    ) -> Result<Vec<MessageSummary>, StoreError> {
-        Ok(vec![self.summary()])
-    }
-
-    async fn show(&self, _: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+impl HostileStore {
+    fn detail(&self) -> MessageDetail {
         let entry = HistoryEntry {
             at_ms: 0,
             attempt: 1,
@@ -201,7 +109,7 @@ impl OutboxAdmin for HostileStore {
             trace_id: Some(self.at("header value")),
             digest: Some(self.at("plugin name")),
         };
-        Ok(Some(MessageDetail {
+        MessageDetail {
             summary: self.summary(),
             dedup_key: Some(self.at("key")),
             headers: serde_json::json!({ (self.at("header name")): self.at("header value") }),
@@ -210,45 +118,11 @@ impl OutboxAdmin for HostileStore {
             content_type: Some(self.at("header value")),
             payload_bytes: 1,
             history: vec![entry],
-        }))
+        }
     }
 
-    async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
-        Ok(vec![])
-    }
-
-    async fn redrive(
-        &self,
-        _: &Selection,
-        _: u32,
-        _: Duration,
-        _: Duration,
-    ) -> Result<u64, StoreError> {
-        Ok(0)
-    }
-
-    async fn discard(&self, _: &Selection, _: u32) -> Result<u64, StoreError> {
-        Ok(0)
-    }
-
-    async fn retry_now(&self, _: &Selection, _: u32) -> Result<u64, StoreError> {
-        Ok(0)
-    }
-
-    async fn purge(&self, _: Finished, _: Duration, _: u32) -> Result<u64, StoreError> {
-        Ok(0)
-    }
-
-    async fn pause(&self, _: &str) -> Result<Changed, StoreError> {
-        Ok(Changed::No)
-    }
-
-    async fn resume(&self, _: &str) -> Result<Changed, StoreError> {
-        Ok(Changed::No)
-    }
-
-    async fn keys(&self, _: &KeyFilter, _: u32) -> Result<Vec<KeySummary>, StoreError> {
-        Ok(vec![KeySummary {
+    fn key(&self) -> KeySummary {
+        KeySummary {
             topic: self.at("topic"),
             key: self.at("key"),
             state: "blocked".into(),
@@ -258,31 +132,55 @@ impl OutboxAdmin for HostileStore {
             error: Some(self.at("error")),
             due_in_ms: None,
             depth: 1,
-        }])
+        }
     }
+}
 
-    async fn skip_key(&self, _: &str, _: &str) -> Result<Changed, StoreError> {
-        Ok(Changed::No)
-    }
-
-    async fn resume_key(&self, _: &str, _: &str) -> Result<Changed, StoreError> {
-        Ok(Changed::No)
-    }
-
-    async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
-        Ok(vec![])
-    }
-
-    async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
-        Ok(vec![])
-    }
-
-    async fn unorder(&self, _: &str, _: u32) -> Result<u64, StoreError> {
-        Ok(0)
-    }
-
-    async fn ping(&self) -> Result<(), StoreError> {
+#[async_trait]
+impl Interceptor for HostileStore {
+    async fn before(&self, _: &str) -> Result<(), OutboxError> {
         Ok(())
+    }
+
+    async fn after(&self, operation: &str, _: &MemoryStore) -> Option<Box<dyn Any + Send>> {
+        let id = MessageId(Uuid::nil());
+        let scanned = Scanned { ids: vec![id], stopped_at: None };
+        let listed =
+            Listed { summary: self.summary(), last: None, payload_start: self.at("payload") };
+        Some(match operation {
+            "scan" | "scan_recipients" => Box::new(scanned),
+            "scan_failures" | "scan_failed_recipients" => Box::new((scanned, vec![listed])),
+            "listed" => Box::new(vec![listed]),
+            "list" => Box::new(vec![self.summary()]),
+            "show" => Box::new(Some(self.detail())),
+            "keys" => Box::new(vec![self.key()]),
+            "statuses" => Box::new(vec![MessageStatus {
+                id,
+                state: outboxd_core::State::Dead,
+                reason: None,
+                attempts: 1,
+                dead_at_ms: None,
+                is_due: true,
+                is_expired: false,
+                is_head: false,
+                may_become_head: false,
+            }]),
+            "interventions" => Box::new(vec![Intervention {
+                who: self.at("key"),
+                what: self.at("topic"),
+                ..Intervention::default()
+            }]),
+            "tallies" => {
+                let tally = Tally {
+                    topic: self.at("topic"),
+                    cause: listed.cause(),
+                    failed: 1,
+                    ..Tally::default()
+                };
+                Box::new(Tallies { slot_now: 100, rows: vec![(100, tally)] })
+            }
+            _ => return None,
+        })
     }
 }
 

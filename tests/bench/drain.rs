@@ -44,7 +44,7 @@ impl Relays {
         let mut tasks = JoinSet::new();
         for _ in 0..relays {
             let metered =
-                Arc::new(Metered::around(outbox.store().await.delivery(), Arc::default()));
+                Arc::new(Metered::new(outbox.store().await.outbox.clone(), Arc::default()));
             let store = ObservedStore::new(metered, stats.clone());
             let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
             let relay = Dispatcher::new(

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::sync::watch;
@@ -87,7 +87,7 @@ impl ObservedStore {
 
 #[async_trait]
 impl DeliveryStore for ObservedStore {
-    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+    fn endpoints(&self) -> &dyn OutboxEndpoints {
         self.inner.endpoints()
     }
 
@@ -118,10 +118,9 @@ impl DeliveryStore for ObservedStore {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
-        let settled = self.inner.settle(settlements, notes, successors).await?;
+        let settled = self.inner.settle(settlements, successors).await?;
         let now = Instant::now();
         let delivered = settlements.iter().zip(&settled.statuses).filter(|(settlement, status)| {
             settlement.transition == Transition::Delivered && **status == LeaseStatus::Held
@@ -136,13 +135,9 @@ impl DeliveryStore for ObservedStore {
         Ok(settled)
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.stats.counts.send_modify(|counts| counts.claimed -= released.len() as u64);
-        self.inner.release(released, notes).await
+        self.inner.release(released).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
@@ -172,10 +167,6 @@ impl DeliveryStore for ObservedStore {
         overdue_by: Duration,
     ) -> Result<u64, OutboxError> {
         self.inner.wake(topic, messages, overdue_by).await
-    }
-
-    fn can_wake(&self) -> bool {
-        self.inner.can_wake()
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError> {

@@ -16,7 +16,7 @@ use outboxd_core::{
 };
 use outboxd_relay::delivery::RelayOptions;
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use outboxd_store::{
     ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxAdmin, OutboxEndpoints, OutboxError,
@@ -126,19 +126,14 @@ impl DeliveryStore for ObservedStore {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
         self.fail_if_locked(settlements.iter().map(|settlement| settlement.id)).await?;
-        self.store.settle(settlements, notes, successors).await
+        self.store.settle(settlements, successors).await
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
-        self.store.release(released, notes).await
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
+        self.store.release(released).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
@@ -170,15 +165,11 @@ impl DeliveryStore for ObservedStore {
         self.store.wake(topic, messages, overdue_by).await
     }
 
-    fn can_wake(&self) -> bool {
-        self.store.can_wake()
-    }
-
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError> {
         self.store.cancelled(ids).await
     }
 
-    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+    fn endpoints(&self) -> &dyn OutboxEndpoints {
         self.store.endpoints()
     }
 

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use outboxd_store::{
     ClaimTerms, Due, Member, MemoryMessage, MemoryStore, OutboxEndpoints, OutboxError, SleeperPage,
@@ -114,7 +114,6 @@ impl DeliveryStore for Database {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
         let publishes = settlements.iter().any(|settlement| !settlement.published().is_empty());
@@ -125,22 +124,18 @@ impl DeliveryStore for Database {
         };
         self.statement(Some(hangs)).await?;
         self.check(Write::Results, settlements.iter().map(|result| result.id).collect()).await?;
-        let settled = self.store.settle(settlements, notes, successors).await?;
+        let settled = self.store.settle(settlements, successors).await?;
         match !settled.successors.is_empty() && self.loses_successors.swap(false, Relaxed) {
             true => Err(OutboxError::unavailable("the connection was lost")),
             false => Ok(settled),
         }
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.released.fetch_add(released.len() as u64, Relaxed);
         self.statement(Some(&self.settles_hang)).await?;
         self.check(Write::Results, released.iter().map(|result| result.id).collect()).await?;
-        self.store.release(released, notes).await
+        self.store.release(released).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError> {
@@ -175,16 +170,12 @@ impl DeliveryStore for Database {
         self.store.wake(topic, messages, overdue_by).await
     }
 
-    fn can_wake(&self) -> bool {
-        self.store.can_wake()
-    }
-
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError> {
         self.statement(None).await?;
         self.store.cancelled(ids).await
     }
 
-    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+    fn endpoints(&self) -> &dyn OutboxEndpoints {
         self.store.endpoints()
     }
 

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use outboxd_store::{ClaimTerms, Due, MemoryStore, OutboxEndpoints, OutboxError, SleeperPage};
 use tokio::time::{Instant, sleep};
@@ -220,7 +220,6 @@ impl FaultyStore {
     async fn write(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         statement: WriteStatement<'_>,
     ) -> Result<Settled, OutboxError> {
         let response = self.send(StatementKind::Write).await.inspect_err(|_| {
@@ -228,12 +227,12 @@ impl FaultyStore {
         })?;
         let settled = match statement {
             WriteStatement::Settle(successors) => {
-                self.inner.settle(settlements, notes, successors).await?
+                self.inner.settle(settlements, successors).await?
             }
-            WriteStatement::Release => self.inner.release(settlements, notes).await?.into(),
+            WriteStatement::Release => self.inner.release(settlements).await?.into(),
         };
         for (settlement, status) in settlements.iter().zip(&settled.statuses) {
-            let wait = notes.get(&settlement.id).and_then(|note| note.wait);
+            let wait = settlement.wait;
             self.ledger.settled(settlement, wait, *status);
         }
         if let WriteStatement::Settle(Some(successors)) = statement {
@@ -321,16 +320,12 @@ impl DeliveryStore for FaultyStore {
         self.inner.cancelled(ids).await
     }
 
-    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+    fn endpoints(&self) -> &dyn OutboxEndpoints {
         self.inner.endpoints()
     }
 
     fn watches(&self) -> bool {
         self.inner.watches()
-    }
-
-    fn can_wake(&self) -> bool {
-        true
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, OutboxError> {
@@ -360,18 +355,13 @@ impl DeliveryStore for FaultyStore {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
-        self.write(settlements, notes, WriteStatement::Settle(successors)).await
+        self.write(settlements, WriteStatement::Settle(successors)).await
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
-        Ok(self.write(released, notes, WriteStatement::Release).await?.statuses)
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
+        Ok(self.write(released, WriteStatement::Release).await?.statuses)
     }
 
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, OutboxError> {

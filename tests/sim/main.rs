@@ -19,7 +19,6 @@ mod counters;
 mod database;
 mod due_bounds;
 mod effects;
-mod embedded;
 mod faults;
 mod kept_results;
 mod ledger;

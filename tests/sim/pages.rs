@@ -146,7 +146,7 @@ fn start(shop: &Shop, end: &CancellationToken) -> Arc<Recent> {
     let snapshot = Arc::<ArcSwap<Snapshot>>::default();
     let store = shop.store.clone();
     let plugins = dispatcher(adapt(Arc::new(shop.clone())), &new_project(), &Random::new(1));
-    let relay = plugins.relay(Arc::new(Metered::around(store.clone(), recent.clone())), None);
+    let relay = plugins.relay(Arc::new(Metered::new(store.clone(), recent.clone())), None);
     let waits = recent.waits.clone();
     let cadence = end.clone().into();
     let gauges = Gauges::Fleet;

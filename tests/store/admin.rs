@@ -6,9 +6,10 @@ use outboxd_core::failure::Wait;
 use outboxd_core::{
     Attempt, KeyPause, KeyPauseCause, LeaseStatus, MessageId, Reason, Settlement, State, Transition,
 };
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{
-    Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Note, Notes, Selection,
-    TopicStats, new_endpoint_secret,
+    Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Selection, TopicStats,
+    new_endpoint_secret,
 };
 
 use crate::backend::{
@@ -80,8 +81,12 @@ async fn dead_letters(
     reason: Reason,
 ) -> Vec<MessageId> {
     let published = store.publish(vec![draft(topic); count]).await;
-    for claim in
-        store.outbox.claim(&[lane(topic, count as u32)], LEASE, LAPSES_MAX).await.unwrap().claims
+    for claim in store
+        .outbox
+        .claim_oldest(&[lane(topic, count as u32)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap()
+        .claims
     {
         store
             .settle_one(&claim, Transition::Dead { reason, error: format!("{reason} happened") })
@@ -166,7 +171,8 @@ async fn a_large_payload_is_not_shown(store: TestStore) {
 
 async fn stats_count_each_topic(store: TestStore) {
     store.publish(vec![draft("a"); 5]).await;
-    let claims = store.outbox.claim(&[lane("a", 4)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("a", 4)], LEASE, LAPSES_MAX).await.unwrap().claims;
     store.settle_one(&claims[0], Transition::Delivered).await;
     store.settle_one(&claims[1], dead()).await;
     store.settle_one(&claims[2], retry(MINUTE * 60)).await;
@@ -244,7 +250,7 @@ async fn dead_letters_of_one_batch_are_redriven_in_id_order_whatever_their_reaso
         .map(|reason| Transition::Dead { reason, error: "".into() });
     let batch: Vec<_> =
         claims.iter().zip(deaths).map(|(claim, death)| settlement(claim, death)).collect();
-    store.outbox.settle(&batch).await.unwrap();
+    store.outbox.settle_only(&batch).await.unwrap();
 
     store.admin.redrive(&ALL, 1, Duration::ZERO, Duration::ZERO).await.unwrap();
 
@@ -411,7 +417,8 @@ async fn an_overdue_message_keeps_its_place_when_it_is_retried_now(store: TestSt
 
 async fn a_discard_and_a_retry_now_choose_by_topic_and_reason(store: TestStore) {
     store.publish(vec![draft("a"); 2]).await;
-    for claim in store.outbox.claim(&[lane("a", 2)], LEASE, LAPSES_MAX).await.unwrap().claims {
+    for claim in store.outbox.claim_oldest(&[lane("a", 2)], LEASE, LAPSES_MAX).await.unwrap().claims
+    {
         store.settle_one(&claim, retry(MINUTE)).await;
     }
     store.publish(vec![draft("a").delay(MINUTE), draft("b").delay(MINUTE)]).await;
@@ -531,12 +538,9 @@ async fn a_failed_messages_wait_counts_from_its_first_attempt_and_a_redrive_rese
     assert!(waits(&store).await.is_empty());
 
     for _ in 0..3 {
-        let notes = Notes::from([(
-            id,
-            Note { wait: Some(Wait { failing_ms: 600_000, ..Wait::default() }), ..Note::default() },
-        )]);
-        let failed = [settlement(&store.claim_one().await, retry(MINUTE))];
-        store.outbox.retries().unwrap().settle_with(&failed, &notes).await.unwrap();
+        let wait = Some(Wait { failing_ms: 600_000, ..Wait::default() });
+        let failed = [Settlement { wait, ..settlement(&store.claim_one().await, retry(MINUTE)) }];
+        store.outbox.settle_only(&failed).await.unwrap();
         assert_eq!(waits(&store).await, [[Some(1), None]], "it is not due");
         age_with_history(&store, id, 10 * MINUTE).await;
         let claim = store.claim_one().await;
@@ -563,7 +567,7 @@ async fn a_held_message_reports_its_wait_and_its_keys_head_and_pause(store: Test
         KeyPause { time: 10 * MINUTE, cause: Some(KeyPauseCause::RetryAfter), failures: None };
     store
         .outbox
-        .settle(&[Settlement { rest, ..settlement(&claim, Transition::Delivered) }])
+        .settle_only(&[Settlement { rest, ..settlement(&claim, Transition::Delivered) }])
         .await
         .unwrap();
     let (cause, left) =

@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use outboxd_client::{Insertion, NewMessage, Outbox, publish};
 use outboxd_core::{LeaseStatus, Payload, Transition};
+use outboxd_store::ErrorClass;
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{
-    Migrated, Notify, Selection, Store, StoreError, StoreOptions, TableName, migrate,
+    Migrated, Notify, OutboxError, Selection, Store, StoreOptions, TableName, migrate,
 };
 use outboxd_test_support::docs::block;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::tools::tool;
 use sqlx::{AssertSqlSafe, Connection};
 
+use crate::backend::reason_of;
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, held, lane, settlement};
 
 const TEXTS: [&str; 6] = [
@@ -45,13 +48,14 @@ async fn adopted(column: &str) -> (TestStore, StoreOptions, Store) {
 }
 
 async fn payload(store: &Store) -> Payload {
-    let claims = store.outbox.claim(&[lane("t", 2)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("t", 2)], LEASE, LAPSES_MAX).await.unwrap().claims;
     assert_eq!(claims.len(), 1);
     let shown = store.admin.show(claims[0].message.id).await.unwrap().unwrap();
     let bytes = claims[0].message.payload.as_bytes();
     assert!(bytes.is_empty() || shown.payload.as_deref() == Some(&*String::from_utf8_lossy(bytes)));
     let settled =
-        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        store.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
     assert_eq!(settled, [LeaseStatus::Held]);
     claims.into_iter().next().unwrap().message.payload
 }
@@ -85,7 +89,8 @@ async fn bytes_that_are_not_utf8_come_out_of_bytea() {
     let sql = "insert into shop.by_hand (topic, payload) values ('t', $1)";
     sqlx::query(sql).bind(&bytes).execute(&mut by_hand.postgres_connection().await).await.unwrap();
 
-    let claims = store.outbox.claim(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     assert_eq!(claims[0].message.payload, Payload::Bytes(bytes));
 }
@@ -130,7 +135,8 @@ async fn missing_values_of_an_adopted_table_are_empty() {
     let (by_hand, _, store) = adopted("text, created_at timestamptz").await;
     by_hand.execute("insert into by_hand (topic) values ('t')").await.unwrap();
 
-    let claims = store.outbox.claim(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     assert_eq!(
         (&claims[0].message.payload, claims[0].message.created_at_ms),
@@ -146,14 +152,18 @@ async fn the_state_column_of_an_adopted_table_may_have_any_string_type() {
             adopted(&format!("text, state {column} not null default 'pending'")).await;
         by_hand.execute("insert into by_hand (topic, payload) values ('t', '')").await.unwrap();
 
-        let claims = store.outbox.claim(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+        let claims =
+            store.outbox.claim_oldest(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
         assert_eq!(
             store.outbox.renew(&[held(&claims[0])], LEASE).await.unwrap(),
             [LeaseStatus::Held],
             "{column}"
         );
-        let settled =
-            store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        let settled = store
+            .outbox
+            .settle_only(&[settlement(&claims[0], Transition::Delivered)])
+            .await
+            .unwrap();
 
         assert_eq!(settled, [LeaseStatus::Held], "{column}");
     }
@@ -173,7 +183,8 @@ async fn rows_of_a_table_that_inherits_the_outbox_are_not_claimed() {
     assert_eq!(store.outbox.due_topics().await.unwrap().topics.len(), 0);
     let id = store.publish_one(crate::backend::draft("t")).await;
 
-    let claims = store.outbox.claim(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     assert_eq!(claims.iter().map(|claim| claim.message.id).collect::<Vec<_>>(), [id]);
 }
@@ -184,7 +195,8 @@ async fn an_adopted_table_may_have_a_date_column_for_created_at() {
     let (by_hand, _, store) = adopted("text, created_at date").await;
     by_hand.execute("insert into by_hand values (default, 't', '', '2020-01-02')").await.unwrap();
 
-    let claims = store.outbox.claim(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("t", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     // The margin covers every time zone of a server.
     assert!(claims[0].message.created_at_ms.abs_diff(1_577_923_200_000) <= 14 * 3_600_000);
@@ -228,9 +240,7 @@ async fn a_table_that_cannot_be_adopted_says_why() {
         let options =
             StoreOptions { table: TableName::parse("shop.odd").unwrap(), ..store.options.clone() };
 
-        let Err(StoreError::Broken(text)) = migrate(&options).await else {
-            panic!("it cannot be adopted")
-        };
+        let text = reason_of(ErrorClass::Broken, migrate(&options).await);
 
         assert!(text.contains(why), "{text}");
         // The failed migration left no table behind.
@@ -248,9 +258,7 @@ async fn a_migration_into_a_missing_schema_says_to_create_the_schema() {
         ..store.options.clone()
     };
 
-    let Err(StoreError::Broken(text)) = migrate(&options).await else {
-        panic!("the schema is missing")
-    };
+    let text = reason_of(ErrorClass::Broken, migrate(&options).await);
 
     assert!(
         text.contains("\"nowhere\" does not exist; create it with \"create schema\""),
@@ -288,7 +296,8 @@ async fn sqlite_rows_with_unusual_value_types_are_delivered_along_with_the_other
     let no_uuid = "insert into outbox (topic, payload, id) values ('t', '{}', printf('%036d', 1))";
     assert!(store.execute(no_uuid).await.unwrap_err().to_string().contains("must be a UUID"));
 
-    let claims = store.outbox.claim(&[lane("t", 9)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("t", 9)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     assert_eq!(claims.len(), 4);
     assert!(claims.iter().any(|claim| claim.message.headers == [("a".into(), "b".into())]));
@@ -309,9 +318,7 @@ async fn a_table_with_old_rows_is_adopted_only_once_they_have_a_state() {
     let options =
         StoreOptions { table: TableName::parse("shop.by_hand").unwrap(), ..store.options.clone() };
 
-    let Err(StoreError::Broken(text)) = migrate(&options).await else {
-        panic!("all of it would be delivered")
-    };
+    let text = reason_of(ErrorClass::Broken, migrate(&options).await);
     assert!(text.contains("no column \"state\""), "{text}");
 
     store
@@ -335,9 +342,7 @@ async fn a_table_whose_producers_may_delete_their_rows_is_adopted_only_on_reques
     let options =
         StoreOptions { table: TableName::parse("shop.by_hand").unwrap(), ..store.options.clone() };
 
-    let Err(StoreError::Broken(text)) = migrate(&options).await else {
-        panic!("its events would be lost")
-    };
+    let text = reason_of(ErrorClass::Broken, migrate(&options).await);
 
     store.execute(text.split_once("keep their rows, run: ").unwrap().1).await.unwrap();
     assert_eq!(migrate(&options).await.unwrap().from, 0);
@@ -388,7 +393,7 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
     let adopted = Store::connect(&options).await.unwrap();
     let claims = adopted
         .outbox
-        .claim(&[lane("t", 10), lane("other", 10)], LEASE, LAPSES_MAX)
+        .claim_oldest(&[lane("t", 10), lane("other", 10)], LEASE, LAPSES_MAX)
         .await
         .unwrap()
         .claims;
@@ -404,7 +409,7 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
     );
     let settlements: Vec<_> =
         claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-    assert_eq!(adopted.outbox.settle(&settlements).await.unwrap(), [LeaseStatus::Held; 3]);
+    assert_eq!(adopted.outbox.settle_only(&settlements).await.unwrap(), [LeaseStatus::Held; 3]);
     // Our client also respects grelmicro's dedup keys, and operators can redrive the dead letters
     // of grelmicro's relay.
     let mut connection = store.postgres_connection().await;
@@ -419,13 +424,19 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
     let all = Selection::Matching { topic: None, reason: None };
     assert_eq!(adopted.admin.redrive(&all, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 1);
     assert_eq!(
-        adopted.outbox.claim(&[lane("u", 10)], LEASE, LAPSES_MAX).await.unwrap().claims.len(),
+        adopted
+            .outbox
+            .claim_oldest(&[lane("u", 10)], LEASE, LAPSES_MAX)
+            .await
+            .unwrap()
+            .claims
+            .len(),
         1
     );
 }
 
 /// Makes a table by hand and migrates it.
-async fn adopt(store: &TestStore, columns: &str) -> Result<(StoreOptions, Migrated), StoreError> {
+async fn adopt(store: &TestStore, columns: &str) -> Result<(StoreOptions, Migrated), OutboxError> {
     let sql = format!(
         "drop table if exists by_hand; create table by_hand (id uuid primary key, topic text not null, payload json, {columns})"
     );
@@ -462,9 +473,7 @@ async fn a_column_that_means_something_else_is_named_with_the_statement_that_fix
         ),
         ("lease_id text", "lease_id is of type text, not uuid", "using lease_id::uuid"),
     ] {
-        let Err(StoreError::Broken(error)) = adopt(&store, columns).await else {
-            panic!("{columns} is taken")
-        };
+        let error = reason_of(ErrorClass::Broken, adopt(&store, columns).await);
         assert!(error.contains(why) && error.contains(fix), "{error}");
 
         // The error names the statement that fixes the table.
@@ -494,7 +503,8 @@ async fn rows_with_missing_values_in_an_adopted_table_are_delivered_all_the_same
         .await
         .unwrap();
 
-    let claims = adopted.outbox.claim(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        adopted.outbox.claim_oldest(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     assert_eq!(
         claims.iter().map(|claim| (claim.attempt.0, claim.lapses)).collect::<Vec<_>>(),
@@ -530,12 +540,13 @@ async fn invalid_rows_from_before_the_adoption_do_not_block_other_messages() {
         end $$";
     store.execute(add_invalid_row).await.unwrap();
 
-    let claims = adopted.outbox.claim(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        adopted.outbox.claim_oldest(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     assert_eq!(claims.len(), 2);
     let settlements: Vec<_> =
         claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-    assert_eq!(adopted.outbox.settle(&settlements).await.unwrap(), [LeaseStatus::Held; 2]);
+    assert_eq!(adopted.outbox.settle_only(&settlements).await.unwrap(), [LeaseStatus::Held; 2]);
 }
 
 #[tokio::test]
@@ -548,11 +559,10 @@ async fn an_applications_table_with_a_conflicting_name_is_refused() {
             let schema = if store.options.url.starts_with("sqlite") { "" } else { "shop." };
             let table = TableName::parse(&format!("{schema}new")).unwrap();
 
-            let Err(StoreError::Broken(error)) =
-                migrate(&StoreOptions { table, ..store.options.clone() }).await
-            else {
-                panic!("{name} is taken")
-            };
+            let error = reason_of(
+                ErrorClass::Broken,
+                migrate(&StoreOptions { table, ..store.options.clone() }).await,
+            );
 
             assert!(
                 error.contains(&name) && error.contains("outboxd did not create it"),

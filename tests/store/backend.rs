@@ -15,9 +15,12 @@ use outboxd_core::{
     AttemptRecord, Claim, Held, Lane, LeaseStatus, MessageId, Order, Reason, Settlement, State,
     Transition,
 };
+use outboxd_store::ErrorClass;
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::DeliveryStore;
 use outboxd_store::{
-    MemoryCancelled, MemoryStore, MessageDetail, OnDelivered, OutboxAdmin, OutboxStore, Store,
-    StoreError, StoreOptions, TableName, migrate,
+    MemoryCancelled, MemoryStore, MessageDetail, OnDelivered, OutboxAdmin, OutboxError, Store,
+    StoreOptions, TableName, migrate,
 };
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::{TestPostgres, block_on};
@@ -98,7 +101,7 @@ pub(crate) use {on_every_database, on_every_server, on_every_store};
 /// An outbox that belongs to one test. It starts empty, and has helpers to publish, claim and
 /// settle messages.
 pub struct TestStore {
-    pub outbox: Arc<dyn OutboxStore>,
+    pub outbox: Arc<dyn DeliveryStore>,
     pub admin: Arc<dyn OutboxAdmin>,
     pub options: StoreOptions,
     backend: Backend,
@@ -424,7 +427,11 @@ impl TestStore {
 
     /// Claims up to `slots` messages of [`TOPIC`], without ordering or limits by key.
     pub async fn claim(&self, slots: u32) -> Vec<Claim> {
-        self.outbox.claim(&[lane(TOPIC, slots)], LEASE, LAPSES_MAX).await.expect("claim").claims
+        self.outbox
+            .claim_oldest(&[lane(TOPIC, slots)], LEASE, LAPSES_MAX)
+            .await
+            .expect("claim")
+            .claims
     }
 
     /// Claims messages of [`TOPIC`] as a topic that is ordered or limited by key. Like a relay, it
@@ -434,7 +441,7 @@ impl TestStore {
         for round in 0.. {
             assert!(round < 20, "claiming never ends");
             let lanes = [Lane::new(TOPIC, slots - claims.len() as u32, order)];
-            let claimed = self.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim");
+            let claimed = self.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.expect("claim");
             claims.extend(claimed.claims);
             if !claimed.more {
                 break;
@@ -461,7 +468,7 @@ impl TestStore {
     }
 
     pub async fn settle_one(&self, claim: &Claim, transition: Transition) -> LeaseStatus {
-        self.outbox.settle(&[settlement(claim, transition)]).await.expect("settle")[0]
+        self.outbox.settle_only(&[settlement(claim, transition)]).await.expect("settle")[0]
     }
 
     pub async fn release_one(&self, claim: &Claim, after: Duration) -> LeaseStatus {
@@ -544,14 +551,14 @@ pub fn settlement(claim: &Claim, transition: Transition) -> Settlement {
 
 /// Settles or releases results. Like a relay, it retries when it times out waiting for a locked
 /// row.
-pub async fn write(outbox: &dyn OutboxStore, settlements: &[Settlement]) -> Vec<LeaseStatus> {
+pub async fn write(outbox: &dyn DeliveryStore, settlements: &[Settlement]) -> Vec<LeaseStatus> {
     for _ in 0..1_000 {
         let written = match settlements.first().map(|one| &one.transition) {
             Some(Transition::Released { .. }) => outbox.release(settlements).await,
-            _ => outbox.settle(settlements).await,
+            _ => outbox.settle_only(settlements).await,
         };
         match written {
-            Err(StoreError::Locked(_)) => {}
+            Err(error) if error.is_locked() => {}
             answer => return answer.expect("written"),
         }
     }
@@ -568,4 +575,12 @@ pub fn dead() -> Transition {
 
 pub fn ids(claims: &[Claim]) -> Vec<MessageId> {
     claims.iter().map(|claim| claim.message.id).collect()
+}
+
+/// Returns the text of the error, which must have this class.
+#[track_caller]
+pub fn reason_of<T>(class: ErrorClass, result: Result<T, OutboxError>) -> String {
+    let error = result.err().expect("it fails");
+    assert_eq!(error.class(), class, "{error}");
+    error.reason()
 }

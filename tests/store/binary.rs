@@ -5,7 +5,8 @@ use std::time::Duration;
 use outboxd_client::{NewMessage, standalone};
 use outboxd_core::binary::{self, CONTENT_TYPE_HEADER};
 use outboxd_core::{Claim, Draft, FollowUp, OnDead, Order, Payload, Settlement, Transition};
-use outboxd_store::{Extent, Search, Selection, StoreError, enable_features};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{Extent, Search, Selection, enable_features};
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, lane, on_every_database, on_every_store,
@@ -115,9 +116,11 @@ mod tables {
                 .contains(binary::NOT_ENABLED)
         );
         assert_eq!(by_client().await.unwrap_err().to_string(), binary::NOT_ENABLED);
-        let refused = store.outbox.settle(&settled).await;
+        let refused = store.outbox.settle_only(&settled).await;
         assert!(
-            matches!(&refused, Err(StoreError::Refused(error)) if error == binary::NOT_ENABLED),
+            refused
+                .as_ref()
+                .is_err_and(|error| error.is_refused() && error.reason() == binary::NOT_ENABLED),
             "{refused:?}"
         );
         assert_eq!(store.claim(9).await, []);
@@ -126,7 +129,7 @@ mod tables {
 
         in_sql(&store, &literal(&store, b"\0"), "'a/b'").await.unwrap();
         by_client().await.unwrap();
-        store.outbox.settle(&settled).await.unwrap();
+        store.outbox.settle_only(&settled).await.unwrap();
     }
 }
 
@@ -221,7 +224,7 @@ async fn copies_follow_ups_and_redrives_keep_the_bytes(store: TestStore) {
 
     store
         .outbox
-        .settle(&[Settlement { follow_ups, ..settlement(&claim, Transition::Delivered) }])
+        .settle_only(&[Settlement { follow_ups, ..settlement(&claim, Transition::Delivered) }])
         .await
         .unwrap();
 
@@ -230,7 +233,7 @@ async fn copies_follow_ups_and_redrives_keep_the_bytes(store: TestStore) {
     {
         let claim = store
             .outbox
-            .claim(&[lane(topic, 1)], LEASE, LAPSES_MAX)
+            .claim_oldest(&[lane(topic, 1)], LEASE, LAPSES_MAX)
             .await
             .unwrap()
             .claims

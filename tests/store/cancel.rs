@@ -6,6 +6,7 @@ use outboxd_core::{
     Claim, FollowUp, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, Order, Settlement,
     State, Transition,
 };
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{KeyFilter, MessageFilter};
 
 use crate::backend::{
@@ -49,7 +50,12 @@ pub fn fan_out(claim: &Claim) -> Settlement {
 }
 
 pub async fn claim_copies(store: &TestStore) -> Vec<Claim> {
-    store.outbox.claim(&COPIES.map(|topic| lane(topic, 9)), LEASE, LAPSES_MAX).await.unwrap().claims
+    store
+        .outbox
+        .claim_oldest(&COPIES.map(|topic| lane(topic, 9)), LEASE, LAPSES_MAX)
+        .await
+        .unwrap()
+        .claims
 }
 
 async fn a_cancel_counts_waiting_attempted_and_in_flight_messages_of_its_key_alone(
@@ -131,7 +137,7 @@ async fn a_cancel_finds_a_message_under_a_long_or_an_expired_lease(store: TestSt
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [0, 0, 1]);
 
     store.publish_keyed(&["b"]).await;
-    store.outbox.claim(&[lane(TOPIC, 1)], MINUTE * 600, LAPSES_MAX).await.unwrap();
+    store.outbox.claim_oldest(&[lane(TOPIC, 1)], MINUTE * 600, LAPSES_MAX).await.unwrap();
     assert_eq!(store.cancel(TOPIC, "b").await.unwrap(), [0, 0, 1]);
 }
 
@@ -170,9 +176,13 @@ async fn a_cancel_covers_copies_but_no_topic_that_looks_like_theirs(store: TestS
     let own = store.publish_one(draft("shop/order.created").key("a")).await;
     for by_id in [false, true] {
         let id = store.publish_keyed(&["a"]).await[0];
-        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
-        let in_flight =
-            store.outbox.claim(&[lane(COPIES[0], 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        let in_flight = store
+            .outbox
+            .claim_oldest(&[lane(COPIES[0], 1)], LEASE, LAPSES_MAX)
+            .await
+            .unwrap()
+            .claims;
 
         let found = if by_id { store.cancel_id(id).await } else { store.cancel(TOPIC, "a").await };
 
@@ -190,20 +200,20 @@ async fn a_cancel_covers_a_copy_that_is_held_for_a_paused_key(store: TestStore) 
         let copy = vec![FollowUp::Copy { topic: COPIES[0].into() }];
         store
             .outbox
-            .settle(&[Settlement { follow_ups: copy, ..fan_out(&store.claim_one().await) }])
+            .settle_only(&[Settlement { follow_ups: copy, ..fan_out(&store.claim_one().await) }])
             .await
             .unwrap();
     }
     let first = store
         .outbox
-        .claim(&[Lane::new(COPIES[0], 9, BLOCK)], LEASE, LAPSES_MAX)
+        .claim_oldest(&[Lane::new(COPIES[0], 9, BLOCK)], LEASE, LAPSES_MAX)
         .await
         .unwrap()
         .claims;
     let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::Plugin), failures: None };
     store
         .outbox
-        .settle(&[Settlement { rest, ..settlement(&first[0], Transition::Delivered) }])
+        .settle_only(&[Settlement { rest, ..settlement(&first[0], Transition::Delivered) }])
         .await
         .unwrap();
     assert_eq!(store.state_of(undelivered_ids(&store).await[0]).await, State::Held);
@@ -216,7 +226,7 @@ async fn copies_of_a_message_that_was_in_flight_are_never_claimed(store: TestSto
     let original = store.claim_one().await;
     assert_eq!(store.cancel(TOPIC, "a").await.unwrap(), [0, 0, 1]);
 
-    store.outbox.settle(&[fan_out(&original)]).await.unwrap();
+    store.outbox.settle_only(&[fan_out(&original)]).await.unwrap();
 
     assert_eq!(undelivered_ids(&store).await.len(), 2);
     loop {

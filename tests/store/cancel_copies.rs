@@ -6,6 +6,7 @@ use std::time::Duration;
 use outboxd_core::{
     Claim, Draft, EndpointCopy, FollowUp, Lineage, MessageId, Original, Settlement, Transition,
 };
+use outboxd_store::Shortcuts as _;
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement,
@@ -26,13 +27,13 @@ on_every_store! {
 }
 
 async fn claim_topic(store: &TestStore, topic: &str) -> Vec<Claim> {
-    store.outbox.claim(&[lane(topic, 9)], LEASE, LAPSES_MAX).await.unwrap().claims
+    store.outbox.claim_oldest(&[lane(topic, 9)], LEASE, LAPSES_MAX).await.unwrap().claims
 }
 
 async fn deliver(store: &TestStore, claim: &Claim, follow_ups: Vec<FollowUp>) {
     store
         .outbox
-        .settle(&[Settlement { follow_ups, ..settlement(claim, Transition::Delivered) }])
+        .settle_only(&[Settlement { follow_ups, ..settlement(claim, Transition::Delivered) }])
         .await
         .unwrap();
 }
@@ -96,7 +97,7 @@ async fn endpoint_copies_of_a_cancelled_copy_in_flight_are_never_claimed(store: 
 
 async fn a_replace_deletes_dead_copies_and_a_cancel_leaves_them(store: TestStore) {
     replace(&store, None).await;
-    store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
+    store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
     let copies = claim_copies(&store).await;
     copy_for_endpoints(&store, &copies[0]).await;
     for claim in claim_topic(&store, ENDPOINT_COPIES).await.iter().chain(&copies[1..]) {
@@ -116,7 +117,7 @@ async fn each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_lat
     store: TestStore,
 ) {
     replace(&store, Some(Duration::ZERO)).await;
-    store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
+    store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
     let failed = claim_topic(&store, COPIES[0]).await;
     store.settle_one(&failed[0], retry(Duration::ZERO)).await;
 
@@ -157,7 +158,7 @@ async fn a_cancelled_or_replaced_original_expires_so_that_a_replay_skips_it(stor
     let mut originals = Vec::new();
     for key in ["replaced", "cancelled", "by ID", "kept"] {
         originals.push(store.replace(key, draft(TOPIC), None).await.unwrap());
-        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
     }
 
     store.replace("replaced", draft(TOPIC), None).await.unwrap();
@@ -166,7 +167,7 @@ async fn a_cancelled_or_replaced_original_expires_so_that_a_replay_skips_it(stor
 
     for moment in ["before a relay completes the cancellations", "afterwards"] {
         for (id, is_expired) in originals.iter().zip([true, true, true, false]) {
-            let facts = store.admin.replays().unwrap().replay_facts(&[*id]).await.unwrap();
+            let facts = store.admin.replay_facts(&[*id]).await.unwrap();
             assert_eq!(facts[0].is_expired, is_expired, "{moment}");
         }
         store.complete_cancellations().await;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_core::{Lane, LeaseStatus, MessageId, ORIGINAL_HEADER, Transition};
 use outboxd_store::OnDelivered;
+use outboxd_store::Shortcuts as _;
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, on_every_server, retry, settlement, write,
@@ -85,7 +86,7 @@ async fn a_snapshot_from_before_a_fan_out_still_cancels_the_copies(store: TestSt
     let producer = TestStore::another_connection(&store).await;
     let begin = if store.is_mysql() { "begin" } else { "begin isolation level repeatable read" };
     producer.execute(&format!("{begin}; select 1 from outbox")).await.unwrap();
-    store.outbox.settle(&[fan_out(&original)]).await.unwrap();
+    store.outbox.settle_only(&[fan_out(&original)]).await.unwrap();
 
     producer.execute(&format!("{}; commit", cancel_sql(&store, "a"))).await.unwrap();
 
@@ -98,7 +99,7 @@ async fn a_new_copy_is_not_dropped_as_a_duplicate_of_a_cancelled_one(store: Test
     let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
     let publish_and_copy = async || {
         let id = store.publish_one(draft(TOPIC).dedup_key("d")).await;
-        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
         id
     };
     let first = publish_and_copy().await;
@@ -134,6 +135,42 @@ async fn cancels_and_replaces_of_one_key_do_not_deadlock(store: TestStore) {
     tokio::join!(race(&reschedule), race(&reschedule), race(&replace));
 
     assert!(!undelivered_ids(&store).await.is_empty());
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_cancel_that_holds_locks_does_not_wait_for_a_replacement() {
+    let store = TestStore::postgres().await;
+    let replace = call(&store, &format!("replace('{TOPIC}', 'cart', '1', 'customer')"));
+    let cart = TestStore::another_connection(&store).await;
+    let blocker = TestStore::another_connection(&store).await;
+    let other_cancel = TestStore::another_connection(&store).await;
+    let checkout = TestStore::another_connection(&store).await;
+    for statement in ["begin", &replace, "commit", "begin", &replace] {
+        cart.execute(statement).await.unwrap();
+    }
+    let plain = store.publish_keyed(&["customer"]).await[0];
+    blocker
+        .execute(&format!("begin; select from outbox where id = '{plain}' for update"))
+        .await
+        .unwrap();
+    let lock_the_replacement = async {
+        let waiting = "select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
+        while store.execute(waiting).await.unwrap() == 0 {
+            tokio::task::yield_now().await;
+        }
+        cart.execute("commit").await.unwrap();
+        let lock = "begin; select from outbox where headers ? 'outboxd-replace-key' for update";
+        other_cancel.execute(lock).await.unwrap();
+        blocker.execute("commit").await.unwrap();
+    };
+
+    let cancel = tokio::time::timeout(LEASE, checkout.cancel(TOPIC, "customer"));
+    let (found, ()) = tokio::join!(cancel, lock_the_replacement);
+
+    assert_eq!(found.expect("it doesn't wait").unwrap(), [1, 0, 1]);
+    other_cancel.execute("rollback").await.unwrap();
+    assert_eq!(store.claim(9).await, []);
 }
 
 async fn racing_replacements_leave_one_message(store: TestStore) {
@@ -184,7 +221,9 @@ async fn no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy(store: 
         {
             assert!(Instant::now() < deadline, "cancelled messages remain");
             let started = Instant::now();
-            let Ok(claimed) = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await else { continue };
+            let Ok(claimed) = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await else {
+                continue;
+            };
             for claim in claimed.claims {
                 let original =
                     claim.message.headers.iter().find(|(name, _)| name == ORIGINAL_HEADER);

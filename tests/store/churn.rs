@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_client::{NewMessage, Outbox, publish_all};
 use outboxd_core::Transition;
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{OnDelivered, Store, StoreOptions, migrate};
 use outboxd_test_support::postgres::TestPostgres;
 use sqlx::{Connection as _, PgConnection};
@@ -77,7 +78,7 @@ async fn a_table_that_many_messages_went_through_is_at_most_three_times_as_large
         let asked = Instant::now();
         let claimed = store
             .outbox
-            .claim(&[lane("passing", BATCH as u32)], LEASE, LAPSES_MAX)
+            .claim_oldest(&[lane("passing", BATCH as u32)], LEASE, LAPSES_MAX)
             .await
             .expect("claimed")
             .claims;
@@ -85,7 +86,7 @@ async fn a_table_that_many_messages_went_through_is_at_most_three_times_as_large
         assert_eq!(claimed.len(), BATCH);
         let settlements: Vec<_> =
             claimed.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-        store.outbox.settle(&settlements).await.expect("settled");
+        store.outbox.settle_only(&settlements).await.expect("settled");
         if measured.is_none() {
             vacuum_is_over(&mut connection).await;
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use outboxd_core::{Attempt, Payload};
 use outboxd_store::DueTopic;
+use outboxd_store::Shortcuts as _;
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, lane, on_every_store};
 
@@ -34,7 +35,7 @@ async fn a_claim_takes_the_oldest_due_of_each_lane_and_no_more_than_its_slots(st
 
     let claims = store
         .outbox
-        .claim(&[lane("a", 2), lane("b", 1), lane("nothing", 5)], LEASE, LAPSES_MAX)
+        .claim_oldest(&[lane("a", 2), lane("b", 1), lane("nothing", 5)], LEASE, LAPSES_MAX)
         .await
         .unwrap()
         .claims;
@@ -130,10 +131,15 @@ async fn a_paused_topic_is_neither_due_nor_claimed(store: TestStore) {
 
     let due: Vec<_> =
         store.outbox.due_topics().await.unwrap().topics.into_iter().map(|due| due.topic).collect();
-    let paused =
-        store.outbox.claim(&[lane("a", 5), lane("b", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let paused = store
+        .outbox
+        .claim_oldest(&[lane("a", 5), lane("b", 5)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap()
+        .claims;
     store.admin.resume("a").await.unwrap();
-    let resumed = store.outbox.claim(&[lane("a", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let resumed =
+        store.outbox.claim_oldest(&[lane("a", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
 
     assert_eq!(due, ["b"]);
     assert_eq!(paused.iter().map(|claim| &*claim.message.topic).collect::<Vec<_>>(), ["b"]);
@@ -142,7 +148,7 @@ async fn a_paused_topic_is_neither_due_nor_claimed(store: TestStore) {
 
 pub async fn due_topics_come_oldest_first_with_their_wait(store: TestStore) {
     store.publish(vec![draft("z"), draft("processing")]).await;
-    store.outbox.claim(&[lane("processing", 1)], MINUTE * 60, LAPSES_MAX).await.unwrap();
+    store.outbox.claim_oldest(&[lane("processing", 1)], MINUTE * 60, LAPSES_MAX).await.unwrap();
     store.age(MINUTE).await;
     store.publish(vec![draft("a"), draft("a"), draft("z"), draft("later").delay(MINUTE)]).await;
 
@@ -168,7 +174,7 @@ async fn a_lane_without_slots_takes_nothing(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
 
     assert!(store.claim(0).await.is_empty());
-    assert!(store.outbox.claim(&[], LEASE, LAPSES_MAX).await.unwrap().claims.is_empty());
+    assert!(store.outbox.claim_oldest(&[], LEASE, LAPSES_MAX).await.unwrap().claims.is_empty());
 }
 
 async fn racing_relays_never_lease_the_same_message(store: TestStore) {
@@ -182,7 +188,7 @@ async fn racing_relays_never_lease_the_same_message(store: TestStore) {
             loop {
                 let claims = relay
                     .outbox
-                    .claim(&[lane(TOPIC, 7)], LEASE, LAPSES_MAX)
+                    .claim_oldest(&[lane(TOPIC, 7)], LEASE, LAPSES_MAX)
                     .await
                     .expect("claim")
                     .claims;
@@ -211,7 +217,8 @@ async fn topics_may_contain_any_character(store: TestStore) {
     store.publish(topics.iter().map(|topic| draft(topic)).collect()).await;
 
     for topic in topics {
-        let claims = store.outbox.claim(&[lane(topic, 9)], LEASE, LAPSES_MAX).await.unwrap().claims;
+        let claims =
+            store.outbox.claim_oldest(&[lane(topic, 9)], LEASE, LAPSES_MAX).await.unwrap().claims;
         assert_eq!(claims.iter().map(|claim| &*claim.message.topic).collect::<Vec<_>>(), [topic]);
     }
 }
@@ -264,8 +271,8 @@ async fn a_message_with_more_lease_expiries_than_the_limit_is_not_claimed(store:
     store.age(LEASE).await;
     let sound = store.publish_one(draft(TOPIC)).await;
 
-    let without = store.outbox.claim(&[lane(TOPIC, 5)], LEASE, 0).await.unwrap().claims;
-    let with = store.outbox.claim(&[lane(TOPIC, 5)], LEASE, 1).await.unwrap().claims;
+    let without = store.outbox.claim_oldest(&[lane(TOPIC, 5)], LEASE, 0).await.unwrap().claims;
+    let with = store.outbox.claim_oldest(&[lane(TOPIC, 5)], LEASE, 1).await.unwrap().claims;
 
     let ids = |claims: &[outboxd_core::Claim]| {
         claims.iter().map(|claim| claim.message.id).collect::<Vec<_>>()

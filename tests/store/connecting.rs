@@ -7,13 +7,15 @@ mod tls;
 use std::time::Duration;
 
 use outboxd_core::{LeaseStatus, Transition};
+use outboxd_store::ErrorClass;
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{
-    Finding, Notify, Pooler, Store, StoreError, StoreOptions, Verdict, check_version, examine,
-    migrate,
+    Finding, Notify, Pooler, Store, StoreOptions, Verdict, check_version, examine, migrate,
 };
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
 
+use crate::backend::reason_of;
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, settlement};
 
 async fn finding(options: &StoreOptions, check: &str) -> Finding {
@@ -36,16 +38,17 @@ async fn a_pooler_in_session_mode_needs_no_configuration() {
     .unwrap();
     store.publish(vec![draft(TOPIC); 2]).await;
 
-    let claims = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        relay.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
     let settled =
-        relay.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        relay.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
     assert_eq!(settled, [LeaseStatus::Held]);
     assert_eq!(finding(&options, "pooler").await.verdict, Verdict::Ok);
     // The timeouts still apply.
     store.execute("begin; lock table outbox in access exclusive mode").await.unwrap();
-    let error = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err();
-    assert!(matches!(error, StoreError::Locked(_)), "{error}");
+    let error = relay.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err();
+    assert!(error.is_locked(), "{error}");
     store.execute("rollback").await.unwrap();
 }
 
@@ -70,7 +73,7 @@ async fn a_permanent_refusal_by_a_pooler_is_reported_instead_of_retried() {
         // A pooler closes the connection after its refusal. On a busy machine a relay sees only the
         // closed connection, and tries again.
         let refusal = async || match migrate(options).await {
-            Err(StoreError::Broken(error)) => error,
+            Err(error) if error.is_broken() => error.reason(),
             other => format!("{other:?}"),
         };
         let mut error = refusal().await;
@@ -102,9 +105,7 @@ async fn libpq_urls_are_accepted_or_refused_with_advice() {
         url: "postgres://a:canary@/shop?host=/one,/two&port=1,2,3".into(),
         ..options
     };
-    let Err(StoreError::Broken(error)) = migrate(&wrong).await else {
-        panic!("a port has no host")
-    };
+    let error = reason_of(ErrorClass::Broken, migrate(&wrong).await);
 
     assert!(error.contains("3 ports for 2 hosts") && !error.contains("canary"), "{error}");
 }
@@ -114,9 +115,7 @@ async fn an_sqlite_url_without_a_file_is_refused() {
     for url in ["sqlite:", "sqlite://"] {
         let options = StoreOptions { url: url.into(), ..StoreOptions::default() };
 
-        let Err(StoreError::Broken(error)) = migrate(&options).await else {
-            panic!("{url:?} names no file")
-        };
+        let error = reason_of(ErrorClass::Broken, migrate(&options).await);
 
         assert!(error.contains("names no file"), "{error}");
     }
@@ -159,9 +158,7 @@ async fn row_level_security_that_hides_messages_from_a_role_is_found() {
     );
     // With its bookkeeping hidden, an outbox would look as if it were missing.
     store.execute("alter table outbox_versions enable row level security").await.unwrap();
-    let Err(StoreError::Broken(error)) = check_version(&options).await else {
-        panic!("no version is seen")
-    };
+    let error = reason_of(ErrorClass::Broken, check_version(&options).await);
     assert!(error.contains("hides all rows of shop.outbox_versions"), "{error}");
 }
 
@@ -197,17 +194,19 @@ async fn doctor_finds_a_standby_and_its_errors_are_retryable() {
     let database = finding(&options, "database").await;
     let relay =
         Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.unwrap();
-    let refused = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err();
+    let refused =
+        relay.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err();
 
     assert_eq!(database.verdict, Verdict::Fail);
     assert!(
         database.found.contains("a standby")
             && database.advice.is_some_and(|advice| advice.contains("primary"))
     );
-    assert!(matches!(refused, StoreError::Unavailable(_)), "{refused}");
+    assert!(refused.is_unavailable(), "{refused}");
     for idle in [relay.outbox.due_topics().await.map(drop), relay.admin.ping().await] {
         assert!(
-            matches!(&idle, Err(StoreError::Unavailable(text)) if text.contains("read-only")),
+            idle.as_ref()
+                .is_err_and(|error| error.is_unavailable() && error.reason().contains("read-only")),
             "{idle:?}"
         );
     }

@@ -16,7 +16,7 @@ on_every_database! {
 }
 
 async fn each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them(store: TestStore) {
-    let deploys = store.admin.deploys().unwrap();
+    let deploys = &store.admin;
     deploys.add_proof("mail", "m").await.unwrap();
     for id in ["g", "f", "e", "d", "c", "b", "a", "a"] {
         deploys.add_proof("crm", id).await.unwrap();
@@ -34,7 +34,7 @@ async fn each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them(store: 
 }
 
 async fn a_key_has_a_backlog_until_its_last_message_has_ended(store: TestStore) {
-    let deploys = store.admin.deploys().unwrap();
+    let deploys = &store.admin;
     let backlogs = async || {
         [
             deploys.may_have_backlog(TOPIC, "a", LATER).await.unwrap(),
@@ -61,5 +61,5 @@ async fn a_key_has_a_backlog_until_its_last_message_has_ended(store: TestStore) 
 async fn a_backlog_that_is_too_long_to_read_may_have_any_key(store: TestStore) {
     store.publish(vec![draft(TOPIC).key("a"); 1000]).await;
 
-    assert!(store.admin.deploys().unwrap().may_have_backlog(TOPIC, "b", LATER).await.unwrap());
+    assert!(store.admin.may_have_backlog(TOPIC, "b", LATER).await.unwrap());
 }

@@ -12,6 +12,7 @@ use outboxd_core::{
     AttemptRecord, Held, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order,
     Reason, Settlement, State, Transition,
 };
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{KeyFilter, KeySummary, MessageFilter, Selection};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
@@ -72,7 +73,7 @@ impl Run {
     /// newest messages first.
     async fn claim_empty_topic(&self) {
         let lane = Lane { idle: 0, ..Lane::new("empty", 1, Order::Limited { per_key: 1 }) };
-        self.store.outbox.claim(&[lane], minutes(1), 0).await.expect("claim");
+        self.store.outbox.claim_oldest(&[lane], minutes(1), 0).await.expect("claim");
     }
 
     /// Performs an operation and describes its result, with numbers in place of IDs.
@@ -140,7 +141,7 @@ impl Run {
                     .map(|(topic, slots)| self.lane(topic, slots, *idle))
                     .collect();
                 let claimed =
-                    outbox.claim(&lanes, minutes(*lease), *lapses_max).await.expect("claim");
+                    outbox.claim_oldest(&lanes, minutes(*lease), *lapses_max).await.expect("claim");
                 self.claim_empty_topic().await;
                 let mut described = Vec::new();
                 for claim in claimed.claims {
@@ -201,7 +202,7 @@ impl Run {
                         }
                     })
                     .collect();
-                format!("{:?}", outbox.settle(&settlements).await.expect("settle"))
+                format!("{:?}", outbox.settle_only(&settlements).await.expect("settle"))
             }
             Operation::Release { leases, after } => {
                 let after = minutes(*after);
@@ -464,6 +465,12 @@ fn settlement(lease: Lease, transition: Transition) -> Settlement {
         record,
         follow_ups: vec![],
         has_checkpoint: false,
+        wait: None,
+        carryover: Default::default(),
+        overdue_by: Duration::ZERO,
+        events: Vec::new(),
+        log: None,
+        transcript: Default::default(),
     }
 }
 

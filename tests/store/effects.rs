@@ -6,7 +6,8 @@ use outboxd_core::{
     CHECKPOINT_BYTES_MAX, Checkpoint, Claim, Draft, FollowUp, LeaseStatus, Settlement, State,
     Transition,
 };
-use outboxd_store::{Finished, OnDelivered, Selection, StoreError};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{Finished, OnDelivered, Selection};
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, lane, on_every_store, retry, settlement,
@@ -46,14 +47,14 @@ mod tables {
 
         let settled = store
             .outbox
-            .settle(&[settlement_with(
+            .settle_only(&[settlement_with(
                 &claim,
                 Transition::Delivered,
                 vec![copy(), new_message("", "{}")],
             )])
             .await;
 
-        assert!(matches!(settled, Err(StoreError::Refused(_))), "{settled:?}");
+        assert!(settled.as_ref().is_err_and(|error| error.is_refused()), "{settled:?}");
         assert_eq!(store.state_of(claim.message.id).await, State::Processing);
         assert_eq!(claim_follow_ups(&store).await, []);
     }
@@ -106,7 +107,7 @@ async fn settle(store: &TestStore, settlement: Settlement) -> LeaseStatus {
 
 /// Claims the follow-ups that are due.
 async fn claim_follow_ups(store: &TestStore) -> Vec<Claim> {
-    store.outbox.claim(&[lane(NEXT, 2048)], LEASE, LAPSES_MAX).await.unwrap().claims
+    store.outbox.claim_oldest(&[lane(NEXT, 2048)], LEASE, LAPSES_MAX).await.unwrap().claims
 }
 
 async fn a_follow_up_arrives_as_its_handler_wrote_it(store: TestStore) {
@@ -222,8 +223,11 @@ async fn a_dedup_key_lasts_for_each_subscriber_until_its_copy_is_delivered(store
     fan_out(&store, "3").await;
 
     assert_eq!(payloads(&claim_follow_ups(&store).await), "3");
-    let lake =
-        store.outbox.claim(&[lane("lake/order.created", 9)], LEASE, LAPSES_MAX).await.unwrap();
+    let lake = store
+        .outbox
+        .claim_oldest(&[lane("lake/order.created", 9)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap();
     assert_eq!(payloads(&lake.claims), "1");
 }
 

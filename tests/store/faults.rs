@@ -5,13 +5,16 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use outboxd_core::{LeaseStatus, Transition};
-use outboxd_store::{
-    Listening, Notify, OutboxStore, Pooler, Store, StoreError, StoreOptions, Wake, migrate,
-};
+use outboxd_store::ErrorClass;
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::DeliveryStore;
+use outboxd_store::delivery::WakeCause;
+use outboxd_store::{Listening, Notify, OutboxError, Pooler, Store, StoreOptions, migrate};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
+use crate::backend::reason_of;
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, held, lane, settlement};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,13 +57,13 @@ async fn publish(options: &StoreOptions) {
     .unwrap();
 }
 
-async fn claim(store: &Store) -> Result<Vec<outboxd_core::Claim>, StoreError> {
-    Ok(store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await?.claims)
+async fn claim(store: &Store) -> Result<Vec<outboxd_core::Claim>, OutboxError> {
+    Ok(store.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await?.claims)
 }
 
-fn unavailable<T: std::fmt::Debug>(result: Result<T, StoreError>) -> String {
+fn unavailable<T: std::fmt::Debug>(result: Result<T, OutboxError>) -> String {
     match result {
-        Err(StoreError::Unavailable(text) | StoreError::Locked(text)) => text,
+        Err(error) if error.is_temporary() => error.reason(),
         other => panic!("not unavailable: {other:?}"),
     }
 }
@@ -88,10 +91,10 @@ async fn until_it_works(store: &Store) {
 }
 
 /// Waits as a relay does, and returns whether a notification ended the wait.
-async fn woken(outbox: &dyn OutboxStore, at_most: Duration) -> bool {
+async fn woken(outbox: &dyn DeliveryStore, at_most: Duration) -> bool {
     let deadline = Instant::now() + at_most;
     while Instant::now() < deadline {
-        if outbox.wait_for_work(Duration::from_millis(200)).await == Wake::Notify {
+        if outbox.wait_for_work(Duration::from_millis(200)).await != WakeCause::Poll {
             return true;
         }
     }
@@ -127,7 +130,7 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
         async { (unavailable(claim(&store).await), Instant::now()) },
         async {
             (
-                unavailable(store.outbox.settle(std::slice::from_ref(&delivered)).await),
+                unavailable(store.outbox.settle_only(std::slice::from_ref(&delivered)).await),
                 Instant::now(),
             )
         },
@@ -143,7 +146,7 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
     until_it_works(&store).await;
     // The first settle may have been written before the connection closed. If so, the second one
     // finds its lease lost.
-    let again = store.outbox.settle(&[delivered]).await.unwrap();
+    let again = store.outbox.settle_only(&[delivered]).await.unwrap();
     let state = store.admin.show(claims[0].message.id).await.unwrap().unwrap().summary.state;
     assert!(
         state == "delivered" && (again == [LeaseStatus::Held] || again == [LeaseStatus::Lost]),
@@ -168,7 +171,7 @@ async fn after_a_claim_finds_its_connection_dead_a_settle_uses_a_new_one() {
     unavailable(claim(&store).await);
 
     let delivered = settlement(&claims[0], Transition::Delivered);
-    assert_eq!(store.outbox.settle(&[delivered]).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(store.outbox.settle_only(&[delivered]).await.unwrap(), [LeaseStatus::Held]);
     claim(&store).await.unwrap();
 }
 
@@ -237,7 +240,7 @@ async fn slow_claims_do_not_keep_a_result_from_being_settled() {
 
     let renewed = store.outbox.renew(&[held(&claims[0])], LEASE).await.unwrap();
     let settled =
-        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        store.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
     assert_eq!([renewed, settled].concat(), [LeaseStatus::Held; 2]);
     assert!(slow.iter().all(|claim| !claim.is_finished()), "the claims were not slow");
@@ -326,7 +329,7 @@ async fn a_revoked_privilege_is_named_and_a_grant_fixes_it() {
     claim(&store).await.unwrap();
 
     run("revoke update on outbox from relay").await;
-    let Err(StoreError::Broken(text)) = claim(&store).await else { panic!("it must be broken") };
+    let text = reason_of(ErrorClass::Broken, claim(&store).await);
     run("grant update on outbox to relay").await;
 
     assert!(text.contains("permission denied") && text.contains("42501"), "{text}");
@@ -414,7 +417,7 @@ async fn a_dropped_claim_leaves_no_transaction_open() {
         store.publish(vec![draft(TOPIC); 50]).await;
         for micros in (0..3_000).step_by(100) {
             let lanes = [lane(TOPIC, 1)];
-            let claim = store.outbox.claim(&lanes, LEASE, LAPSES_MAX);
+            let claim = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX);
             // The timeout drops the claim at a random point.
             let _ = tokio::time::timeout(Duration::from_micros(micros), claim).await;
         }
@@ -443,7 +446,7 @@ async fn a_store_can_be_created_while_the_server_is_down() {
 
     unavailable(claim(&store).await);
     unavailable(migrate(&options).await);
-    assert_eq!(store.outbox.wait_for_work(Duration::from_millis(10)).await, Wake::Poll);
+    assert_eq!(store.outbox.wait_for_work(Duration::from_millis(10)).await, WakeCause::Poll);
 }
 
 #[tokio::test]
@@ -469,7 +472,9 @@ async fn a_commit_that_waits_for_a_lost_standby_is_unknown_and_leaves_no_session
         let store = Store::connect(&options).await.unwrap();
         let claims = claim(&store).await.unwrap();
 
-        unavailable(store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await);
+        unavailable(
+            store.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await,
+        );
         assert_eq!(count_waiting().await, 1);
         store.outbox.due_topics().await.unwrap();
 

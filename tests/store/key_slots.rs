@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Claim, Lane, Order, State, Transition};
+use outboxd_store::Shortcuts as _;
 use sqlx::Connection as _;
 use uuid::Uuid;
 
@@ -22,7 +23,7 @@ impl TestStore {
     /// Claims as a relay does ahead of time, while all its slots are busy.
     pub async fn claim_ahead(&self, slots: u32, order: Order) -> Vec<Claim> {
         let lanes = [Lane { idle: 0, ..Lane::new(TOPIC, slots, order) }];
-        self.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims
+        self.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims
     }
 }
 
@@ -105,7 +106,7 @@ async fn a_claim_of_one_slot_finds_a_head_behind_others_that_are_locked() {
         let locks = "select id from shop.outbox order by available_at, id limit 5 for update";
         let locked: Vec<Uuid> = sqlx::query_scalar(locks).fetch_all(&mut *other).await.unwrap();
 
-        let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
+        let claims = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
 
         assert_eq!(claims.len(), 1, "{order:?}");
         assert!(!locked.contains(&claims[0].message.id.0));

@@ -2,6 +2,7 @@
 
 use outboxd_core::{Lane, Order, Transition};
 use outboxd_store::OnDelivered;
+use outboxd_store::Shortcuts as _;
 use outboxd_test_support::postgres::TestPostgres;
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, settlement, write};
@@ -26,7 +27,7 @@ async fn a_round_of_new_keys_takes_two_statements_to_claim_and_one_to_settle() {
             store.publish_keyed(&[&a, &b, &b, &c]).await;
 
             let before = statements();
-            let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
+            let claims = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
             let claimed = statements();
             assert_eq!(claims.len(), claimable);
             // The ordered key with two messages stays in flight, so that the next round is alike.

@@ -7,8 +7,9 @@ use outboxd_core::{
     Claim, KeyPause, KeyPauseCause, Lane, LeaseStatus, MessageId, OnDead, Order, Settlement, State,
     Transition,
 };
+use outboxd_store::Shortcuts as _;
 use outboxd_store::delivery::Claimed;
-use outboxd_store::{Changed, ClaimTerms, KeyFilter, KeyState, adapt};
+use outboxd_store::{Changed, ClaimTerms, KeyFilter, KeyState};
 
 use crate::backend::{
     LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement,
@@ -180,7 +181,7 @@ async fn a_held_message_is_not_due_but_its_free_key_is(store: TestStore) {
 pub async fn deliver_and_pause_key(store: &TestStore, claim: &Claim, rest: Duration) {
     let rest = KeyPause { time: rest, cause: Some(KeyPauseCause::Plugin), failures: Some(0) };
     let settled = Settlement { rest, ..settlement(claim, Transition::Delivered) };
-    assert_eq!(store.outbox.settle(&[settled]).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(store.outbox.settle_only(&[settled]).await.unwrap(), [LeaseStatus::Held]);
 }
 
 pub async fn a_key_is_paused_as_long_as_its_settlement_says(store: TestStore) {
@@ -272,7 +273,7 @@ async fn held_messages_become_due_when_their_topic_is_no_longer_ordered(store: T
 
 async fn claim_once(store: &TestStore, order: Order) -> Claimed {
     let terms = ClaimTerms { lease: LEASE, lapses_max: 3, pick: Pick::OLDEST };
-    adapt(store.outbox.clone()).claim(&[Lane::new(TOPIC, 16, order)], terms).await.unwrap()
+    store.outbox.clone().claim(&[Lane::new(TOPIC, 16, order)], terms).await.unwrap()
 }
 
 async fn a_claim_says_which_messages_block_their_key(store: TestStore) {

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use outboxd_core::{Claim, Lane, MessageId, OnDead, Order, State, Transition};
-use outboxd_store::{Changed, KeyFilter, KeyState, Selection, Store, StoreError, StoreOptions};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{Changed, KeyFilter, KeyState, OutboxError, Selection, Store, StoreOptions};
 use sqlx::{AssertSqlSafe, PgConnection};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
@@ -66,7 +67,8 @@ impl Race {
     async fn relay(&self, store: Store) {
         let lanes = [Lane::new(TOPIC, 3, Order::ByKey { on_dead: OnDead::Block })];
         while self.publishing.load(Relaxed) || !self.all_ended().await {
-            let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
+            let claims =
+                store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
             for claim in &claims {
                 self.check(claim).await;
             }
@@ -250,7 +252,7 @@ async fn store_with_long_timeouts() -> TestStore {
 /// head of its key; the discard waits for the message's lock.
 async fn discard_while_becoming_head(
     store: &TestStore,
-) -> (Vec<MessageId>, JoinHandle<Result<u64, StoreError>>, PgConnection) {
+) -> (Vec<MessageId>, JoinHandle<Result<u64, OutboxError>>, PgConnection) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let mut arranging = store.postgres_connection().await;
     let locks = "select id from shop.outbox where id = $1 for update";
@@ -346,7 +348,7 @@ async fn if_a_keys_head_changes_during_a_claim_its_backlog_is_held_except_for_th
 
     let claimed = store
         .outbox
-        .claim(&[Lane::new(TOPIC, 9, crate::keys::BLOCK)], LEASE, LAPSES_MAX)
+        .claim_oldest(&[Lane::new(TOPIC, 9, crate::keys::BLOCK)], LEASE, LAPSES_MAX)
         .await
         .unwrap();
 

@@ -1,6 +1,7 @@
 //! Operators' queries stay fast on large tables.
 
 use outboxd_core::{Reason, State, Transition};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{MessageFilter, TopicStats};
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, dead, draft, lane, on_every_database};
@@ -38,7 +39,8 @@ async fn delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_a
     store: TestStore,
 ) {
     store.publish(vec![draft("topic.0"); 3]).await;
-    let claims = store.outbox.claim(&[lane("topic.0", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("topic.0", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
     store.settle_one(&claims[0], dead()).await;
     let before = store.admin.stats().await.unwrap();
     assert!(!before[0].delivered_is_estimate);
@@ -160,7 +162,8 @@ async fn many_dead_letters_are_estimated_beside_a_failing_topic(store: TestStore
     );
     store.execute(&fill).await.unwrap();
     store.publish(vec![draft("failing"); 2]).await;
-    let claims = store.outbox.claim(&[lane("failing", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("failing", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
     let retry = Transition::Pending { after: LEASE, reason: Reason::Retry, error: "busy".into() };
     store.settle_one(&claims[0], retry).await;
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Attempt, LeaseStatus, State, Transition};
+use outboxd_store::Shortcuts as _;
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, held, on_every_store, settlement};
 
@@ -161,7 +162,7 @@ async fn an_old_lease_is_lost_even_in_one_settle_with_the_new_one(store: TestSto
 
     let statuses = store
         .outbox
-        .settle(&[settlement(&stale, dead()), settlement(&fresh, Transition::Delivered)])
+        .settle_only(&[settlement(&stale, dead()), settlement(&fresh, Transition::Delivered)])
         .await
         .unwrap();
 

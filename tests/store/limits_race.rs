@@ -9,6 +9,7 @@ use outboxd_core::{
     Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, MessageId, Order, Reason, Settlement,
     Transition,
 };
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{KeyFilter, OnDelivered, Selection, Store};
 use sqlx::{Connection as _, PgConnection};
 
@@ -34,7 +35,8 @@ impl Race {
     async fn relay(&self, store: Store, total: usize) {
         let lanes = [Lane::new(TOPIC, 5, Order::Limited { per_key: PER_KEY })];
         while self.ended.lock().unwrap().len() < total {
-            let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
+            let claims =
+                store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
             claims.iter().for_each(|claim| self.begin(claim));
             tokio::time::sleep(Duration::from_millis(1)).await;
             self.end(&store, &claims).await;
@@ -180,7 +182,8 @@ async fn a_statement_that_frees_slots_locks_their_keys_in_sorted_order() {
             .await;
         let published = store.publish_keyed(&["h", "c", "f", "a", "e", "b", "g", "d"]).await;
         let lanes = [Lane::new(TOPIC, 9, Order::Limited { per_key: PER_KEY })];
-        let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
+        let claims =
+            store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
         assert_eq!(claims.len(), 8);
         let mut other = store.postgres_connection().await;
         let mut other = other.begin().await.unwrap();
@@ -227,11 +230,11 @@ async fn a_slot_stays_free_for_a_message_that_was_locked_during_the_claim() {
     let published = store.publish_keyed(&["a"; 4]).await;
     let lanes = [Lane::new(TOPIC, 9, Order::Limited { per_key: PER_KEY })];
     let arranged =
-        async || store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
+        async || store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
     let claims = arranged().await;
     let ended: Vec<_> =
         claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-    store.outbox.settle(&ended).await.expect("settle");
+    store.outbox.settle_only(&ended).await.expect("settle");
     let mut other = store.postgres_connection().await;
     let mut other = other.begin().await.unwrap();
     let locks = "select id from shop.outbox where id = $1 for update";
@@ -250,11 +253,11 @@ async fn a_key_is_not_forgotten_while_its_only_message_is_locked() {
     let store = TestStore::postgres().await;
     let published = store.publish_keyed(&["a"]).await;
     let lanes = [Lane::new(TOPIC, 9, Order::Limited { per_key: PER_KEY })];
-    let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
+    let claims = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
     let rest = KeyPause { failures: Some(3), ..KeyPause::default() };
     store
         .outbox
-        .settle(&[Settlement { rest, ..settlement(&claims[0], retry(LEASE)) }])
+        .settle_only(&[Settlement { rest, ..settlement(&claims[0], retry(LEASE)) }])
         .await
         .expect("settle");
     let mut other = store.postgres_connection().await;
@@ -262,10 +265,18 @@ async fn a_key_is_not_forgotten_while_its_only_message_is_locked() {
     let locks = "select id from shop.outbox where id = $1 for update";
     sqlx::query(locks).bind(published[0].0).execute(&mut *other).await.unwrap();
 
-    assert!(store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims.is_empty());
+    assert!(
+        store
+            .outbox
+            .claim_oldest(&lanes, LEASE, LAPSES_MAX)
+            .await
+            .expect("claim")
+            .claims
+            .is_empty()
+    );
 
     other.rollback().await.unwrap();
     store.admin.retry_now(&Selection::Ids(published), 1).await.expect("retry");
-    let claims = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
+    let claims = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.expect("claim").claims;
     assert_eq!(claims[0].key_failures, 3);
 }

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use outboxd_core::{Claim, Lane, Order, Transition};
+use outboxd_store::Shortcuts as _;
 use outboxd_test_support::stage::PATIENCE;
 use sqlx::{AssertSqlSafe, Connection as _};
 
@@ -47,7 +48,7 @@ impl TestStore {
         loop {
             let claims = self
                 .outbox
-                .claim(&[Lane::new(TOPIC, 8, order)], LEASE, LAPSES_MAX)
+                .claim_oldest(&[Lane::new(TOPIC, 8, order)], LEASE, LAPSES_MAX)
                 .await
                 .unwrap()
                 .claims;
@@ -95,7 +96,7 @@ async fn a_lone_message_overtakes_the_backlogs_of_other_keys(store: TestStore) {
 async fn a_busy_relay_finds_a_lone_message_behind_keys_whose_heads_are_in_flight(store: TestStore) {
     store.fill_keys("busy", 25, 3000).await;
     let lanes = [Lane { idle: 0, ..Lane::new(TOPIC, 100, BLOCK) }];
-    let claim = async || store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claim = async || store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
     // Rows of one statement are due in a random order on MySQL and SQLite, so most heads are beyond
     // the oldest window there.
     let deadline = Instant::now() + PATIENCE;

@@ -1,7 +1,9 @@
 //! The table may have any name, because every statement quotes it.
 
 use outboxd_core::{LeaseStatus, Transition, quoted};
-use outboxd_store::{Listening, Migrated, Notify, Store, StoreOptions, TableName, Wake, migrate};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::WakeCause;
+use outboxd_store::{Listening, Migrated, Notify, Store, StoreOptions, TableName, migrate};
 use sqlx::AssertSqlSafe;
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, lane, settlement};
@@ -43,11 +45,12 @@ async fn assert_round_trip(options: &StoreOptions, payload: &str) {
         .unwrap();
     }
     assert_eq!(store.outbox.due_topics().await.unwrap().topics.len(), 1, "{name}");
-    let claims = store.outbox.claim(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("t", 5)], LEASE, LAPSES_MAX).await.unwrap().claims;
     assert_eq!(claims.len(), 1, "{name}");
     assert_eq!(claims[0].message.payload.as_bytes(), payload.as_bytes(), "{name}");
     let settled =
-        store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+        store.outbox.settle_only(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
     assert_eq!(settled, [LeaseStatus::Held]);
     store.admin.pause("t").await.unwrap();
     assert_eq!(store.admin.stats().await.unwrap()[0].delivered, 1, "{name}");
@@ -176,11 +179,16 @@ async fn another_tables_messages_wake_nobody() {
     while other.admin.listening() != Listening::Yes {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
-    while other.outbox.wait_for_work(std::time::Duration::from_millis(500)).await == Wake::Notify {}
+    while other.outbox.wait_for_work(std::time::Duration::from_millis(500)).await != WakeCause::Poll
+    {
+    }
 
     store.publish_one(crate::backend::draft("a")).await;
 
-    assert_eq!(other.outbox.wait_for_work(std::time::Duration::from_millis(300)).await, Wake::Poll);
+    assert_eq!(
+        other.outbox.wait_for_work(std::time::Duration::from_millis(300)).await,
+        WakeCause::Poll
+    );
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use outboxd_core::{Claim, Lane, LeaseStatus, Order, Reason, Settlement, Transition};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{
     Finished, KeyFilter, MessageFilter, Notify, OnDelivered, Store, StoreOptions, TableName,
     migrate,
@@ -258,7 +259,7 @@ impl Fixture {
                 let transition =
                     if is_good { Transition::Delivered } else { random_transition(rng) };
                 let status =
-                    self.outbox.outbox.settle(&[settled(&claim, transition)]).await.unwrap();
+                    self.outbox.outbox.settle_only(&[settled(&claim, transition)]).await.unwrap();
                 assert_eq!(status, [LeaseStatus::Held]);
                 if is_good {
                     good.remove(&*String::from_utf8_lossy(claim.message.payload.as_bytes()));
@@ -282,7 +283,8 @@ impl Fixture {
         };
         let lanes: Vec<Lane> =
             due.iter().map(|due| Lane::new(&due.topic, 5, order(&due.topic))).collect();
-        let claims = self.outbox.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
+        let claims =
+            self.outbox.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
         let leases: Vec<_> = claims.iter().map(held).collect();
         assert_eq!(
             self.outbox.outbox.renew(&leases, LEASE).await.unwrap(),

@@ -7,6 +7,7 @@ use outboxd_core::{
     Claim, KEY_FAILURES_MAX, KeyPause, KeyPauseCause, Lane, LeaseStatus, Order, Settlement, State,
     Transition,
 };
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{Changed, KeyFilter, KeyState};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, ids, on_every_store, retry, settlement};
@@ -46,7 +47,7 @@ impl TestStore {
 async fn no_message_of_a_paused_limited_key_is_claimed(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b"]).await;
     let lanes = [Lane::new(TOPIC, 1, TWO_PER_KEY)];
-    let first = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
+    let first = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
     assert_eq!(ids(&first), published[..1], "the second has its turn too, but is not claimed yet");
 
     let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::RetryAfter), failures: Some(0) };
@@ -71,7 +72,7 @@ async fn no_message_of_a_paused_limited_key_is_claimed(store: TestStore) {
 async fn a_key_continues_after_its_pause_while_another_of_its_calls_still_runs(store: TestStore) {
     let published = store.publish_keyed(&["a"; 3]).await;
     let lanes = [Lane::new(TOPIC, 9, TWO_PER_KEY)];
-    let claims = store.outbox.claim(&lanes, 10 * MINUTE, LAPSES_MAX).await.unwrap().claims;
+    let claims = store.outbox.claim_oldest(&lanes, 10 * MINUTE, LAPSES_MAX).await.unwrap().claims;
     let rest = KeyPause { time: MINUTE, cause: Some(KeyPauseCause::Plugin), failures: Some(0) };
     store.settle_with(&claims[0], Transition::Delivered, rest).await;
     let late = store.publish_keyed(&["a"]).await;
@@ -206,7 +207,7 @@ async fn results_of_a_key_that_are_settled_together_are_combined(store: TestStor
 
     let longer = tells(&claims[0], MINUTE, KeyPauseCause::Plugin, 0);
     let shorter = tells(&claims[1], MINUTE / 2, KeyPauseCause::RetryAfter, KEY_FAILURES_MAX);
-    store.outbox.settle(&[longer, shorter]).await.unwrap();
+    store.outbox.settle_only(&[longer, shorter]).await.unwrap();
 
     let keys = store.admin.keys(&KeyFilter::default(), 9).await.unwrap();
     assert_eq!(keys[0].reason.as_deref(), Some("plugin"), "the longest rest says why");

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{Finished, Selection};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
@@ -366,7 +367,13 @@ async fn a_large_redrive_and_a_large_purge_stop_at_their_limits() {
     assert_eq!((stats[0].pending, stats[0].dead), (5_000, 10_000));
     // The redrive spreads them over time, 20 a second: most are not due yet.
     assert!(
-        store.outbox.claim(&[lane("a", 5_000)], LEASE, LAPSES_MAX).await.unwrap().claims.len()
+        store
+            .outbox
+            .claim_oldest(&[lane("a", 5_000)], LEASE, LAPSES_MAX)
+            .await
+            .unwrap()
+            .claims
+            .len()
             < 1_000
     );
 }

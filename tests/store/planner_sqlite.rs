@@ -1,5 +1,6 @@
 //! Checks that SQLite's statements search by index instead of scanning the table.
 
+use outboxd_store::Shortcuts as _;
 use sqlx::{AssertSqlSafe, SqliteConnection};
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, draft, ids, lane};
@@ -134,7 +135,8 @@ async fn statements_search_by_index() {
             );
         }
     }
-    let claims = store.outbox.claim(&[lane("busy", 10)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane("busy", 10)], LEASE, LAPSES_MAX).await.unwrap().claims;
     assert_eq!(ids(&claims), mine);
 }
 

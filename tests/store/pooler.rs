@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 
 use outboxd_client::{NewMessage, Outbox, publish};
 use outboxd_core::{LeaseStatus, Transition};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::WakeCause;
 use outboxd_store::{
-    Listening, Migrated, Notify, Pooler, Selection, Store, StoreOptions, TableName, Wake,
-    check_version, migrate,
+    Listening, Migrated, Notify, Pooler, Selection, Store, StoreOptions, TableName, check_version,
+    migrate,
 };
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
@@ -46,7 +48,7 @@ async fn many_relays_share_two_server_connections() {
                 loop {
                     let claims = relay
                         .outbox
-                        .claim(&[lane(TOPIC, 5)], LEASE, LAPSES_MAX)
+                        .claim_oldest(&[lane(TOPIC, 5)], LEASE, LAPSES_MAX)
                         .await
                         .unwrap()
                         .claims;
@@ -63,7 +65,7 @@ async fn many_relays_share_two_server_connections() {
                         .map(|claim| settlement(claim, Transition::Delivered))
                         .collect();
                     assert_eq!(
-                        relay.outbox.settle(&settled).await.unwrap(),
+                        relay.outbox.settle_only(&settled).await.unwrap(),
                         vec![LeaseStatus::Held; settled.len()]
                     );
                     mine.extend(claims.into_iter().map(|claim| claim.message.id));
@@ -102,12 +104,16 @@ async fn timeouts_hold_behind_the_pooler() {
         .await
         .unwrap();
 
-    let error =
-        relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err().to_string();
+    let error = relay
+        .outbox
+        .claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap_err()
+        .to_string();
 
     assert!(error.contains("55P03"), "{error}");
     lock.rollback().await.unwrap();
-    relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap();
+    relay.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap();
 }
 
 /// The relay's host vanishes between a claim and its commit, and the pooler does not notice.
@@ -134,8 +140,9 @@ async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
         .execute(&mut *lock)
         .await
         .unwrap();
-    let claim =
-        tokio::spawn(async move { lost.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await });
+    let claim = tokio::spawn(async move {
+        lost.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await
+    });
     let waiting = "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
     // The watcher needs its own connection: the transaction that holds the lock always sees the
     // same snapshot.
@@ -250,12 +257,12 @@ async fn a_direct_url_bypasses_the_pooler_for_notifications() {
 async fn assert_is_notified(store: &TestStore, relay: &Store) {
     relay.outbox.wait_for_work(Duration::from_millis(30)).await;
     crate::wake::until_a_relay_is_idle(store).await;
-    while relay.outbox.wait_for_work(Duration::from_millis(300)).await == Wake::Notify {}
+    while relay.outbox.wait_for_work(Duration::from_millis(300)).await != WakeCause::Poll {}
 
     store.publish_one(draft(TOPIC)).await;
 
     let mut wakes = Vec::new();
-    while !wakes.contains(&Wake::Notify) {
+    while wakes.iter().all(|wake| *wake == WakeCause::Poll) {
         assert!(wakes.len() < 10);
         wakes.push(relay.outbox.wait_for_work(Duration::from_secs(2)).await);
     }
@@ -325,11 +332,15 @@ async fn a_busy_pooler_gets_no_session_state_whether_or_not_it_is_declared() {
             for _ in 0..5 {
                 let relay = Store::connect(&options).await.unwrap();
                 store.publish_one(draft(TOPIC)).await;
-                let claims =
-                    relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+                let claims = relay
+                    .outbox
+                    .claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX)
+                    .await
+                    .unwrap()
+                    .claims;
                 let settled = relay
                     .outbox
-                    .settle(&[settlement(&claims[0], Transition::Delivered)])
+                    .settle_only(&[settlement(&claims[0], Transition::Delivered)])
                     .await
                     .unwrap();
                 relay.admin.stats().await.unwrap();

@@ -7,11 +7,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use outboxd_client::{NewMessage, Outbox, publish};
 use outboxd_core::Transition;
-use outboxd_store::{Migrated, Notify, Store, StoreError, StoreOptions, Wake, migrate};
+use outboxd_store::ErrorClass;
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::WakeCause;
+use outboxd_store::{Migrated, Notify, Store, StoreOptions, migrate};
 use outboxd_test_support::disk::SmallDisk;
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, Connection};
 
+use crate::backend::reason_of;
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, settlement};
 
 const EACH: usize = 60;
@@ -77,8 +81,12 @@ async fn relay(url: &str) {
         Store::connect(&StoreOptions { url: url.into(), ..StoreOptions::default() }).await.unwrap();
     let mut idle = 0;
     while idle < 8 {
-        let claims =
-            store.outbox.claim(&[lane(TOPIC, 7)], LEASE, LAPSES_MAX).await.expect("claim").claims;
+        let claims = store
+            .outbox
+            .claim_oldest(&[lane(TOPIC, 7)], LEASE, LAPSES_MAX)
+            .await
+            .expect("claim")
+            .claims;
         if claims.is_empty() {
             idle += 1;
             store.outbox.wait_for_work(Duration::from_millis(500)).await;
@@ -89,7 +97,7 @@ async fn relay(url: &str) {
         store.outbox.renew(&held, LEASE).await.expect("renew");
         let settled: Vec<_> =
             claims.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
-        for status in store.outbox.settle(&settled).await.expect("settle") {
+        for status in store.outbox.settle_only(&settled).await.expect("settle") {
             println!("settled {status:?}");
         }
     }
@@ -127,7 +135,7 @@ async fn eight_producers_and_two_relays_share_a_file_without_an_error() {
 #[tokio::test(flavor = "multi_thread")]
 async fn another_process_s_commit_is_claimed_at_once_by_an_idle_relay() {
     let store = TestStore::sqlite().await;
-    while store.outbox.wait_for_work(Duration::from_millis(300)).await == Wake::Notify {}
+    while store.outbox.wait_for_work(Duration::from_millis(300)).await != WakeCause::Poll {}
     let mut producer = child("produce slowly", &store.options.url);
     let output = BufReader::new(producer.stdout.take().unwrap());
     let committed = tokio::task::spawn_blocking(move || {
@@ -215,7 +223,7 @@ async fn a_terminated_migration_on_postgres_leaves_nothing_behind() {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(matches!(migrating.await.unwrap(), Err(StoreError::Unavailable(_))));
+    assert!(migrating.await.unwrap().as_ref().is_err_and(|error| error.is_unavailable()));
     lock.rollback().await.unwrap();
 
     assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 8 });
@@ -241,7 +249,7 @@ async fn a_file_that_cannot_be_used_says_why() {
         let store = Store::connect(&StoreOptions { url: url.clone(), ..StoreOptions::default() })
             .await
             .unwrap();
-        let Err(StoreError::Broken(text)) = store.admin.ping().await else { panic!("{url} works") };
+        let text = reason_of(ErrorClass::Broken, store.admin.ping().await);
         assert!(text.contains(why), "{url}: {text}");
     }
     for url in ["sqlite::memory:", "sqlite:x?mode=memory"] {
@@ -255,11 +263,10 @@ async fn a_file_that_cannot_be_used_says_why() {
     migrate(&options).await.unwrap();
     let read_only = StoreOptions { url: format!("{}?mode=ro", options.url), ..options };
     let store = Store::connect(&read_only).await.unwrap();
-    let Err(StoreError::Broken(text)) =
-        store.outbox.claim(&[lane("a", 1)], LEASE, LAPSES_MAX).await
-    else {
-        panic!("it is read-only")
-    };
+    let text = reason_of(
+        ErrorClass::Broken,
+        store.outbox.claim_oldest(&[lane("a", 1)], LEASE, LAPSES_MAX).await,
+    );
     assert!(text.contains("read-only"), "{text}");
 }
 
@@ -281,16 +288,15 @@ async fn a_full_disk_is_reported_and_claims_resume_afterwards() {
     .unwrap();
     disk.fill();
 
-    let Err(StoreError::Unavailable(text)) =
-        store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await
-    else {
-        panic!("the disk is not full")
-    };
+    let text = reason_of(
+        ErrorClass::Unavailable,
+        store.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await,
+    );
     disk.clear();
 
     assert!(text.contains("disk is full") || text.contains("disk may be full"), "{text}");
     assert_eq!(
-        store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.len(),
+        store.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.len(),
         1
     );
 }
@@ -301,7 +307,7 @@ async fn a_file_that_is_replaced_or_removed_while_open_is_noticed() {
     store.publish_one(draft(TOPIC)).await;
     store.claim_one().await;
     let path = store.options.url.strip_prefix("sqlite:").unwrap().to_string();
-    let claim = async || store.outbox.claim(&[lane(TOPIC, 5)], LEASE, LAPSES_MAX).await;
+    let claim = async || store.outbox.claim_oldest(&[lane(TOPIC, 5)], LEASE, LAPSES_MAX).await;
     let other = TestStore::sqlite().await;
     let mine = other.publish_one(draft(TOPIC)).await;
     drop(other.another_relay().await);
@@ -312,14 +318,14 @@ async fn a_file_that_is_replaced_or_removed_while_open_is_noticed() {
 
     remove(&path);
     std::fs::copy(other.options.url.strip_prefix("sqlite:").unwrap(), &path).unwrap();
-    let Err(StoreError::Unavailable(text)) = claim().await else { panic!("it was replaced") };
+    let text = reason_of(ErrorClass::Unavailable, claim().await);
     assert!(text.contains("was replaced"), "{text}");
     assert_eq!(claim().await.unwrap().claims[0].message.id, mine);
 
     remove(&path);
-    let Err(StoreError::Unavailable(text)) = claim().await else { panic!("it was removed") };
+    let text = reason_of(ErrorClass::Unavailable, claim().await);
     assert!(text.contains("was removed"), "{text}");
-    let Err(StoreError::Broken(text)) = claim().await else { panic!("it is gone") };
+    let text = reason_of(ErrorClass::Broken, claim().await);
     assert!(text.contains("cannot be opened"), "{text}");
 }
 
@@ -341,16 +347,17 @@ async fn a_claim_waits_for_a_producers_transaction_and_reports_the_lock_after_it
     let mut said = Vec::new();
     // On a stalled machine SQLite doesn't respond in time, and the store reports that instead.
     while said.len() < 3 && !said.iter().any(|text: &String| text.contains("stayed locked")) {
-        let Err(StoreError::Unavailable(text)) =
-            store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await
-        else {
-            panic!("it is locked")
-        };
+        let text = reason_of(
+            ErrorClass::Unavailable,
+            store.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await,
+        );
         said.push(text);
     }
     assert!(said.last().is_some_and(|text| text.contains("stayed locked")), "{said:?}");
     let waiting =
-        tokio::spawn(async move { patient.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await });
+        tokio::spawn(
+            async move { patient.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await },
+        );
     tokio::time::sleep(Duration::from_millis(200)).await;
     long.rollback().await.unwrap();
 

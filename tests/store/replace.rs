@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Lane, MessageId, Transition};
+use outboxd_store::Shortcuts as _;
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry,
@@ -156,9 +157,9 @@ async fn a_replacement_unblocks_a_subscriber_whose_copy_is_dead(store: TestStore
     for payload in ["1", "2"] {
         store.replace("r", draft(TOPIC).payload(payload), None).await.unwrap();
         store.complete_cancellations().await;
-        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
 
-        let copies = store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
+        let copies = store.outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
 
         assert_eq!(copies[0].message.payload.as_bytes(), payload.as_bytes());
         store.settle_one(&copies[0], dead()).await;
@@ -168,7 +169,7 @@ async fn a_replacement_unblocks_a_subscriber_whose_copy_is_dead(store: TestStore
 async fn a_replacement_supersedes_waiting_copies(store: TestStore) {
     for payload in ["1", "2", "3"] {
         store.replace("r", draft(TOPIC).payload(payload), None).await.unwrap();
-        store.outbox.settle(&[fan_out(&store.claim_one().await)]).await.unwrap();
+        store.outbox.settle_only(&[fan_out(&store.claim_one().await)]).await.unwrap();
     }
 
     let copies = claim_copies(&store).await;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{Checkpoint, MessageId, State, Transition};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{Finished, NewCopy, Requeue};
 use uuid::Uuid;
 
@@ -29,7 +30,7 @@ fn requeue_of(id: MessageId) -> Requeue {
 }
 
 async fn requeue(store: &TestStore, messages: &[Requeue]) -> u64 {
-    store.admin.replays().unwrap().requeue(messages).await.unwrap()
+    store.admin.requeue(messages).await.unwrap()
 }
 
 async fn deliver_all(store: &TestStore) {
@@ -48,7 +49,7 @@ async fn a_requeued_message_keeps_its_id_bytes_and_dedup_key_and_starts_over(sto
     store.outbox.save(held(&last), &Checkpoint { step: 1, bytes: vec![1] }).await.unwrap();
     store.settle_one(&last, Transition::Delivered).await;
     store.age(MINUTE * 2).await;
-    let replays = store.admin.replays().unwrap();
+    let replays = &store.admin;
     assert!(replays.replay_facts(&[id]).await.unwrap()[0].is_expired);
     let delivered_at_ms = store.show(id).await.summary.delivered_at_ms.unwrap();
     assert!(replays.oldest_delivery().await.unwrap().unwrap().abs_diff(delivered_at_ms) <= 1);
@@ -129,7 +130,7 @@ async fn a_copy_is_inserted_once_and_only_while_its_original_exists(store: TestS
     };
     let copies =
         [copy(2, id, None), copy(1, id, Some("007")), copy(3, MessageId(Uuid::max()), None)];
-    let replays = store.admin.replays().unwrap();
+    let replays = &store.admin;
 
     let counts = [
         replays.insert_copies(&copies).await.unwrap(),
@@ -150,7 +151,8 @@ async fn a_copy_is_inserted_once_and_only_while_its_original_exists(store: TestS
         (Some("k"), Some("007"), None)
     );
     assert_eq!(first.created_at_ms, store.show(id).await.summary.created_at_ms);
-    let claims = store.outbox.claim(&[lane(COPIES, 9)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claims =
+        store.outbox.claim_oldest(&[lane(COPIES, 9)], LEASE, LAPSES_MAX).await.unwrap().claims;
     assert_eq!(
         Vec::from_iter(claims.iter().map(|claim| claim.message.payload.as_bytes())),
         [[0, 255]; 2]

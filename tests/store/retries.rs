@@ -8,11 +8,12 @@ use outboxd_core::{
     Claim, Draft, KEY_FAILURES_MAX, KeyPause, Lane, LeaseStatus, MessageId, Order, Reason,
     Settlement, State, Transition,
 };
-use outboxd_store::delivery::{self, Waiting};
-use outboxd_store::{ClaimTerms, Note, Notes, OutboxRetries, Selection, SleeperPage};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::Waiting;
+use outboxd_store::{ClaimTerms, Selection, SleeperPage};
 
 use crate::backend::{
-    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement,
+    LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement, write,
 };
 use crate::keys::BLOCK;
 use crate::limits::{MINUTE, TWO_PER_KEY};
@@ -35,18 +36,13 @@ on_every_store! {
 }
 
 impl TestStore {
-    fn retries(&self) -> &dyn OutboxRetries {
-        self.outbox.retries().unwrap()
-    }
-
     async fn claim_picking(&self, pick: Pick, slots: u32, order: Order) -> (Vec<Claim>, Vec<Past>) {
         let terms = ClaimTerms { lease: LEASE, lapses_max: LAPSES_MAX, pick };
-        let (claimed, pasts) =
-            self.retries().claim_with(&[Lane::new(TOPIC, slots, order)], terms).await.unwrap();
-        (claimed.claims, pasts)
+        let claimed = self.outbox.claim(&[Lane::new(TOPIC, slots, order)], terms).await.unwrap();
+        claimed.claims.into_iter().map(|(claim, previous)| (claim, previous.past)).unzip()
     }
 
-    /// Retries or releases a message, with a note of its wait.
+    /// Retries or releases a message, and stores why it waits.
     async fn delay_with_wait(&self, claim: &Claim, transition: Transition) -> Wait {
         let (Transition::Pending { after, .. } | Transition::Released { after, .. }) = transition
         else {
@@ -58,13 +54,8 @@ impl TestStore {
             releases: 2,
             ..Wait::default()
         };
-        let notes = Notes::from([(claim.message.id, Note { wait: Some(wait), ..Note::default() })]);
-        let result = [settlement(claim, transition.clone())];
-        let statuses = match transition {
-            Transition::Released { .. } => self.retries().release_with(&result, &notes).await,
-            _ => self.retries().settle_with(&result, &notes).await,
-        };
-        assert_eq!(statuses.unwrap(), [LeaseStatus::Held]);
+        let result = [Settlement { wait: Some(wait), ..settlement(claim, transition) }];
+        assert_eq!(write(&*self.outbox, &result).await, [LeaseStatus::Held]);
         wait
     }
 
@@ -73,13 +64,20 @@ impl TestStore {
         after: Option<&DelayedMessage>,
         limit: u32,
     ) -> Vec<DelayedMessage> {
-        let page = SleeperPage {
+        let mut page = SleeperPage {
             topic: TOPIC,
             after: after.map(|last| last.position),
             within: 60 * MINUTE,
             limit,
         };
-        self.retries().sleepers(page).await.unwrap()
+        loop {
+            let found = self.outbox.waiting(Waiting::Failed, page).await.unwrap();
+            // A page that reaches its bound on rows can be empty.
+            if !found.messages.is_empty() || found.next.is_none() {
+                return found.messages;
+            }
+            page.after = found.next;
+        }
     }
 
     /// Fails the first attempt of every message of a topic, which leaves it due.
@@ -88,7 +86,7 @@ impl TestStore {
         while failed.len() < count {
             let claims = self.claim_picking(Pick::OLDEST, 500, order).await.0;
             self.outbox
-                .settle(&Vec::from_iter(
+                .settle_only(&Vec::from_iter(
                     claims.iter().map(|claim| settlement(claim, retry(MINUTE))),
                 ))
                 .await
@@ -169,12 +167,12 @@ async fn delayed_retries_are_read_in_pages_and_woken_once(store: TestStore) {
     assert_eq!(first[0].last.as_ref().unwrap().wait.unwrap().delay_ms, 600_000);
 
     let woken = [first[0].position, first[1].position];
-    assert_eq!(store.retries().wake(TOPIC, &woken).await.unwrap(), 2);
+    assert_eq!(store.outbox.wake(TOPIC, &woken, Duration::ZERO).await.unwrap(), 2);
     let claims = store.claim(9).await;
     assert_eq!(ids(&claims), published[1..3]);
     store.delay_with_wait(&claims[0], retry(5 * MINUTE)).await;
     assert_eq!(
-        store.retries().wake(TOPIC, &woken).await.unwrap(),
+        store.outbox.wake(TOPIC, &woken, Duration::ZERO).await.unwrap(),
         0,
         "one has moved, and one is in flight"
     );
@@ -183,15 +181,13 @@ async fn delayed_retries_are_read_in_pages_and_woken_once(store: TestStore) {
 async fn release_carrying(store: &TestStore, released: Settlement, carryover: Carryover) {
     let Transition::Released { after, .. } = released.transition else { panic!() };
     let wait = Some(Wait { delay_ms: after.as_millis() as u64, ..Wait::default() });
-    let notes =
-        [(released.id, delivery::Note { wait, carryover, ..delivery::Note::default() })].into();
-    outboxd_store::adapt(store.outbox.clone()).release(&[released], &notes).await.unwrap();
+    store.outbox.release(&[Settlement { wait, carryover, ..released }]).await.unwrap();
 }
 
 async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_messages(
     store: TestStore,
 ) {
-    let relay = outboxd_store::adapt(store.outbox.clone());
+    let relay = store.outbox.clone();
     let id = store.publish_one(draft(TOPIC)).await;
     store.publish(vec![draft(TOPIC).delay(20 * MINUTE); 2600]).await;
     let carryover = Carryover { held_back: true, throttled: 3, ..Carryover::default() };
@@ -233,19 +229,18 @@ async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_mes
 
 /// Holds back the next message of the topic, which has been waiting for 20 minutes.
 async fn hold_back(store: &TestStore, topic: &str) {
-    let relay = outboxd_store::adapt(store.outbox.clone());
+    let relay = store.outbox.clone();
     let terms = ClaimTerms { lease: LEASE, lapses_max: LAPSES_MAX, pick: Pick::OLDEST };
     let claimed = relay.claim(&[Lane::new(topic, 1, Order::None)], terms).await.unwrap();
     let error = outboxd_core::failure::HELD_BACK.into();
     let held_back = Transition::Released { after: 60 * MINUTE, reason: Reason::Overload, error };
     let released = settlement(&claimed.claims[0].0, held_back);
-    let note = delivery::Note {
+    let released = Settlement {
         wait: Some(Wait { delay_ms: 3_600_000, failing_ms: 1_200_000, ..Wait::default() }),
         carryover: Carryover { held_back: true, ..Carryover::default() },
-        ..delivery::Note::default()
+        ..released
     };
-    let notes = [(released.id, note)].into();
-    relay.release(&[released], &notes).await.unwrap();
+    relay.release(&[released]).await.unwrap();
 }
 
 async fn failed_ids(store: &TestStore) -> Vec<MessageId> {
@@ -292,10 +287,9 @@ async fn an_overdue_release_keeps_its_place_in_a_backlog(store: TestStore) {
     let first = store.publish_one(draft(TOPIC)).await;
     store.publish_one(draft(TOPIC)).await;
     let release = settlement(&store.claim_one().await, released(Duration::ZERO));
-    let notes =
-        [(first, delivery::Note { overdue_by: MINUTE, ..delivery::Note::default() })].into();
+    let release = Settlement { overdue_by: MINUTE, ..release };
 
-    outboxd_store::adapt(store.outbox.clone()).release(&[release], &notes).await.unwrap();
+    store.outbox.clone().release(&[release]).await.unwrap();
 
     assert_eq!(ids(&store.claim(1).await), [first]);
 }
@@ -364,7 +358,7 @@ async fn held_retries_leave_half_of_a_keys_slots_to_first_attempts(store: TestSt
 
     store
         .outbox
-        .settle(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE)))))
+        .settle_only(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE)))))
         .await
         .unwrap();
 
@@ -404,13 +398,12 @@ async fn a_dead_letter_and_its_event_are_written_together_or_not_at_all(store: T
     let current = store.claim_one().await;
     let event =
         Draft { topic: TOPIC.into(), payload: r#"{"dead":true}"#.into(), ..Draft::default() };
-    let notes = Notes::from([(id, Note { events: vec![event], ..Note::default() })]);
 
     for (claim, status) in
         [(&stale, LeaseStatus::Lost), (&current, LeaseStatus::Held), (&current, LeaseStatus::Lost)]
     {
-        let result: [Settlement; 1] = [settlement(claim, dead())];
-        assert_eq!(store.retries().settle_with(&result, &notes).await.unwrap(), [status]);
+        let result = [Settlement { events: vec![event.clone()], ..settlement(claim, dead()) }];
+        assert_eq!(store.outbox.settle_only(&result).await.unwrap(), [status]);
     }
 
     let [event] = &store.claim(9).await[..] else { panic!("one event was published") };

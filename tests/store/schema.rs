@@ -1,7 +1,7 @@
 //! Migrations, and the rows that the table's constraints reject.
 
 use outboxd_store::{
-    Migrated, Printed, Store, StoreError, StoreOptions, check_version, migrate, print_migrations,
+    Migrated, Printed, Store, StoreOptions, check_version, migrate, print_migrations,
 };
 use sqlx::Connection as _;
 
@@ -56,7 +56,7 @@ async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: Tes
         check_version(&store.options).await.unwrap_err(),
     ] {
         let text = error.to_string();
-        assert!(matches!(error, StoreError::Broken(_)), "{text}");
+        assert!(error.is_broken(), "{text}");
         assert!(text.contains("version 42") && text.contains("supports schema 8:"), "{text}");
     }
 }
@@ -123,7 +123,7 @@ async fn a_table_that_is_missing_says_what_to_do(store: TestStore) {
 
     let error = missing.outbox.due_topics().await.unwrap_err();
 
-    assert!(matches!(error, StoreError::Broken(_)));
+    assert!(error.is_broken());
     assert!(error.to_string().contains("run \"outboxd migrate\""), "{error}");
     assert!(
         check_version(&options).await.unwrap_err().to_string().contains("run \"outboxd migrate\"")

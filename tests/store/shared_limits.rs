@@ -9,7 +9,7 @@ use crate::features::back_to_version_7;
 on_every_store! { only_one_of_several_racing_relays_writes_a_revision }
 
 async fn only_one_of_several_racing_relays_writes_a_revision(store: TestStore) {
-    let limits = store.admin.limits().unwrap();
+    let limits = &store.admin;
     let states = ["ü '?1\\", "", "{}", &"x".repeat(70_000)];
     assert!(!limits.write_limit("mail", 1, "").await.unwrap(), "it has no row yet");
 
@@ -42,7 +42,7 @@ mod tables {
 
     async fn an_older_schema_asks_for_the_migration(store: TestStore) {
         back_to_version_7(&store).await;
-        let limits = store.admin.limits().unwrap();
+        let limits = &store.admin;
 
         let error = limits.read_limit("mail").await.unwrap_err().to_string();
 
@@ -102,7 +102,7 @@ async fn a_limit_does_not_wait_for_the_connections_of_operators() {
     let mut holder = store.postgres_connection().await;
     sqlx::raw_sql("begin; lock table shop.outbox_schedules").execute(&mut holder).await.unwrap();
     let operators = futures::future::select_all((0..20).map(|_| store.admin.schedules()));
-    let limits = store.admin.limits().unwrap();
+    let limits = &store.admin;
     let renewal =
         async { limits.write_limit("mail", limits.read_limit("mail").await?.revision, "").await };
 

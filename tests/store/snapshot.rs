@@ -5,8 +5,8 @@
 use std::time::{Duration, Instant};
 
 use outboxd_core::{OnDead, Order, Transition};
+use outboxd_store::Tally;
 use outboxd_store::delivery::Scan;
-use outboxd_store::{Tally, adapt};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::stage::PATIENCE;
 
@@ -68,7 +68,7 @@ async fn a_topic_that_went_quiet_before_the_relay_started_gets_a_bound(store: Te
         .add_tallies(&[Tally { topic: TOPIC.into(), delivered: 80_000, ..Tally::default() }])
         .await
         .unwrap();
-    let relay = adapt(store.outbox.clone());
+    let relay = store.outbox.clone();
 
     for _ in 0..3 {
         assert_eq!(relay.live_topics(Scan::Full).await.unwrap(), []);
@@ -109,7 +109,7 @@ async fn messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open
 
 async fn a_quick_scan_lists_later_messages_unless_they_are_paused(store: &TestStore) {
     store.publish_one(draft(TOPIC).delay(Duration::from_secs(3600))).await;
-    let live = async |scan| adapt(store.outbox.clone()).live_topics(scan).await.unwrap();
+    let live = async |scan| store.outbox.clone().live_topics(scan).await.unwrap();
 
     assert!(matches!(&live(Scan::Quick).await[..], [(..=-1000, topic)] if topic == TOPIC));
     assert!(matches!(&live(Scan::Full).await[..], [(..=-3_000_000, topic)] if topic == TOPIC));

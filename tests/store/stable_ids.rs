@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use outboxd_core::{Draft, FollowUp, Lineage, Message, MessageId, Settlement, Transition};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{NewCopy, Tick, enable_features, migrate};
 
 use crate::backend::{
@@ -30,7 +31,14 @@ async fn fan_out(store: &TestStore, topic: &str) {
 }
 
 async fn claim_copy(store: &TestStore, topic: &str) -> Message {
-    store.outbox.claim(&[lane(topic, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.remove(0).message
+    store
+        .outbox
+        .claim_oldest(&[lane(topic, 1)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap()
+        .claims
+        .remove(0)
+        .message
 }
 
 /// Returns the ID that a subscriber sees, and undoes the fan-out.
@@ -62,7 +70,7 @@ async fn a_copys_id_depends_on_its_original_its_time_and_its_subscriber(store: T
         headers: vec![Lineage::header_of_copies(original)],
         after: Duration::ZERO,
     };
-    store.admin.replays().unwrap().insert_copies(&[replayed]).await.unwrap();
+    store.admin.insert_copies(&[replayed]).await.unwrap();
     assert_eq!(claim_copy(&store, CRM).await.shown_id(), first);
     store.age(Duration::from_secs(1)).await;
     assert_ne!(lost_copy(&store, CRM).await, first, "a producer has reused the ID");

@@ -5,8 +5,8 @@ use std::time::Duration;
 use outboxd_core::{
     Attempt, Claim, KeyPause, LeaseStatus, MessageId, Settlement, State, Transition,
 };
-use outboxd_store::delivery::{Notes, Successors};
-use outboxd_store::{OnDelivered, StoreError, adapt};
+use outboxd_store::delivery::Successors;
+use outboxd_store::{OnDelivered, OutboxError};
 use sqlx::Connection as _;
 
 use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, settlement};
@@ -52,10 +52,8 @@ impl TestStore {
         &self,
         claims: &[Claim],
         successors: &Successors,
-    ) -> Result<Vec<Claim>, StoreError> {
-        let settled = adapt(self.outbox.clone())
-            .settle(&successes(claims), &Notes::new(), Some(successors))
-            .await?;
+    ) -> Result<Vec<Claim>, OutboxError> {
+        let settled = self.outbox.clone().settle(&successes(claims), Some(successors)).await?;
         assert_eq!(settled.statuses.len(), claims.len());
         Ok(settled.successors.into_iter().map(|(claim, _)| claim).collect())
     }
@@ -134,7 +132,7 @@ async fn successors_are_released_after_a_lost_response(store: TestStore) {
     store.try_deliver(&first[..1], &lost).await.unwrap();
     let known = store.deliver_and_claim(&first[1..]).await;
 
-    assert_eq!(adapt(store.outbox.clone()).release_successors(&lost).await.unwrap(), 1);
+    assert_eq!(store.outbox.clone().release_successors(&lost).await.unwrap(), 1);
 
     let again = store.claim_by_key(9, BLOCK).await;
     assert_eq!(ids(&again), [published[2]]);
@@ -149,7 +147,7 @@ async fn a_successor_that_was_cancelled_before_its_release_is_not_claimed(store:
     store.try_deliver(&first, &lost).await.unwrap();
     store.cancel_id(published[1]).await.unwrap();
 
-    assert_eq!(adapt(store.outbox.clone()).release_successors(&lost).await.unwrap(), 1);
+    assert_eq!(store.outbox.clone().release_successors(&lost).await.unwrap(), 1);
 
     assert_eq!(store.claim_by_key(9, BLOCK).await, []);
 }
@@ -172,7 +170,7 @@ async fn a_rejected_successor_leaves_the_settle_unwritten(store: TestStore) {
 
     let refused = store.try_deliver(&claims, &successors_of(&claims)).await;
 
-    assert!(matches!(refused, Err(StoreError::Refused(_))), "{refused:?}");
+    assert!(refused.as_ref().is_err_and(|error| error.is_refused()), "{refused:?}");
     assert_eq!(store.settle_one(&claims[0], Transition::Delivered).await, LeaseStatus::Held);
 }
 

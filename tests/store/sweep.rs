@@ -8,7 +8,8 @@
 use std::time::Duration;
 
 use outboxd_core::{Claim, MessageId, Reason, Transition};
-use outboxd_store::{Finished, Notify, Selection, Store, StoreError, StoreOptions};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{Finished, Notify, OutboxError, Selection, Store, StoreOptions};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::{Behavior, Proxy};
@@ -86,7 +87,7 @@ impl<'s> Case<'s> {
         Case { store, operation, id, claim }
     }
 
-    async fn perform(&self, by: &Store) -> Result<(), StoreError> {
+    async fn perform(&self, by: &Store) -> Result<(), OutboxError> {
         use Operation::*;
         let outbox = &by.outbox;
         let admin = &by.admin;
@@ -95,14 +96,14 @@ impl<'s> Case<'s> {
         };
         let chosen = Selection::Ids(vec![self.id]);
         match self.operation {
-            Claim => outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.map(drop),
+            Claim => outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.map(drop),
             Renew => outbox
                 .renew(&self.claim.iter().map(held).collect::<Vec<_>>(), LEASE)
                 .await
                 .map(drop),
-            Deliver => outbox.settle(&to(Transition::Delivered)).await.map(drop),
-            Retry => outbox.settle(&to(retry(LEASE))).await.map(drop),
-            DeadLetter => outbox.settle(&to(dead())).await.map(drop),
+            Deliver => outbox.settle_only(&to(Transition::Delivered)).await.map(drop),
+            Retry => outbox.settle_only(&to(retry(LEASE))).await.map(drop),
+            DeadLetter => outbox.settle_only(&to(dead())).await.map(drop),
             Release => {
                 let error = "the relay stops".into();
                 let released = Transition::Released {

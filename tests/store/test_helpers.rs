@@ -7,6 +7,7 @@ use outboxd_client::testing::{
     published,
 };
 use outboxd_client::{NewMessage, Outbox, OutboxDatabase, PublishError, publish};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{Store, StoreOptions, migrate};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
@@ -57,7 +58,7 @@ where
     let lanes = [crate::backend::lane("tëa", 10)];
     let claimed = store
         .outbox
-        .claim(&lanes, crate::backend::LEASE, crate::backend::LAPSES_MAX)
+        .claim_oldest(&lanes, crate::backend::LEASE, crate::backend::LAPSES_MAX)
         .await
         .unwrap();
     assert_eq!(claimed.claims.len(), 1);

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{Finished, OutboxAdmin, Store, StoreOptions};
 use sqlx::{Connection, PgConnection};
 
@@ -189,8 +190,10 @@ async fn a_role_that_does_not_own_the_table_keeps_working_and_runs_no_vacuum() {
 
     assert_eq!(vacuums(&mut connection).await, 0);
     store.publish_one(draft(TOPIC)).await;
-    let claims =
-        guest.outbox.claim(&[crate::backend::lane(TOPIC, 1)], crate::backend::LEASE, 3).await;
+    let claims = guest
+        .outbox
+        .claim_oldest(&[crate::backend::lane(TOPIC, 1)], crate::backend::LEASE, 3)
+        .await;
     assert_eq!(claims.expect("claimed").claims.len(), 1);
     let log = outboxd_test_support::postgres::TestPostgres::shared().log();
     assert!(!log.contains("permission denied to vacuum"));

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outboxd_core::TableName;
-use outboxd_store::{Notify, OutboxStore, Wake, adapt, migrate};
+use outboxd_store::delivery::DeliveryStore;
+use outboxd_store::delivery::WakeCause;
+use outboxd_store::{Notify, migrate};
 use sqlx::Connection as _;
 
 use crate::backend::{TOPIC, TestStore, draft, on_every_store};
@@ -24,13 +26,13 @@ const LONG: Duration = Duration::from_secs(20);
 /// Waits until the listener is up, and consumes the notifications that are pending.
 async fn drain_notifications(store: &TestStore) {
     store.outbox.wait_for_work(Duration::from_secs(5)).await;
-    while store.outbox.wait_for_work(Duration::from_millis(200)).await == Wake::Notify {}
+    while store.outbox.wait_for_work(Duration::from_millis(200)).await != WakeCause::Poll {}
 }
 
 /// Waits as a relay does until a publish ends a wait; other wakes are ignored.
-async fn notified(outbox: &dyn OutboxStore) -> Wake {
-    let notified = async { while outbox.wait_for_work(100 * LONG).await != Wake::Notify {} };
-    tokio::time::timeout(3 * LONG, notified).await.map_or(Wake::Poll, |()| Wake::Notify)
+async fn notified(outbox: &dyn DeliveryStore) -> WakeCause {
+    let notified = async { while outbox.wait_for_work(100 * LONG).await == WakeCause::Poll {} };
+    tokio::time::timeout(3 * LONG, notified).await.map_or(WakeCause::Poll, |()| WakeCause::Publish)
 }
 
 async fn a_publish_wakes_a_relay_that_waits(store: TestStore) {
@@ -42,7 +44,7 @@ async fn a_publish_wakes_a_relay_that_waits(store: TestStore) {
 
     store.publish_one(draft(TOPIC)).await;
 
-    assert_eq!(waiting.await.unwrap(), Wake::Notify);
+    assert_ne!(waiting.await.unwrap(), WakeCause::Poll);
 }
 
 #[tokio::test]
@@ -60,13 +62,13 @@ async fn a_publish_while_nobody_waits_is_kept_for_the_next_wait(store: TestStore
     drain_notifications(&store).await;
     store.publish_one(draft(TOPIC)).await;
 
-    assert_eq!(notified(&*store.outbox).await, Wake::Notify);
+    assert_ne!(notified(&*store.outbox).await, WakeCause::Poll);
 }
 
 async fn a_wait_ends_when_its_time_is_up(store: TestStore) {
     let store = store.reconnect(|options| options.notify = Notify::PollOnly).await;
 
-    assert_eq!(store.outbox.wait_for_work(Duration::from_millis(30)).await, Wake::Poll);
+    assert_eq!(store.outbox.wait_for_work(Duration::from_millis(30)).await, WakeCause::Poll);
 }
 
 /// Waits until a relay has registered as idle.
@@ -88,8 +90,8 @@ async fn idle_relays(store: &TestStore) -> i64 {
 }
 
 /// Makes a relay busy, and waits until only `left` relays are registered as idle.
-async fn become_busy(store: &TestStore, relay: &Arc<dyn OutboxStore>, left: i64) {
-    adapt(relay.clone()).pause_notifications();
+async fn become_busy(store: &TestStore, relay: &Arc<dyn DeliveryStore>, left: i64) {
+    relay.clone().pause_notifications();
     let deadline = Instant::now() + LONG;
     while idle_relays(store).await != left {
         assert!(Instant::now() < deadline, "{left} relays should be idle");
@@ -203,11 +205,11 @@ async fn of_overlapping_commits_only_one_notifies_and_the_relay_polls_again_for_
     {}
 
     sqlx::raw_sql("commit").execute(&mut first).await.unwrap();
-    assert_eq!(notified(&*store.outbox).await, Wake::Notify);
+    assert_ne!(notified(&*store.outbox).await, WakeCause::Poll);
     sqlx::raw_sql("commit").execute(&mut second).await.unwrap();
 
     let recheck = tokio::time::timeout(LONG, store.outbox.wait_for_work(100 * LONG)).await;
-    assert_eq!(recheck, Ok(Wake::Poll));
+    assert_eq!(recheck, Ok(WakeCause::Poll));
     let last = format!("select pg_notify('{}', 'last')", store.options.table.channel());
     store.execute(&last).await.unwrap();
     assert_eq!(other.recv().await.unwrap().payload(), "");
@@ -302,7 +304,7 @@ async fn a_producer_that_may_not_even_see_the_schema_wakes_a_relay() {
         .await
         .unwrap();
 
-    assert_eq!(notified(&*store.outbox).await, Wake::Notify);
+    assert_ne!(notified(&*store.outbox).await, WakeCause::Poll);
     store.execute("drop owned by stranger; drop role stranger").await.unwrap();
 }
 
@@ -325,7 +327,7 @@ async fn a_producer_that_may_only_insert_wakes_a_relay() {
     let sql = "insert into shop.outbox (topic, payload) values ('order.created', '{}')";
     sqlx::query(sql).execute(&mut connection).await.unwrap();
 
-    assert_eq!(notified(&*store.outbox).await, Wake::Notify);
+    assert_ne!(notified(&*store.outbox).await, WakeCause::Poll);
     store.execute("drop owned by producer; drop role producer").await.unwrap();
 }
 

@@ -2,7 +2,7 @@
 
 use axum::extract::rejection::{FormRejection, JsonRejection, PathRejection, QueryRejection};
 use axum::http::StatusCode;
-use outboxd_store::StoreError;
+use outboxd_store::OutboxError;
 
 use crate::operations::OperationError;
 use crate::operations::bulk::ChangeError;
@@ -21,14 +21,10 @@ impl RequestError {
         match self {
             RequestError::BadRequest(_) => StatusCode::BAD_REQUEST,
             RequestError::NotFound(_) => StatusCode::NOT_FOUND,
-            RequestError::Store(ChangeError {
-                error: StoreError::Unavailable(_) | StoreError::Locked(_),
-                ..
-            }) => StatusCode::SERVICE_UNAVAILABLE,
-            RequestError::Store(ChangeError {
-                error: StoreError::Broken(_) | StoreError::Refused(_),
-                ..
-            }) => StatusCode::INTERNAL_SERVER_ERROR,
+            RequestError::Store(ChangeError { error, .. }) if error.is_temporary() => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            RequestError::Store(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 
@@ -64,8 +60,8 @@ impl From<ChangeError> for RequestError {
     }
 }
 
-impl From<StoreError> for RequestError {
-    fn from(error: StoreError) -> Self {
+impl From<OutboxError> for RequestError {
+    fn from(error: OutboxError) -> Self {
         RequestError::Store(ChangeError { changed: 0, error })
     }
 }

@@ -13,7 +13,7 @@ use axum::http::{StatusCode, Uri};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use outboxd_store::StoreError;
+use outboxd_store::OutboxError;
 use tower_service::Service as _;
 
 use crate::error::RequestError;
@@ -99,7 +99,7 @@ impl Routes {
         let router = match &outbox {
             Some(outbox) if !lists_outboxes => {
                 let unavailable = |why: &String| {
-                    StoreError::Unavailable(format!("outbox {}: {why}", outbox.name))
+                    OutboxError::unavailable(format!("outbox {}: {why}", outbox.name))
                 };
                 let admin = outbox.admin.as_ref().map_err(unavailable)?;
                 // An outbox of another environment may be read, but not changed.

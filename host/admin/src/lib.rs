@@ -13,7 +13,6 @@ mod fleet_router;
 mod guard;
 mod link;
 mod prefix;
-#[doc(hidden)]
 pub mod problems;
 mod query;
 mod replays;
@@ -48,7 +47,7 @@ use outboxd_core::MessageId;
 pub use outboxd_operations as operations;
 use outboxd_plugin::{Candidates, PluginInfo};
 use outboxd_relay::metrics::{Recent, Snapshot};
-use outboxd_store::{OutboxAdmin, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError};
 pub use prefix::Prefix;
 use secrecy::SecretString;
 use serde::Serialize;
@@ -66,7 +65,6 @@ pub struct RelayInfo {
 }
 
 /// An extension of each request to a relay that runs with `--capture`.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Capturing;
 
@@ -107,7 +105,7 @@ impl Admin {
     fn check_environment(&self, method: &Method) -> Result<(), RequestError> {
         let environment_mismatch = self.recent.stop_reasons.environment.borrow().clone();
         match environment_mismatch {
-            Some(why) if !method.is_safe() => Err(StoreError::Unavailable(why).into()),
+            Some(why) if !method.is_safe() => Err(OutboxError::unavailable(why).into()),
             _ => Ok(()),
         }
     }
@@ -121,7 +119,7 @@ impl Admin {
 
     /// Loads a message with its attempts, its related messages and the name of the plugin that
     /// handles its topic on this relay.
-    async fn load_message(&self, id: MessageId) -> Result<Option<FullStory>, StoreError> {
+    async fn load_message(&self, id: MessageId) -> Result<Option<FullStory>, OutboxError> {
         let plugin_of_topic = |topic: &str| -> Option<String> {
             let name = self.handlers.route(topic)?.plugin.to_string();
             // A topic that is only fanned out has a route too, but the host handles it. The route's

@@ -1,7 +1,7 @@
 //! The schedules of this relay's plugins, with their last and next run.
 
 use outboxd_base::schedule::Schedule;
-use outboxd_store::StoreError;
+use outboxd_store::OutboxError;
 use serde::Serialize;
 
 use crate::Admin;
@@ -21,7 +21,7 @@ pub struct ScheduleStatus {
 
 /// Lists the schedules of this outbox. It only queries the database if there are any, because older
 /// schemas have no table for them.
-pub async fn list(admin: &Admin) -> Result<Vec<ScheduleStatus>, StoreError> {
+pub async fn list(admin: &Admin) -> Result<Vec<ScheduleStatus>, OutboxError> {
     let mut schedules = admin.handlers.schedules();
     // On a relay with several outboxes, keep only the schedules that publish to this one.
     schedules

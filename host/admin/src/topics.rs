@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use outboxd_store::{Period, StoreError, Tallies, TopicStats};
+use outboxd_store::{OutboxError, Period, Tallies, TopicStats};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -132,7 +132,7 @@ pub async fn causes(
     admin: &Admin,
     period: Period,
     filter: &Filter,
-) -> Result<(Causes, Activity), StoreError> {
+) -> Result<(Causes, Activity), OutboxError> {
     let (rollups, covers_all_relays) = load_rollups(admin, period).await;
     let activity = causes::activity_of(filter, rollups, period, covers_all_relays);
     let mut found = causes::causes_of(&*admin.store, &activity, filter).await?;

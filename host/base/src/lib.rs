@@ -2,7 +2,6 @@
 //! redaction, the TOML reader, the differences between operating systems ([`platform`]), and small
 //! helpers for input, time and logging.
 
-#[doc(hidden)]
 pub mod call_memory;
 pub mod endpoints;
 pub mod escape;
@@ -14,11 +13,8 @@ pub mod input;
 pub mod ip;
 pub mod outage;
 pub mod platform;
-#[doc(hidden)]
 pub mod plugins;
-#[doc(hidden)]
 pub mod problems;
-#[doc(hidden)]
 pub mod queue_time;
 pub mod redact;
 pub mod schedule;

@@ -25,13 +25,11 @@ impl Outage {
     }
 
     /// Like [`Outage::new`], but also lists the latest failure as a problem, through `report`.
-    #[doc(hidden)]
     pub fn reported(report: Report, activity: impl Into<String>) -> Self {
         Outage { report: Some(report), ..Outage::new(activity) }
     }
 
     /// Records a success or a failure.
-    #[doc(hidden)]
     pub fn track<T>(&mut self, result: &Result<T, impl Display>) {
         match result {
             Ok(_) => self.over(),

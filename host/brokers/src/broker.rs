@@ -69,7 +69,6 @@ impl Outgoing {
 
     /// Returns the name by which this message is paced within its broker. That is its destination,
     /// or the first recipient of an email, because a mail server may defer only some recipients.
-    #[doc(hidden)]
     pub fn paced_as(&self, protocol: Protocol) -> Cow<'_, str> {
         if protocol == Protocol::Smtp
             && let Ok(mail) = Mail::of(self)
@@ -107,7 +106,6 @@ impl Broker {
     }
 
     /// Sends one message, and returns when the broker has confirmed it.
-    #[doc(hidden)]
     pub async fn deliver(&self, message: &Outgoing) -> Result<(), BrokerError> {
         let started = Instant::now();
         let sent = self.try_send(message).await;
@@ -115,7 +113,6 @@ impl Broker {
     }
 
     /// Sends many messages without waiting in between. Returns a result for each, in their order.
-    #[doc(hidden)]
     pub async fn deliver_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), BrokerError>> {
         let started = Instant::now();
         let mut results: Vec<_> =

@@ -31,28 +31,23 @@ mod broker;
 mod clients;
 mod compat;
 mod connection;
-#[doc(hidden)]
 pub mod duplicates;
 mod error;
-#[doc(hidden)]
 pub mod fuzzing;
 mod kafka_properties;
 mod kafka_record;
 mod link;
 mod login;
-#[doc(hidden)]
 pub mod login_backoff;
 mod mail;
 mod message;
 mod options;
-#[doc(hidden)]
 pub mod redis_write;
 mod rejections;
 mod renewal;
 mod route;
 mod session;
 mod supervisor;
-#[doc(hidden)]
 #[path = "../../../plugins/libraries/placeholders/src/surrogates.rs"]
 pub mod surrogates;
 mod tls;
@@ -63,10 +58,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use broker::{Broker, BrokerInfo};
-#[doc(hidden)]
 pub use clients::connect as open_connection;
 pub use compat::{Connection, Pending, connect};
-#[doc(hidden)]
 pub use error::BrokerError;
 pub use kafka_properties::check_kafka_property;
 pub use message::{Dedup, Outgoing, SendError};
@@ -104,7 +97,6 @@ impl Brokers {
         self.0.get(name)
     }
 
-    #[doc(hidden)]
     pub fn forget_last_errors(&self) {
         self.0.values().for_each(|broker| *broker.last_error.lock() = None);
     }

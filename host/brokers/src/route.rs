@@ -40,7 +40,6 @@ impl Route {
     }
 
     /// Limits a wait for a server to [`Route::response_limit`].
-    #[doc(hidden)]
     pub async fn within_limit<T>(
         &self,
         response: impl Future<Output = Result<T, BrokerError>>,

@@ -50,13 +50,11 @@ pub const DATABASE_DEFAULT: &str = "sqlite:outbox.db";
 pub use compat::resolve;
 pub use environment::Environment;
 pub use error::WrongSettings;
-#[doc(hidden)]
 pub use limits::LimitConfig;
 pub use outboxes::{
     Changes, Cluster, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Discovery, Listing, MigrateMode,
     OUTBOX_DEFAULT, OutboxConfig, OutboxSource,
 };
-#[doc(hidden)]
 pub use resolve::resolve_settings;
 pub use resolve::{Overrides, Purpose};
 pub use secret::SecretFiles;
@@ -64,7 +62,6 @@ pub use server_credentials::DatabaseCredential;
 pub use source::Source;
 
 /// The whole configuration. [`Config`] is released and cannot grow, so new settings go here.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub config: Config,
@@ -162,7 +159,6 @@ pub struct Config {
 }
 
 impl Config {
-    #[doc(hidden)]
     pub fn plugin_settings(&self) -> &outboxd_egress::PluginSettings {
         self.secrets.plugin_settings()
     }

@@ -15,7 +15,6 @@ use super::database_name::without_password;
 use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
 
 /// Formats all settings: those of [`configuration`], then `[retention.topics]` and `[limits]`.
-#[doc(hidden)]
 pub fn settings(settings: &super::Settings) -> String {
     let mut lines = Vec::new();
     let round_interval = format!("round_interval = {}", quoted_duration(settings.round_interval));

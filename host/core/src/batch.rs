@@ -42,7 +42,6 @@ impl BatchLimits {
     /// Returns the size of the largest batch that a message may join in this attempt. Batches
     /// shrink as a message runs out of attempts, so that its final attempt runs alone, unless that
     /// is also its first. `batch_max` is the limit that an earlier failed batch has set, if any.
-    #[doc(hidden)]
     pub fn count_for(
         &self,
         attempt: crate::Attempt,
@@ -62,7 +61,6 @@ impl BatchLimits {
     /// Returns the maximum size of the batches that follow a failed batch of `count` messages. It
     /// is a power of two, so that messages from different failed batches get the same size and can
     /// be batched together.
-    #[doc(hidden)]
     pub fn after_failure_of(count: usize) -> usize {
         count.div_ceil(SHRINK_FACTOR).next_power_of_two()
     }

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::{Clues, FollowUp, KeyPause, Message, MessageId, Order, Transition};
+use crate::failure::{Carryover, Wait};
+use crate::transcript::Transcript;
+use crate::{Clues, Draft, FollowUp, KeyPause, Message, MessageId, Order, Transition};
 
 /// The fencing token that is required to settle a message. It is random and new for each claim. The
 /// messages of one claim may share it.
@@ -111,13 +113,23 @@ pub struct Settlement {
     pub follow_ups: Vec<FollowUp>,
     /// Whether the call read or saved a checkpoint, which is deleted on delivery.
     pub has_checkpoint: bool,
+    /// Why a retried or released message waits.
+    pub wait: Option<Wait>,
+    /// The state that the next attempt needs, such as a smaller batch size.
+    pub carryover: Carryover,
+    /// Makes a released message due this much earlier, so that it keeps its place in a backlog.
+    pub overdue_by: Duration,
+    /// The messages to publish that announce a dead letter.
+    pub events: Vec<Draft>,
+    /// The last lines that the handler has logged.
+    pub log: Option<String>,
+    pub transcript: Transcript,
 }
 
 impl Settlement {
     /// Returns the number of copies if the host itself delivered the message by fan-out, without
     /// calling a plugin. A fan-out that made no copies is recognized by the explanation that it
     /// leaves in `response_excerpt`.
-    #[doc(hidden)]
     pub fn routed_copies(&self) -> Option<usize> {
         let has_called_plugin = self.record.digest.is_some();
         let is_by_host = self.transition == Transition::Delivered && !has_called_plugin;
@@ -145,6 +157,12 @@ impl Settlement {
             record: AttemptRecord::of(claim.attempt),
             follow_ups: Vec::new(),
             has_checkpoint: false,
+            wait: None,
+            carryover: Carryover::default(),
+            overdue_by: Duration::ZERO,
+            events: Vec::new(),
+            log: None,
+            transcript: Transcript::default(),
         }
     }
 

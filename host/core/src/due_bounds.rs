@@ -49,7 +49,6 @@ const SLOW_SWEEP: Duration = Duration::from_millis(300);
 const BACKGROUND_GRACE: Duration = Duration::from_secs(15);
 /// After a poll has timed out, sweeps get this multiple of the usual timeout. One of them has to
 /// succeed, or no topic would ever get a bound.
-#[doc(hidden)]
 pub const LONG_SWEEP_FACTOR: u32 = 30;
 /// Bounds are only used if they make a poll faster by this much.
 const SAVING_MIN: Duration = Duration::from_millis(2);
@@ -105,7 +104,6 @@ impl Poll {
     }
 
     /// Returns whether the poll needs [`LONG_SWEEP_FACTOR`] times the usual timeout.
-    #[doc(hidden)]
     pub fn is_long(&self) -> bool {
         self.is_long
     }
@@ -186,7 +184,6 @@ impl DueBounds {
     }
 
     /// Notes that a poll hit the statement timeout `after` this time.
-    #[doc(hidden)]
     pub fn timed_out(&mut self, poll: &Poll, after: Duration) {
         // Only the usual timeout is recorded, since later sweeps are compared with it to decide
         // whether they still need the long one.

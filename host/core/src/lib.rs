@@ -17,7 +17,6 @@ pub mod concurrency;
 pub mod connection;
 mod database_url;
 mod decide;
-#[doc(hidden)]
 pub mod doubt_pauses;
 pub mod due_bounds;
 mod endpoint_copy;
@@ -27,32 +26,26 @@ mod event_types;
 pub mod failure;
 mod follow_up;
 pub mod header_keys;
-#[doc(hidden)]
 pub mod in_doubt;
 mod key_pause;
 mod key_slots;
 mod limits;
 mod lineage;
-#[doc(hidden)]
 pub mod machine;
 mod message;
 mod mounts;
 mod order;
 mod outcome;
-#[doc(hidden)]
 pub mod pacing;
 mod policy;
 mod rate;
-#[doc(hidden)]
 pub mod retention;
 mod routing;
-#[doc(hidden)]
 pub mod shared_limit;
 mod subscription;
 mod table;
 mod text;
 mod topic;
-#[doc(hidden)]
 pub mod transcript;
 mod transition;
 mod url_credentials;
@@ -60,7 +53,6 @@ mod url_credentials;
 pub use backoff::{Backoff, Jitter};
 pub use batch::{BATCH_COUNT_MAX, BatchLimits, Bisection};
 pub use cause::{CAUSE_ERROR_CHARS, Clues, cause};
-#[doc(hidden)]
 pub use cause::{cause_matches, reason_of_quoting_cause};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
 pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus, Settlement};
@@ -76,7 +68,6 @@ pub use endpoint_health::{
     Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls,
     EndpointStanding, FailingEndpoints, HealthChange,
 };
-#[doc(hidden)]
 pub use event_types::EventTypes;
 pub use failure::{Admission, Health};
 pub use follow_up::{Draft, FollowUp};
@@ -87,11 +78,9 @@ pub use limits::{
     PAYLOAD_BYTES_MAX_DEFAULT, TOPIC_LABELS_MAX,
 };
 pub use lineage::{Ancestors, CopyTopic, Lineage, ORIGINAL_HEADER, Original};
-#[doc(hidden)]
 pub use lineage::{REPLACE_KEY_HEADER, SCHEDULED_AT_HEADER};
 pub use message::{Message, MessageId, Payload};
 pub use mounts::network_share;
-#[doc(hidden)]
 pub use order::{OnDead, Order};
 pub use outcome::{Blame, Outcome, Reason};
 pub use policy::RetryPolicy;
@@ -102,7 +91,6 @@ pub use table::{TableName, backquoted, quoted};
 pub use text::{escape_controls, one_line, safe_text};
 pub use topic::TopicPattern;
 pub use transition::{State, Transition};
-#[doc(hidden)]
 pub use url_credentials::{
     ends_with_word, masked_request_line, query_parameters, request_line_with,
 };

@@ -75,14 +75,12 @@ impl<'a> CopyTopic<'a> {
     }
 
     /// Returns the plugin that the copies were made for.
-    #[doc(hidden)]
     pub fn plugin(self) -> &'a str {
         let (CopyTopic::Subscriber { name: plugin, .. } | CopyTopic::Endpoints { plugin }) = self;
         plugin
     }
 
     /// Returns the topic of the same copies for another plugin.
-    #[doc(hidden)]
     pub fn for_plugin(self, plugin: &'a str) -> CopyTopic<'a> {
         match self {
             CopyTopic::Subscriber { original, .. } => {
@@ -177,7 +175,6 @@ impl<'a> Lineage<'a> {
 
     /// Returns the stable ID of a subscriber's copy. Returns `None` for any other message, which
     /// can only have inherited the header.
-    #[doc(hidden)]
     pub fn stable_id(
         topic: &'a str,
         header: impl Fn(&str) -> Option<&'a str>,
@@ -191,13 +188,11 @@ impl<'a> Lineage<'a> {
     }
 
     /// Returns the header that gives a copy its stable ID, which also finds it in a search.
-    #[doc(hidden)]
     pub fn header_of_stable_id(id: MessageId) -> (String, String) {
         (STABLE_ID_HEADER.into(), id.to_string())
     }
 
     /// Returns whether a message is a tick, or has inherited the headers of one.
-    #[doc(hidden)]
     pub fn is_from_tick(header: impl Fn(&str) -> Option<&'a str>) -> bool {
         header(SCHEDULED_AT_HEADER).is_some()
     }
@@ -209,14 +204,12 @@ impl<'a> Lineage<'a> {
 
     /// Returns a string to search for in order to find all *dead-letter events*, the messages that
     /// the relay publishes to announce a dead letter.
-    #[doc(hidden)]
     pub fn text_of_dead_letter_events() -> &'static str {
         DEAD_LETTER_HEADER
     }
 
     /// Returns the ID of the dead letter that a dead-letter event or its copy is about. Returns
     /// `None` for a follow-up of an event, although that inherits the header.
-    #[doc(hidden)]
     pub fn dead_letter_of(header: impl Fn(&str) -> Option<&'a str>) -> Option<MessageId> {
         let id = header(DEAD_LETTER_HEADER)?;
         let is_follow_up = header(Draft::CAUSE_HEADER).is_some();
@@ -229,7 +222,6 @@ impl<'a> Lineage<'a> {
     }
 }
 
-#[doc(hidden)]
 impl MessageId {
     /// Returns whether this could be a copy's stable ID, which is a version 8 UUID.
     pub fn may_be_stable(self) -> bool {
@@ -243,7 +235,6 @@ impl MessageId {
     }
 }
 
-#[doc(hidden)]
 impl Message {
     /// Returns the ID that handlers and targets see.
     pub fn shown_id(&self) -> MessageId {

@@ -13,7 +13,6 @@ impl Rate {
     }
 
     /// Returns the time between two calls.
-    #[doc(hidden)]
     pub fn interval(self) -> Duration {
         Duration::from_secs_f64((1.0 / self.0).min(u32::MAX.into()))
     }

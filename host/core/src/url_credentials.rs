@@ -100,7 +100,6 @@ fn is_query_token(value: &str) -> bool {
 }
 
 /// Whether `name` ends with `word`, ignoring case, `-` and `_`.
-#[doc(hidden)]
 pub fn ends_with_word(name: &str, word: &str) -> bool {
     let mut letters = name.bytes().rev().filter(|byte| !b"-_".contains(byte));
     word.bytes()
@@ -170,7 +169,6 @@ pub fn query_names(url: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the names and values of a URL's query parameters.
-#[doc(hidden)]
 pub fn query_parameters(url: &str) -> impl Iterator<Item = (&str, &str)> {
     let query = if url.contains('?') { Parts::of(url).query } else { "" };
     parameters(query).filter(|(name, _)| !name.is_empty())
@@ -186,7 +184,6 @@ pub fn request_line(method: &str, url: &str) -> String {
 
 /// Like [`request_line`], but doesn't truncate the line, and shows the path segments and query
 /// values for which `is_readable` returns true.
-#[doc(hidden)]
 pub fn request_line_with(method: &str, url: &str, is_readable: &dyn Fn(&str) -> bool) -> String {
     let parts = Parts::of(url);
     let mut line = format!("{method} {}{}", parts.scheme, parts.host);
@@ -207,7 +204,6 @@ pub fn request_line_with(method: &str, url: &str, is_readable: &dyn Fn(&str) -> 
 }
 
 /// Masks a line from [`request_line_with`] completely, as [`request_line`] would have written it.
-#[doc(hidden)]
 pub fn masked_request_line(line: &str) -> String {
     line.split_once(' ').map_or_else(|| line.into(), |(method, url)| request_line(method, url))
 }

@@ -123,7 +123,7 @@ impl EnvironmentGuard {
         if self.environment.is_some()
             && let Ok(Owner::Other(stamp)) = self.read_owner().await
         {
-            return Err(OutboxError::from(refusal(&stamp, self.environment.as_deref())));
+            return Err(refusal(&stamp, self.environment.as_deref()));
         }
         Ok(())
     }
@@ -175,12 +175,12 @@ impl EnvironmentGuard {
             }
         }
         let Owner::Other(stamp) = owner else { return Ok(None) };
-        Ok(Some(OutboxError::from(refusal(&stamp, self.environment.as_deref()))))
+        Ok(Some(refusal(&stamp, self.environment.as_deref())))
     }
 
     /// Reads the outbox's stamp, and shares the result with its siblings.
     async fn read_owner(&self) -> Result<Owner, OutboxError> {
-        let owner = Owner::read_typed(&*self.store, self.environment.as_deref()).await?;
+        let owner = Owner::read(&*self.store, self.environment.as_deref()).await?;
         if let Some((name, stamps)) = &self.siblings {
             stamps.record(name, &owner);
         }

@@ -14,7 +14,7 @@ use outboxd_core::MessageId;
 use outboxd_plugin::PluginHost;
 use outboxd_relay::maintenance::Cadence;
 use outboxd_relay::metrics::Recent;
-use outboxd_store::{Intervention, OutboxAdmin, OutboxError, StoreError};
+use outboxd_store::{Intervention, OutboxAdmin, OutboxError};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -61,14 +61,14 @@ impl CachedErrors {
         // belongs to another environment, it must not change anything there.
         let may_change_outbox = || self.recent.stop_reasons.environment.borrow().is_none();
         while is_running || may_change_outbox() {
-            let entries = store.interventions_typed(AUDIT_ENTRIES_MAX).await;
+            let entries = store.interventions(AUDIT_ENTRIES_MAX).await;
             // Schema 4 has no audit log, so a missing table is not reported as a problem.
             let lacks_audit_log = entries.as_ref().is_err_and(OutboxError::is_missing_object);
             let checked = match entries {
                 Ok(entries) => {
                     self.check_audit_log(&*store, entries, since_ms, &mut seen_erasures).await
                 }
-                Err(error) => Err(error.into()),
+                Err(error) => Err(error),
             };
             if !lacks_audit_log {
                 outage.track(&checked);
@@ -77,7 +77,7 @@ impl CachedErrors {
                 // That was the last check.
                 return;
             }
-            let wait = if matches!(checked, Err(StoreError::Broken(_))) {
+            let wait = if checked.as_ref().is_err_and(OutboxError::is_broken) {
                 BROKEN_RETRY_DELAY
             } else {
                 CHECK_INTERVAL
@@ -96,7 +96,7 @@ impl CachedErrors {
         entries: Vec<Intervention>,
         since_ms: i64,
         seen_erasures: &mut Vec<Intervention>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         let is_recent_erasure = |entry: &Intervention| is_erasure(entry) && entry.at_ms >= since_ms;
         let erasures = Vec::from_iter(entries.into_iter().filter(is_recent_erasure));
         let has_new = erasures.iter().any(|entry| !seen_erasures.contains(entry));
@@ -107,7 +107,7 @@ impl CachedErrors {
         Ok(())
     }
 
-    async fn forget_erased(&self, store: &dyn OutboxAdmin) -> Result<(), StoreError> {
+    async fn forget_erased(&self, store: &dyn OutboxAdmin) -> Result<(), OutboxError> {
         self.plugins.forget_last_errors();
 
         // The charts count failures by *cause*, which may quote an error. The erasure could not

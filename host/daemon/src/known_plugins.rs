@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use outboxd_plugin::OverrideGuard;
 use outboxd_relay::maintenance::Cadence;
-use outboxd_store::{OutboxAdmin, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
@@ -61,7 +61,7 @@ impl KnownPlugins {
 
     /// Reads the record if it has not been read yet, adds the newly known plugins to it, and logs
     /// those that are newly blocked.
-    pub async fn sync(&mut self) -> Result<(), StoreError> {
+    pub async fn sync(&mut self) -> Result<(), OutboxError> {
         if self.recorded.is_none() {
             self.recorded = Some(self.read_recorded().await?);
         }
@@ -69,7 +69,7 @@ impl KnownPlugins {
         // The difference of the two sets.
         let newly_known = &self.guard.borrow().known - recorded;
         for plugin in newly_known {
-            self.store.deploys()?.add_loaded_plugin(&self.environment, &plugin).await?;
+            self.store.add_loaded_plugin(&self.environment, &plugin).await?;
             recorded.insert(plugin);
         }
         let blocked = self.guard.borrow().errors();
@@ -83,8 +83,8 @@ impl KnownPlugins {
     }
 
     /// Reads the recorded plugins, and tells the plugin host that they are known.
-    async fn read_recorded(&self) -> Result<BTreeSet<String>, StoreError> {
-        let recorded = self.store.deploys()?.loaded_plugins(&self.environment).await?;
+    async fn read_recorded(&self) -> Result<BTreeSet<String>, OutboxError> {
+        let recorded = self.store.loaded_plugins(&self.environment).await?;
         let recorded = BTreeSet::from_iter(recorded);
         self.guard.send_if_modified(|guard| {
             let known_before = guard.known.len();

@@ -58,10 +58,8 @@ use outboxd_config::{Config, Settings};
 pub use compat::{run_all_once, run_once};
 pub use discovery::Watcher;
 pub use open::described;
-#[doc(hidden)]
 pub use options::budget;
 pub use options::{broker_routes, outbox_options, plugin_options, store_options};
-#[doc(hidden)]
 pub use {fleet::deliver_all_once, loading::RequiredPlugins, once::deliver_once};
 
 /// A relay that is connected and serves its admin address. Some of its plugins may still be
@@ -87,7 +85,6 @@ impl Daemon {
     /// Starts everything except the delivery loop. With a single `database`, it waits until that is
     /// available. Returns `None` if `shutdown` comes first. Each SIGHUP calls `load` to read the
     /// configuration again. `required` says which plugins must be live for `/readyz` to succeed.
-    #[doc(hidden)]
     pub async fn open(
         Settings { config, limits, topic_retention, round_interval, threads }: Settings,
         options: &StoreOptions,
@@ -263,7 +260,7 @@ fn start_single_outbox(
         let settings = settings.clone();
         async move {
             let (config, options) = &*settings;
-            Ok(open::prepare_schema(config, options).await?)
+            open::prepare_schema(config, options).await
         }
     })
 }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use outboxd_config::{Config, OutboxConfig};
 use outboxd_core::connection::SeenAddresses;
 use outboxd_store::{
-    Notify, OutboxAdmin, OutboxLimits, Store, StoreError, StoreOptions, StoredLimit,
+    Notify, OutboxAdmin, OutboxError, OutboxLimits, Store, StoreOptions, StoredLimit,
 };
 use tokio::sync::OnceCell;
 
@@ -40,20 +40,20 @@ impl LimitStore {
         }))
     }
 
-    async fn limits(&self) -> Result<&dyn OutboxLimits, StoreError> {
+    async fn limits(&self) -> Result<&dyn OutboxLimits, OutboxError> {
         match self {
-            LimitStore::Single(store) => store.limits(),
+            LimitStore::Single(store) => Ok(&**store),
             LimitStore::Named(named) => {
-                named.opened.get_or_try_init(|| named.open()).await?.limits()
+                Ok(&**named.opened.get_or_try_init(|| named.open()).await?)
             }
         }
     }
 }
 
 impl NamedOutbox {
-    async fn open(&self) -> Result<Arc<dyn OutboxAdmin>, StoreError> {
+    async fn open(&self) -> Result<Arc<dyn OutboxAdmin>, OutboxError> {
         let options = outbox_options(&self.config, &self.outbox)
-            .map_err(|error| StoreError::Broken(format!("{error:#}")))?;
+            .map_err(|error| OutboxError::broken(format!("{error:#}")))?;
         let options = StoreOptions {
             notify: Notify::PollOnly,
             seen_addresses: self.databases.clone(),
@@ -68,7 +68,7 @@ impl NamedOutbox {
 
 #[async_trait]
 impl OutboxLimits for LimitStore {
-    async fn read_limit(&self, name: &str) -> Result<StoredLimit, StoreError> {
+    async fn read_limit(&self, name: &str) -> Result<StoredLimit, OutboxError> {
         self.limits().await?.read_limit(name).await
     }
 
@@ -77,7 +77,7 @@ impl OutboxLimits for LimitStore {
         name: &str,
         revision: i64,
         state: &str,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<bool, OutboxError> {
         self.limits().await?.write_limit(name, revision, state).await
     }
 }

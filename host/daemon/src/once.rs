@@ -11,7 +11,7 @@ use outboxd_relay::delivery::{Relay, Stopped};
 use outboxd_relay::maintenance::{cancellations, release_held};
 use outboxd_relay::metrics;
 use outboxd_relay::scheduler::Scheduler;
-use outboxd_store::{OutboxAdmin, StoreError, StoreOptions};
+use outboxd_store::{OutboxAdmin, OutboxError, StoreOptions};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -118,7 +118,7 @@ async fn deliver_until_idle(
     handlers: &dyn Handlers,
     admin: &dyn OutboxAdmin,
     shutdown: &CancellationToken,
-) -> Result<Stopped, StoreError> {
+) -> Result<Stopped, OutboxError> {
     // A message that is rate-limited before a run may become due during it. So the loop only ends
     // after a run that found nothing to do, and before which no message was rate-limited.
     let mut none_was_rate_limited = false;

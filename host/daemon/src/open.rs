@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use outboxd_base::outage::Outage;
 use outboxd_base::problems::Reports;
-use outboxd_store::{Migrated, Notify, OutboxError, Store, StoreError, StoreOptions};
+use outboxd_store::{Migrated, Notify, OutboxError, Store, StoreOptions};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -14,22 +14,16 @@ use outboxd_config::database_name::canonical_name;
 use outboxd_config::{Config, MigrateMode};
 
 /// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
-pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
-    Ok(open_typed(config, options).await?)
-}
-
-/// Like [`open`], with the error's cause.
-async fn open_typed(config: &Config, options: &StoreOptions) -> Result<Store, OutboxError> {
+pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, OutboxError> {
     if config.environment.is_some() {
         // An outbox can be stamped with its environment, such as `production`. Check that first, so
         // that another environment's outbox is not migrated.
         let unmigrated_store =
-            Store::connect_typed(&StoreOptions { notify: Notify::PollOnly, ..options.clone() })
-                .await?;
+            Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
         EnvironmentGuard::new(unmigrated_store.admin, config).check_before_migrating().await?;
     }
     prepare_schema(config, options).await?;
-    let store = Store::connect_typed(options).await?;
+    let store = Store::connect(options).await?;
     EnvironmentGuard::new(store.admin.clone(), config).check_at_start().await?;
     Ok(store)
 }
@@ -38,7 +32,7 @@ async fn open_typed(config: &Config, options: &StoreOptions) -> Result<Store, Ou
 pub async fn prepare_schema(config: &Config, options: &StoreOptions) -> Result<(), OutboxError> {
     let migrated = match config.migrate {
         MigrateMode::Auto => migrate_if_possible(options).await?,
-        MigrateMode::Off => outboxd_store::check_version_typed(options).await?,
+        MigrateMode::Off => outboxd_store::check_version(options).await?,
     };
     let was_created = migrated.from == 0;
     if was_created {
@@ -54,9 +48,9 @@ pub async fn prepare_schema(config: &Config, options: &StoreOptions) -> Result<(
 /// Migrates the outbox. If that fails for lack of privileges or because the table stays locked, the
 /// relay still starts, provided that the schema is new enough to deliver.
 async fn migrate_if_possible(options: &StoreOptions) -> Result<Migrated, OutboxError> {
-    match outboxd_store::migrate_typed(options).await {
+    match outboxd_store::migrate(options).await {
         Err(error) if error.is_broken() || error.is_locked() => {
-            match outboxd_store::check_version_typed(options).await {
+            match outboxd_store::check_version(options).await {
                 // `from` is the schema's version and `to` is the latest. The check has passed, so
                 // this older schema can deliver.
                 Ok(found) if found.from < found.to => {
@@ -84,14 +78,14 @@ pub async fn open_when_reachable(
     config: &Config,
     options: &StoreOptions,
     shutdown: &CancellationToken,
-) -> Result<Option<Store>, StoreError> {
+) -> Result<Option<Store>, OutboxError> {
     let outage = |activity| Outage::reported(Reports::of_process().add("database"), activity);
     let mut database_outage = outage("reaching the database");
     let mut schema_outage = outage("opening the outbox");
     loop {
         // An unresponsive server can block this for up to a minute, so shutdown interrupts it. An
         // interrupted migration runs again at the next start.
-        let Some(opened) = shutdown.run_until_cancelled(open_typed(config, options)).await else {
+        let Some(opened) = shutdown.run_until_cancelled(open(config, options)).await else {
             return Ok(None);
         };
         let (current_outage, error) = match opened {
@@ -104,7 +98,7 @@ pub async fn open_when_reachable(
             Err(error) if config.migrate == MigrateMode::Off && error.needs_migration() => {
                 (&mut schema_outage, error)
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         };
         outboxd_relay::metrics::export_database_up(false);
         crate::process::systemd::waiting();

@@ -111,7 +111,6 @@ pub(super) fn relay_options(config: &Config) -> RelayOptions {
 }
 
 /// Reads the machine's limits, and returns what a relay with these settings uses of them.
-#[doc(hidden)]
 pub fn budget(config: &Config, threads: Option<usize>) -> Budget {
     let relay = relay_options(config);
     let calls = (!relay.is_automatic()).then_some(relay.concurrency);

@@ -17,7 +17,7 @@ use outboxd_relay::maintenance::{
     Cadence, cancellations, purge, purge_topics, release_held, repaired_endpoints,
 };
 use outboxd_relay::metrics::{self, Gauges, Metered, Recent, Snapshot};
-use outboxd_store::{OutboxAdmin, OutboxError, Store, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError, Store};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -114,18 +114,18 @@ impl OpenOutbox {
     /// Builds the delivery loop, which checks the outbox's environment and the pauses of plugins
     /// before it claims. `label` can add labels to its metrics.
     pub fn relay(&self, label: impl FnOnce(Metered) -> Metered) -> Relay {
-        let store = Arc::new(label(Metered::around(self.store.delivery(), self.recent.clone())));
+        let store = Arc::new(label(Metered::new(self.store.outbox.clone(), self.recent.clone())));
         let guard = self.guard.clone();
         let recent = self.recent.clone();
         let relay =
             self.dispatcher.relay(store, self.name.clone()).reporting_to(recent.reports.clone());
         let pauses = Arc::new(PluginPauses::new(self.store.admin.clone(), self.dispatcher.clone()));
-        relay.guarded_by_typed(move || {
+        relay.guarded_by(move || {
             let environment_check = check_environment(guard.clone(), recent.clone());
             let pauses = pauses.clone();
             async move {
                 environment_check.await?;
-                pauses.check().await.map_err(OutboxError::from)
+                pauses.check().await
             }
         })
     }
@@ -138,7 +138,7 @@ impl OpenOutbox {
         prepare: impl Fn() -> F + Send + Sync + 'static,
     ) -> Relay
     where
-        F: Future<Output = Result<(), StoreError>> + Send + 'static,
+        F: Future<Output = Result<(), OutboxError>> + Send + 'static,
     {
         let guard = self.guard.clone();
         let stop_reason = self.recent.stop_reasons.schema.clone();

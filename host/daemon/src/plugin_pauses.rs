@@ -6,7 +6,7 @@ use std::sync::Arc;
 use outboxd_admin::operations::pauses::extend_to_new_topics;
 use outboxd_base::handler::Handlers;
 use outboxd_core::TopicPattern;
-use outboxd_store::{OutboxAdmin, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError};
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -24,7 +24,7 @@ impl PluginPauses {
 
     /// Pauses the new topics of paused plugins. It only queries the database if the plugins' topics
     /// have changed since the last check.
-    pub async fn check(&self) -> Result<(), StoreError> {
+    pub async fn check(&self) -> Result<(), OutboxError> {
         let plugins = self.handlers.routing();
         let topics = Vec::from_iter(
             plugins.iter().map(|plugin| (plugin.plugin.clone(), plugin.topics.clone())),
@@ -33,7 +33,7 @@ impl PluginPauses {
             return Ok(());
         }
         match extend_to_new_topics(&*self.store, &plugins).await {
-            Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => return Err(error),
+            Err(error) if error.is_temporary() => return Err(error),
             // Only warn about a permanent error, because returning it would stop all plugins.
             Err(error) => warn!("cannot pause the new topics of paused plugins: {error}"),
             Ok(()) => {}

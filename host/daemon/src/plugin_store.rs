@@ -10,7 +10,7 @@ use outboxd_base::problems::Report;
 use outboxd_core::MessageId;
 use outboxd_plugin::PluginStore;
 use outboxd_relay::metrics::Recent;
-use outboxd_store::{OutboxAdmin, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError};
 
 pub struct StoreForPlugins {
     admin: Arc<dyn OutboxAdmin>,
@@ -27,12 +27,11 @@ impl StoreForPlugins {
 #[async_trait]
 impl PluginStore for StoreForPlugins {
     async fn proofs(&self) -> Result<Vec<String>, String> {
-        self.admin.deploys().map_err(to_text)?.proofs().await.map_err(to_text)
+        self.admin.proofs().await.map_err(to_text)
     }
 
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), String> {
-        let added =
-            self.admin.deploys().map_err(to_text)?.add_proof(plugin, id).await.map_err(to_text);
+        let added = self.admin.add_proof(plugin, id).await.map_err(to_text);
         self.proof_report.set(
             added.as_ref().err().map(|error| {
                 format!("recording which plugin versions have delivered fails: {error}")
@@ -43,11 +42,11 @@ impl PluginStore for StoreForPlugins {
 
     /// Returns the database's time in milliseconds, and the sightings.
     async fn sightings(&self) -> Result<(i64, Vec<String>), String> {
-        self.admin.deploys().map_err(to_text)?.sightings().await.map_err(to_text)
+        self.admin.sightings().await.map_err(to_text)
     }
 
     async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), String> {
-        self.admin.deploys().map_err(to_text)?.change_sightings(add, remove).await.map_err(to_text)
+        self.admin.change_sightings(add, remove).await.map_err(to_text)
     }
 
     async fn may_have_backlog(
@@ -56,15 +55,10 @@ impl PluginStore for StoreForPlugins {
         key: &str,
         before: MessageId,
     ) -> Result<bool, String> {
-        self.admin
-            .deploys()
-            .map_err(to_text)?
-            .may_have_backlog(topic, key, before)
-            .await
-            .map_err(to_text)
+        self.admin.may_have_backlog(topic, key, before).await.map_err(to_text)
     }
 }
 
-fn to_text(error: StoreError) -> String {
+fn to_text(error: OutboxError) -> String {
     error.to_string()
 }

@@ -8,13 +8,11 @@ use crate::PluginSettings;
 use crate::secrets::Secrets;
 
 impl Secrets {
-    #[doc(hidden)]
     pub fn with_plugin_settings(mut self, settings: PluginSettings) -> Secrets {
         self.plugin_settings = Arc::new(settings);
         self
     }
 
-    #[doc(hidden)]
     pub fn plugin_settings(&self) -> &Arc<PluginSettings> {
         &self.plugin_settings
     }

@@ -28,7 +28,6 @@ mod broker_target;
 mod call;
 mod compat;
 pub mod credentials;
-#[doc(hidden)]
 pub mod fuzzing;
 mod guard;
 mod http;
@@ -42,10 +41,8 @@ mod tcp;
 pub use ::http::HeaderName;
 pub use outboxd_base::ip::{embedded_ipv4, embedded_ipv4 as faces, is_public};
 
-#[doc(hidden)]
 pub use self::broker_target::{BROKER_SUFFIX, BrokerTarget};
 pub use self::call::blame::Asked;
-#[doc(hidden)]
 pub use self::call::deadline::{CallDeadline, CpuWait};
 pub use self::call::default_keys::{DefaultKeys, KeyRule, KeyUse};
 pub use self::call::error::EgressError;
@@ -56,7 +53,6 @@ pub use self::call::idempotency::{KeyHistory, SentKeys};
 pub use self::call::limits::Limits;
 pub use self::call::request_record::StatusCheck;
 pub use self::call::state::CallEgress;
-#[doc(hidden)]
 pub use self::call::{idempotency::is_idempotency_header, recorder::Transcripts};
 pub use self::credentials::{AwsKeys, Credentials};
 pub use self::guard::addresses::AddressGuard;
@@ -82,12 +78,9 @@ pub use self::http::tls::client_config;
 pub use self::http::tls::{RootsBase, TlsRoots};
 pub use self::http::upload::{UploadBody, pump};
 pub use self::mock::brokers::{BrokerScript, ScriptedConfirm};
-#[doc(hidden)]
 pub use self::mock::http::{Received, Replay};
 pub use self::mock::http::{Script, ScriptedReply, SentRequest};
-#[doc(hidden)]
 pub use self::mock::{capture_mocks::CaptureMocks, capture_settings::Capture};
-#[doc(hidden)]
 pub use self::plugin_settings::PluginSettings;
 pub use self::secret_value::SecretValue;
 pub use self::server_tokens::BrokerCredential;

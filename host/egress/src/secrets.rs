@@ -56,7 +56,6 @@ impl Secrets {
     }
 
     /// Returns the names in `[secrets]` that have no value on this machine.
-    #[doc(hidden)]
     pub fn missing_names(&self) -> Vec<&str> {
         self.declared_names
             .iter()

@@ -235,7 +235,6 @@ pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Fou
 
 /// Lists the files that a source file imports, directly or not, relative to its folder. An error
 /// leaves the list empty.
-#[doc(hidden)]
 pub fn imported_by(path: &Path) -> Vec<String> {
     let imports = read_source(path).and_then(|source| imports::read(path, &source));
     imports.unwrap_or_default().into_iter().map(|import| import.path).collect()

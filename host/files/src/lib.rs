@@ -18,7 +18,6 @@ mod embedded;
 mod executable;
 mod file;
 mod folder;
-#[doc(hidden)]
 pub mod fuzzing;
 mod imports;
 mod limits;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use outboxd_store::StoreError;
+use outboxd_store::OutboxError;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
@@ -75,9 +75,9 @@ impl<S: Clone> Across<S> {
         &mut self,
         work: impl Fn(S) -> Work,
         mut on_result: impl FnMut(Target<S>, T),
-    ) -> Result<(), StoreError>
+    ) -> Result<(), OutboxError>
     where
-        Work: Future<Output = Result<T, StoreError>>,
+        Work: Future<Output = Result<T, OutboxError>>,
     {
         let mut servers: BTreeMap<String, ServerQueue> = BTreeMap::new();
         for (index, target) in self.targets.iter().enumerate() {
@@ -116,14 +116,17 @@ impl<S: Clone> Across<S> {
         // Outboxes are still waiting only if the deadline has passed.
         for index in servers.into_values().flat_map(|server| server.waiting) {
             let why = "the request timed out before it reached this outbox; select fewer outboxes";
-            failed.insert(index, StoreError::Broken(why.into()));
+            failed.insert(index, OutboxError::broken(why));
         }
         self.mark_unavailable(failed)
     }
 
     /// Moves the outboxes that failed to `unavailable`, and returns an error if no outbox is left.
     /// `failed` has their errors by index in `targets`.
-    fn mark_unavailable(&mut self, failed: BTreeMap<usize, StoreError>) -> Result<(), StoreError> {
+    fn mark_unavailable(
+        &mut self,
+        failed: BTreeMap<usize, OutboxError>,
+    ) -> Result<(), OutboxError> {
         for (index, target) in std::mem::take(&mut self.targets).into_iter().enumerate() {
             match failed.get(&index) {
                 Some(error) => self
@@ -140,9 +143,9 @@ impl<S: Clone> Across<S> {
         match (&self.unavailable[..], first_error) {
             // The error of the only outbox is passed on unchanged.
             ([_], Some(error)) => Err(error),
-            ([], _) => Err(StoreError::Unavailable("there is no outbox yet".into())),
+            ([], _) => Err(OutboxError::unavailable("there is no outbox yet")),
             ([Unavailable { outbox, error }, ..], _) => {
-                Err(StoreError::Unavailable(format!("no outbox responds; {outbox}: {error}")))
+                Err(OutboxError::unavailable(format!("no outbox responds; {outbox}: {error}")))
             }
         }
     }
@@ -151,9 +154,9 @@ impl<S: Clone> Across<S> {
     pub async fn all<T, Work>(
         &mut self,
         work: impl Fn(S) -> Work,
-    ) -> Result<Vec<Target<T>>, StoreError>
+    ) -> Result<Vec<Target<T>>, OutboxError>
     where
-        Work: Future<Output = Result<T, StoreError>>,
+        Work: Future<Output = Result<T, OutboxError>>,
     {
         let mut all = Vec::new();
         self.each(work, |Target { name, server, .. }, result| {
@@ -171,9 +174,9 @@ impl<S: Clone> Across<S> {
         limit: usize,
         key: fn(&T) -> K,
         work: impl Fn(S) -> Work,
-    ) -> Result<Vec<Named<T>>, StoreError>
+    ) -> Result<Vec<Named<T>>, OutboxError>
     where
-        Work: Future<Output = Result<Vec<T>, StoreError>>,
+        Work: Future<Output = Result<Vec<T>, OutboxError>>,
     {
         let mut first = Vec::<Named<T>>::new();
         let is_single_outbox = self.targets.len() == 1;
@@ -192,12 +195,12 @@ impl<S: Clone> Across<S> {
 /// Returns `index` with the result, so that the caller knows which outbox has responded.
 async fn run_with_timeout<T>(
     index: usize,
-    work: impl Future<Output = Result<T, StoreError>>,
+    work: impl Future<Output = Result<T, OutboxError>>,
     patience: Option<Duration>,
-) -> (usize, Result<T, StoreError>) {
+) -> (usize, Result<T, OutboxError>) {
     let result = match patience {
         Some(patience) => timeout(patience, work).await.unwrap_or_else(|_| {
-            Err(StoreError::Unavailable(format!("no response within {} s", patience.as_secs())))
+            Err(OutboxError::unavailable(format!("no response within {} s", patience.as_secs())))
         }),
         None => work.await,
     };
@@ -224,7 +227,7 @@ mod tests {
         Across { patience: Some(TIMEOUT), ..Across::new(targets.collect(), vec![]) }
     }
 
-    async fn respond(after: Duration) -> Result<(), StoreError> {
+    async fn respond(after: Duration) -> Result<(), OutboxError> {
         tokio::time::sleep(after).await;
         Ok(())
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use outboxd_base::times::now_ms;
 use outboxd_core::{MessageId, Reason, Routing, State, in_doubt};
-use outboxd_store::{Copies, Extent, MessageStatus, OutboxAdmin, Selection, StoreError};
+use outboxd_store::{Copies, Extent, MessageStatus, OutboxAdmin, OutboxError, Selection};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -142,7 +142,6 @@ impl Plan {
     }
 
     /// Like [`Self::of_terms`], but the terms may also name one of `plugins`.
-    #[doc(hidden)]
     pub fn matching(
         action: Action,
         terms: &Terms,
@@ -201,8 +200,7 @@ impl Plan {
     }
 
     /// Returns a plan that also applies to the copies of the fanned-out events that it selects.
-    #[doc(hidden)]
-    pub async fn with_recipients(&self, store: &dyn OutboxAdmin) -> Result<Plan, StoreError> {
+    pub async fn with_recipients(&self, store: &dyn OutboxAdmin) -> Result<Plan, OutboxError> {
         let mut plan = self.clone();
         match &mut plan.scope {
             Scope::Matching(filter) => filter.recipients.copies = Copies::All,
@@ -219,12 +217,11 @@ impl Plan {
     }
 
     /// Returns the copies that `selected` leaves out, and that [`Self::with_recipients`] would add.
-    #[doc(hidden)]
     pub async fn left_out(
         &self,
         store: &dyn OutboxAdmin,
         selected: &Selected,
-    ) -> Result<LeftOut, StoreError> {
+    ) -> Result<LeftOut, OutboxError> {
         // An operator who names messages by ID, topic or key may mean events, including their
         // copies.
         let may_name_events = match self.query() {
@@ -246,8 +243,7 @@ impl Plan {
     }
 
     /// Counts the messages that match, but are not redriven because they are in doubt.
-    #[doc(hidden)]
-    pub async fn in_doubt_skipped(&self, store: &dyn OutboxAdmin) -> Result<u64, StoreError> {
+    pub async fn in_doubt_skipped(&self, store: &dyn OutboxAdmin) -> Result<u64, OutboxError> {
         if !self.skips_in_doubt() {
             return Ok(0);
         }
@@ -278,7 +274,7 @@ impl Plan {
         &self,
         store: &dyn OutboxAdmin,
         mut ids: Vec<MessageId>,
-    ) -> Result<HashSet<MessageId>, StoreError> {
+    ) -> Result<HashSet<MessageId>, OutboxError> {
         ids.retain(|id| self.explicit_ids.binary_search(id).is_err());
         let mut found = HashSet::new();
         for ids in ids.chunks(BATCH as usize) {
@@ -296,7 +292,7 @@ impl Plan {
         &self,
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
-    ) -> Result<Vec<MessageStatus>, StoreError> {
+    ) -> Result<Vec<MessageStatus>, OutboxError> {
         let mut statuses = store.statuses(ids).await?;
         if self.skips_in_doubt() {
             // Every message in doubt has this reason, but so do some other dead letters. The
@@ -343,7 +339,7 @@ impl Plan {
         &self,
         store: &dyn OutboxAdmin,
         limit: usize,
-    ) -> Result<Selected, StoreError> {
+    ) -> Result<Selected, OutboxError> {
         let is_limited = limit < usize::MAX;
         match (self.action, &self.scope) {
             (Action::Redrive, Scope::Matching(filter)) if is_limited => {
@@ -360,7 +356,7 @@ impl Plan {
         store: &dyn OutboxAdmin,
         filter: &Filter,
         limit: usize,
-    ) -> Result<Selected, StoreError> {
+    ) -> Result<Selected, OutboxError> {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
         // `earliest` keeps one message beyond the limit, which shows whether there are more.
         let mut scan = Scan::new(store, filter, None).await?;
@@ -400,7 +396,7 @@ impl Plan {
         &self,
         store: &dyn OutboxAdmin,
         shown: &Selected,
-    ) -> Result<Selected, StoreError> {
+    ) -> Result<Selected, OutboxError> {
         Ok(Selected {
             more: shown.more,
             ..self.select_among(store, Some(&shown.ids), usize::MAX).await?
@@ -414,7 +410,7 @@ impl Plan {
         store: &dyn OutboxAdmin,
         candidates: Option<&[MessageId]>,
         limit: usize,
-    ) -> Result<Selected, StoreError> {
+    ) -> Result<Selected, OutboxError> {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
         match &self.scope {
             Scope::Ids(ids) => {
@@ -454,7 +450,7 @@ impl Plan {
         mut ids: Vec<MessageId>,
         candidates: Option<&[MessageId]>,
         limit: usize,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         ids.retain(|id| candidates.is_none_or(|candidates| candidates.binary_search(id).is_ok()));
         for ids in ids.chunks(COUNT_MAX + 1) {
             for status in self.statuses_without_in_doubt(store, ids).await? {
@@ -532,7 +528,7 @@ impl Plan {
 async fn redriven_among(
     store: &dyn OutboxAdmin,
     ids: &[MessageId],
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     let messages = store.listed(ids, Extent::CAUSES).await?;
     let redriven: HashSet<&str> = messages
         .iter()

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use outboxd_core::one_line;
-use outboxd_store::{Changed, Intervention, OutboxAdmin, StoreError};
+use outboxd_store::{Changed, Intervention, OutboxAdmin, OutboxError};
 use tracing::{info, warn};
 use uuid::Uuid;
 
@@ -64,7 +64,8 @@ impl Person {
         // Ignore any other error: a full disk fails at once, and must not prevent the purge that
         // would free it.
         let started = Instant::now();
-        if let Err(error @ StoreError::Unavailable(_)) = store.keep(&entry).await
+        if let Err(error) = store.keep(&entry).await
+            && error.is_unavailable()
             && started.elapsed() > TIMEOUT_MIN
         {
             return Err(error.into());
@@ -96,7 +97,7 @@ impl Person {
         store: &dyn OutboxAdmin,
         topic: &str,
         switch: Switch<'_>,
-    ) -> Result<Changed, StoreError> {
+    ) -> Result<Changed, OutboxError> {
         let (action, key, change) = match switch {
             Switch::Pause => ("pause", None, store.pause(topic)),
             Switch::Resume => ("resume", None, store.resume(topic)),

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use outboxd_core::transcript::{Exchange, Transcript, checksum};
 use outboxd_core::{CopyTopic, MessageId};
-use outboxd_store::{EntryDetails, HistoryEntry, MessageDetail, OutboxAdmin, StoreError};
+use outboxd_store::{EntryDetails, HistoryEntry, MessageDetail, OutboxAdmin, OutboxError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -45,7 +45,7 @@ impl FullStory {
         id: MessageId,
         story: Story,
         types: &PluginTypes,
-    ) -> Result<FullStory, StoreError> {
+    ) -> Result<FullStory, OutboxError> {
         Ok(FullStory {
             event_type: types.of_message(&story.message),
             recipients: Recipients::of(store, id).await?,
@@ -132,12 +132,8 @@ pub(super) async fn history_details(
     store: &dyn OutboxAdmin,
     id: MessageId,
     message: &MessageDetail,
-) -> Result<Vec<EntryDetails>, StoreError> {
-    let mut stored = match store.contents() {
-        Ok(contents) => contents.histories(&[id]).await?.remove(&id).unwrap_or_default(),
-        // This kind of store can't read the details, so they stay empty.
-        Err(_) => Vec::new(),
-    };
+) -> Result<Vec<EntryDetails>, OutboxError> {
+    let mut stored = store.histories(&[id]).await?.remove(&id).unwrap_or_default();
     let is_for_endpoint = CopyTopic::is_for_endpoints(&message.summary.topic);
     let details = |entry: &HistoryEntry| {
         let index = stored.iter().position(|candidate| {
@@ -157,7 +153,7 @@ impl AttemptRecord {
         store: &dyn OutboxAdmin,
         id: MessageId,
         message: &MessageDetail,
-    ) -> Result<Vec<AttemptRecord>, StoreError> {
+    ) -> Result<Vec<AttemptRecord>, OutboxError> {
         let payload =
             message.binary_payload().or_else(|| message.payload.clone().map(String::into_bytes));
         let record = |details: EntryDetails| AttemptRecord {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd_store::{Changed, Operation, OutboxAdmin, Selection, StoreError};
+use outboxd_store::{Changed, Operation, OutboxAdmin, OutboxError, Selection};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -41,14 +41,14 @@ impl From<Changed> for Done {
 #[error("{}{error}", progress_prefix(.changed))]
 pub struct ChangeError {
     pub changed: u64,
-    pub error: StoreError,
+    pub error: OutboxError,
 }
 
 /// The released name of [`ChangeError`].
 pub use ChangeError as Broken;
 
-impl From<StoreError> for ChangeError {
-    fn from(error: StoreError) -> Self {
+impl From<OutboxError> for ChangeError {
+    fn from(error: OutboxError) -> Self {
         ChangeError { changed: 0, error }
     }
 }

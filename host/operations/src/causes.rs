@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_base::times;
 use outboxd_core::{CopyTopic, MessageId, Reason};
-use outboxd_store::{Listed, OutboxAdmin, Period, RecipientSearch, Search, StoreError, Tallies};
+use outboxd_store::{Listed, OutboxAdmin, OutboxError, Period, RecipientSearch, Search, Tallies};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -71,17 +71,16 @@ pub async fn causes(
     store: &dyn OutboxAdmin,
     activity: &Activity,
     topics: &[String],
-) -> Result<Causes, StoreError> {
+) -> Result<Causes, OutboxError> {
     causes_of(store, activity, &Search { topics: topics.into(), ..Search::default() }.into()).await
 }
 
 /// Like [`causes`], for the topics and the plugins of a filter.
-#[doc(hidden)]
 pub async fn causes_of(
     store: &dyn OutboxAdmin,
     activity: &Activity,
     filter: &Filter,
-) -> Result<Causes, StoreError> {
+) -> Result<Causes, OutboxError> {
     let topics = &filter.query.search.topics;
     let mut messages = Vec::new();
     let mut more = false;
@@ -114,7 +113,6 @@ pub async fn causes_of(
 /// Returns the activity of a filter's topics and plugins. A topic includes its subscribers' copies.
 /// It does not include endpoints' copies, because their rollups don't record the event's topic.
 /// `is_of_fleet` says whether `tallies` cover all relays, or only this one.
-#[doc(hidden)]
 pub fn activity_of(
     filter: &Filter,
     mut tallies: Tallies,
@@ -150,7 +148,7 @@ async fn add_other_reasons(
     recipients: &RecipientSearch,
     mut stopped_at: Option<MessageId>,
     messages: &mut Vec<Listed>,
-) -> Result<(), StoreError> {
+) -> Result<(), OutboxError> {
     const SEARCHES_MAX: usize = 4;
     const FEW_MATCHES: usize = SEARCH_LIMIT_MIN / 2;
     for _ in 0..SEARCHES_MAX {

@@ -21,7 +21,7 @@ use outboxd_core::transcript::Exchange;
 use outboxd_core::{Attempt, Claim, CopyTopic, MessageId, Outcome, State};
 use outboxd_plugin::egress::Replay;
 use outboxd_plugin::{OnePlugin, Responses, Run};
-use outboxd_store::{Copies, Extent, Listed, OutboxAdmin, StoreError};
+use outboxd_store::{Copies, Extent, Listed, OutboxAdmin, OutboxError};
 use serde::Serialize;
 
 use super::bulk::BATCH;
@@ -69,7 +69,7 @@ pub async fn choose(
     plugin: &OnePlugin,
     mut filter: Filter,
     limit: usize,
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     // A filter on an event's topic or key also matches the copies of that event.
     filter.recipients.copies = Copies::All;
     let query = &mut filter.query;
@@ -113,7 +113,7 @@ pub async fn compare(
     old: &OnePlugin,
     new: &OnePlugin,
     ids: &[MessageId],
-) -> Result<Comparison, StoreError> {
+) -> Result<Comparison, OutboxError> {
     let mut comparison = Comparison::default();
     let mut groups = BTreeMap::new();
     for &id in ids {

@@ -5,7 +5,7 @@
 //! released API, whose queries don't follow an event to its copies.
 
 use outboxd_core::{CopyTopic, Lineage, MessageId, State};
-use outboxd_store::{MessageFilter, OutboxAdmin, StoreError, TopicStats};
+use outboxd_store::{MessageFilter, OutboxAdmin, OutboxError, TopicStats};
 
 use super::format::counted;
 
@@ -49,7 +49,7 @@ pub async fn confirmed<T: Send>(
     store: &dyn OutboxAdmin,
     items: Vec<T>,
     topic: fn(&T) -> &str,
-) -> Result<Vec<T>, StoreError> {
+) -> Result<Vec<T>, OutboxError> {
     let mut confirmed = Vec::new();
     for item in items {
         let topic = topic(&item);
@@ -65,7 +65,7 @@ pub async fn confirmed<T: Send>(
                     .filter_map(|summary| summary.id.parse().ok().map(MessageId)),
             );
         }
-        let sample = store.replays()?.replay_facts(&ids).await?;
+        let sample = store.replay_facts(&ids).await?;
         let is_copy = |headers: &[(String, String)]| {
             let header = |name: &str| {
                 headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())

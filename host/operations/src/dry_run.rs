@@ -15,7 +15,7 @@ use outboxd_core::{
     masked_request_line,
 };
 use outboxd_plugin::{BrokerSend, Exchange, OnePlugin, Responses, Run};
-use outboxd_store::{Copies, OutboxAdmin, StoreError};
+use outboxd_store::{Copies, OutboxAdmin, OutboxError};
 use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -106,24 +106,22 @@ pub async fn choose(
     plugin: &OnePlugin,
     query: Query,
     limit: usize,
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     choose_by(store, plugin, query.into(), limit).await
 }
 
 /// Like [`choose`], for a filter. Of an event's copies, it selects only those for this plugin.
-#[doc(hidden)]
 pub async fn choose_by(
     store: &dyn OutboxAdmin,
     plugin: &OnePlugin,
     mut filter: Filter,
     limit: usize,
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     // A filter that finds copies would also find those of other plugins, so narrow it to this
-    // plugin's topics. That isn't needed for a store without `contents`, which can't compare topic
-    // patterns and so finds no such copies.
+    // plugin's topics.
     let finds_copies = filter.recipients.copies != Copies::None;
-    let can_compare_patterns = store.contents().is_ok();
-    if finds_copies && can_compare_patterns && filter.recipients.topics.is_empty() {
+
+    if finds_copies && filter.recipients.topics.is_empty() {
         filter.recipients.topics = plugin.manifest.topics.clone();
     }
     let query = &mut filter.query;
@@ -156,12 +154,11 @@ pub async fn try_one(
     plugin: &OnePlugin,
     id: MessageId,
     response_source: &mut ResponseSource,
-) -> Result<Tried, StoreError> {
+) -> Result<Tried, OutboxError> {
     Ok(try_with_record(store, plugin, id, response_source).await?.tried)
 }
 
 /// The outcome that a message would have, and what its attempt would send.
-#[doc(hidden)]
 #[derive(Serialize)]
 pub struct DryRun {
     #[serde(flatten)]
@@ -189,13 +186,12 @@ impl DryRun {
 }
 
 /// Like [`try_one`], but also returns what the attempt would send.
-#[doc(hidden)]
 pub async fn try_with_record(
     store: &dyn OutboxAdmin,
     plugin: &OnePlugin,
     id: MessageId,
     response_source: &mut ResponseSource,
-) -> Result<DryRun, StoreError> {
+) -> Result<DryRun, OutboxError> {
     let base = Tried { id: id.to_string(), result: "skipped", ..Tried::default() };
     let Some(recording) = Recording::load(store, id).await? else {
         return Ok(DryRun::skipped(base, "there is no such message".into()));

@@ -13,7 +13,7 @@ use outboxd_base::times::now_ms;
 use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, in_doubt, one_line};
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, KeySummary,
-    NewEndpoint, OutboxAdmin, Search, StoreError, new_endpoint_secret,
+    NewEndpoint, OutboxAdmin, OutboxError, Search, new_endpoint_secret,
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -150,7 +150,6 @@ pub async fn find(
 
 /// Returns the tenant of each key that is an endpoint's ID. The tenants only label a list of keys,
 /// so a database error is ignored.
-#[doc(hidden)]
 pub async fn tenants_of_keys(
     store: &dyn OutboxAdmin,
     keys: &[KeySummary],
@@ -344,7 +343,6 @@ pub async fn enable_and_resend(
 }
 
 /// The result of [`resend`].
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Resent {
     pub count: u64,
@@ -352,7 +350,6 @@ pub struct Resent {
 }
 
 /// Like [`enable_and_resend`], for plugins that may have event types.
-#[doc(hidden)]
 pub async fn resend(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -406,7 +403,7 @@ async fn blockers_not_resent(
     store: &dyn OutboxAdmin,
     endpoint: &Endpoint,
     resent: &[MessageId],
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     let mut topics = store.ordered_topics().await?;
     topics.retain(|topic| CopyTopic::is_for_endpoints(topic));
     let mut blockers = Vec::new();
@@ -487,7 +484,7 @@ async fn change_and_audit(
 pub(crate) async fn close_circuit_breaker(
     store: &dyn OutboxAdmin,
     endpoint: &Endpoint,
-) -> Result<(), StoreError> {
+) -> Result<(), OutboxError> {
     for topic in store.ordered_topics().await? {
         if CopyTopic::is_for_endpoints(&topic) {
             store.resume_key(&topic, &endpoint.id).await?;
@@ -498,7 +495,10 @@ pub(crate) async fn close_circuit_breaker(
 
 /// Waits briefly for the endpoint's attempts in flight. An attempt that found the endpoint disabled
 /// may not have written its dead letter yet, and the resend would miss it.
-async fn wait_for_attempts(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), StoreError> {
+async fn wait_for_attempts(
+    store: &dyn OutboxAdmin,
+    endpoint: &Endpoint,
+) -> Result<(), OutboxError> {
     let search = Search {
         states: vec![State::Processing],
         keys: vec![endpoint.id.clone()],
@@ -563,8 +563,9 @@ fn require_valid(result: Result<(), String>) -> Result<(), OperationError> {
 /// The store reports invalid input as `Refused`. That is the caller's mistake, and not a database
 /// failure.
 fn to_operation_error(failure: ChangeError) -> OperationError {
-    match failure.error {
-        StoreError::Refused(why) => OperationError::Invalid(why),
-        _ => failure.into(),
+    if failure.error.is_refused() {
+        OperationError::Invalid(failure.error.reason())
+    } else {
+        failure.into()
     }
 }

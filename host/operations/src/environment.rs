@@ -8,7 +8,7 @@
 use outboxd_core::State;
 use outboxd_store::{
     EndpointChange, EndpointFilter, EndpointState, MessageFilter, OutboxAdmin, OutboxError, Period,
-    Search, Selection, StoreError,
+    Search, Selection,
 };
 
 use super::bulk::{self, Change, ChangeError};
@@ -18,19 +18,15 @@ use super::find;
 pub const NAME_CHARS_MAX: usize = 100;
 
 /// Returns whether `run --capture` may mark this environment's messages as delivered.
-#[doc(hidden)]
 pub fn allows_capture(environment: &str) -> bool {
     matches!(environment, "development" | "test")
 }
 
 /// Returns whether a relay has delivered from the outbox. Retention may have deleted the messages,
 /// so the records of plugin versions and the rollups count too.
-#[doc(hidden)]
-pub async fn has_delivered(store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
+pub async fn has_delivered(store: &dyn OutboxAdmin) -> Result<bool, OutboxError> {
     let delivered = MessageFilter { state: Some(State::Delivered), topic: None, reason: None };
-    if !store.list(&delivered, None, 1).await?.is_empty()
-        || !store.deploys()?.proofs().await?.is_empty()
-    {
+    if !store.list(&delivered, None, 1).await?.is_empty() || !store.proofs().await?.is_empty() {
         return Ok(true);
     }
     // Schema 4 has no rollups, and a role may lack the privilege.
@@ -39,7 +35,7 @@ pub async fn has_delivered(store: &dyn OutboxAdmin) -> Result<bool, StoreError> 
 }
 
 /// Returns whether any message has had an attempt. Without a stamp, such an outbox may be a copy.
-pub async fn has_attempts(store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
+pub async fn has_attempts(store: &dyn OutboxAdmin) -> Result<bool, OutboxError> {
     let failed = Search { failed: true, ..Search::default() };
     let in_flight = Search { states: vec![State::Processing], ..Search::default() };
     Ok(has_delivered(store).await?
@@ -55,7 +51,6 @@ pub const UNSTAMPED_ADVICE: &str = "if it is this environment's own, run \"outbo
     \"outboxd environment adopt --discard-waiting --disable-endpoints\"";
 
 /// The environment that an outbox belongs to, relative to the configured one.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
     /// The outbox has no stamp.
@@ -70,16 +65,8 @@ impl Owner {
     pub async fn read(
         store: &dyn OutboxAdmin,
         environment: Option<&str>,
-    ) -> Result<Owner, StoreError> {
-        Ok(Owner::read_typed(store, environment).await?)
-    }
-
-    /// Like [`Owner::read`], with the error's cause.
-    pub async fn read_typed(
-        store: &dyn OutboxAdmin,
-        environment: Option<&str>,
     ) -> Result<Owner, OutboxError> {
-        let stamps = store.environments_typed().await?;
+        let stamps = store.environments().await?;
         Ok(match stamps.iter().find(|stamp| Some(stamp.as_str()) != environment) {
             Some(stamp) => Owner::Other(stamp.clone()),
             None if stamps.is_empty() => Owner::Nobody,
@@ -105,12 +92,11 @@ impl Owner {
 }
 
 /// Returns the error for an outbox that is stamped with another environment.
-#[doc(hidden)]
-pub fn refusal(stamp: &str, environment: Option<&str>) -> StoreError {
+pub fn refusal(stamp: &str, environment: Option<&str>) -> OutboxError {
     let own =
         environment.map_or("no environment".into(), |name| format!("the environment {name:?}"));
     let advice = advice(stamp, environment);
-    StoreError::Broken(format!(
+    OutboxError::broken(format!(
         "the outbox belongs to the environment {stamp:?}, but this configuration has {own}; {advice}"
     ))
 }
@@ -155,14 +141,14 @@ pub async fn discard_waiting(
     .changed)
 }
 
-pub async fn has_enabled_endpoints(store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
+pub async fn has_enabled_endpoints(store: &dyn OutboxAdmin) -> Result<bool, OutboxError> {
     let enabled = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
     Ok(store.schema().await?.has_endpoints
         && !store.list_endpoints(&enabled, None, 1).await?.is_empty())
 }
 
 /// Disables every enabled endpoint, and returns how many.
-pub async fn disable_endpoints(store: &dyn OutboxAdmin) -> Result<u64, StoreError> {
+pub async fn disable_endpoints(store: &dyn OutboxAdmin) -> Result<u64, OutboxError> {
     if !store.schema().await?.has_endpoints {
         return Ok(0);
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId, Routing, State, TenantSource};
-use outboxd_store::{OutboxAdmin, Search, Selection, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError, Search, Selection};
 
 use super::bulk::{BATCH, ChangeError};
 use super::filter::{Filter, IdPart};
@@ -42,7 +42,7 @@ impl Erasure {
         &self,
         store: &dyn OutboxAdmin,
         progress: &(dyn Fn(u64) + Sync),
-    ) -> Result<Matches, StoreError> {
+    ) -> Result<Matches, OutboxError> {
         let (matches, _) = self.visit(store, &Filter::default(), progress, &mut |_| {}).await?;
         Ok(matches)
     }
@@ -56,7 +56,7 @@ impl Erasure {
         conditions: &Filter,
         progress: &(dyn Fn(u64) + Sync),
         on_match: &mut (dyn FnMut(&LinkedMessage) + Send),
-    ) -> Result<(Matches, u64), StoreError> {
+    ) -> Result<(Matches, u64), OutboxError> {
         let mut matches = Matches::default();
         let mut spared = BTreeSet::new();
         let mut scans = Vec::from_iter(

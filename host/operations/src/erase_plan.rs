@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId, Routing};
-use outboxd_store::{Copies, Intervention, OutboxAdmin, RecipientSearch, Search, StoreError};
+use outboxd_store::{Copies, Intervention, OutboxAdmin, OutboxError, RecipientSearch, Search};
 use serde_json::Value;
 
 use super::actor::Person;
@@ -202,7 +202,7 @@ impl ErasePlan {
         &self,
         store: &dyn OutboxAdmin,
         progress: Progress<'_>,
-    ) -> Result<ToErase, StoreError> {
+    ) -> Result<ToErase, OutboxError> {
         let mut keys_and_endpoints = KeysAndEndpoints::default();
         let includes_follow_ups = self.includes_follow_ups();
         let mut links = Vec::new();
@@ -257,7 +257,7 @@ impl ErasePlan {
         &self,
         store: &dyn OutboxAdmin,
         matches: &BTreeSet<MessageId>,
-    ) -> Result<Vec<MessageId>, StoreError> {
+    ) -> Result<Vec<MessageId>, OutboxError> {
         let search = Search {
             text: Some(Lineage::text_of_dead_letter_events().into()),
             ..Search::default()
@@ -266,7 +266,7 @@ impl ErasePlan {
         for ids in
             find::all(store, &search.into(), None, usize::MAX).await?.chunks(PAYLOADS_AT_ONCE)
         {
-            let payloads = store.contents()?.payloads(ids).await?;
+            let payloads = store.payloads(ids).await?;
             for event in LinkedMessage::load_without_payloads(store, ids).await? {
                 let Some(dead_letter) = Lineage::dead_letter_of(|name| event.header(name)) else {
                     continue;

@@ -1,6 +1,6 @@
 //! Why an operation failed.
 
-use outboxd_store::StoreError;
+use outboxd_store::OutboxError;
 
 use crate::bulk::ChangeError;
 
@@ -18,8 +18,8 @@ impl From<ChangeError> for OperationError {
     }
 }
 
-impl From<StoreError> for OperationError {
-    fn from(error: StoreError) -> Self {
+impl From<OutboxError> for OperationError {
+    fn from(error: OutboxError) -> Self {
         OperationError::Store(ChangeError { changed: 0, error })
     }
 }

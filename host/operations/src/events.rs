@@ -11,11 +11,11 @@
 //! No index leads from a message to its copies, so they are searched for in a short range of IDs,
 //! as in `message_context.rs`.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
 use outboxd_core::{CopyTopic, MessageId};
-use outboxd_store::{EntryDetails, Extent, Listed, MessageSummary, OutboxAdmin, StoreError};
+use outboxd_store::{EntryDetails, Extent, Listed, MessageSummary, OutboxAdmin, OutboxError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -89,7 +89,7 @@ impl Recipients {
     pub async fn of(
         store: &dyn OutboxAdmin,
         id: MessageId,
-    ) -> Result<Option<Recipients>, StoreError> {
+    ) -> Result<Option<Recipients>, OutboxError> {
         Ok(load_recipients(store, &[id]).await?.remove(&id.to_string()))
     }
 }
@@ -143,19 +143,13 @@ impl Event {
         store: &dyn OutboxAdmin,
         messages: Vec<Listed>,
         types: &PluginTypes,
-    ) -> Result<Vec<Event>, StoreError> {
+    ) -> Result<Vec<Event>, OutboxError> {
         let maybe_routed = Vec::from_iter(messages.iter().filter_map(id_if_maybe_routed));
         let mut recipients = load_recipients(store, &maybe_routed).await?;
         let needing_headers = Vec::from_iter(
             messages.iter().filter_map(|listed| id_if_headers_needed(listed, types)),
         );
-        // Headers are read with the query for replays, which not every store has.
-        let can_read_headers = store.replays().is_ok();
-        let linked = if can_read_headers {
-            LinkedMessage::load_without_payloads(store, &needing_headers).await?
-        } else {
-            Vec::new()
-        };
+        let linked = LinkedMessage::load_without_payloads(store, &needing_headers).await?;
         let linked: HashMap<_, _> =
             linked.iter().map(|message| (message.id.to_string(), message)).collect();
         let copies = recipients.values().flat_map(|recipients| &recipients.copies);
@@ -163,10 +157,7 @@ impl Event {
         let delivered = Vec::from_iter(
             summaries.chain(copies.map(|copy| &copy.summary)).filter_map(id_if_delivered),
         );
-        let captured = match store.contents() {
-            Ok(_) => captured_among(store, &delivered).await?,
-            Err(_) => HashSet::new(),
-        };
+        let captured = captured_among(store, &delivered).await?;
         let is_captured = |message: &MessageSummary| {
             id_if_delivered(message).is_some_and(|id| captured.contains(&id))
         };
@@ -195,7 +186,7 @@ impl Event {
         outboxes: &mut Across<S>,
         messages: Vec<Named<Listed>>,
         types: &PluginTypes,
-    ) -> Result<Vec<Named<Event>>, StoreError> {
+    ) -> Result<Vec<Named<Event>>, OutboxError> {
         // A `Target` is an outbox to query, and its `handle` is passed to the query. Here, that is
         // the outbox together with those of its messages that have details to load.
         let mut targets_to_query = Vec::new();
@@ -299,12 +290,9 @@ fn id_if_headers_needed(Listed { summary, .. }: &Listed, types: &PluginTypes) ->
 pub(super) async fn load_recipients(
     store: &dyn OutboxAdmin,
     ids: &[MessageId],
-) -> Result<HashMap<String, Recipients>, StoreError> {
+) -> Result<HashMap<String, Recipients>, OutboxError> {
     let mut found = HashMap::new();
-    let can_find_copies = store.contents().is_ok();
-    if !can_find_copies {
-        return Ok(found);
-    }
+
     for ids in ids.chunks(BATCH as usize) {
         let tree = CopyTree::load(store, ids).await?;
         for id in ids.iter().filter(|id| tree.was_routed(id)) {
@@ -332,14 +320,14 @@ struct CopyTree {
 
 impl CopyTree {
     /// Loads the messages, then their copies, and so on, one level at a time.
-    async fn load(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<CopyTree, StoreError> {
+    async fn load(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<CopyTree, OutboxError> {
         let mut tree = CopyTree::default();
         let mut level = tree.add(store, ids.to_vec()).await?;
         for _ in 0..DEPTH_MAX {
             if level.is_empty() {
                 break;
             }
-            for (id, history) in store.contents()?.histories(&level).await? {
+            for (id, history) in store.histories(&level).await? {
                 if let Some(count) = history.last().and_then(copies_made) {
                     tree.copy_counts.insert(id, count);
                 }
@@ -363,7 +351,7 @@ impl CopyTree {
         parents: &[MessageId],
         spread_ms: i64,
         searches_max: usize,
-    ) -> Result<Vec<MessageId>, StoreError> {
+    ) -> Result<Vec<MessageId>, OutboxError> {
         let mut searches = BTreeMap::<i64, Vec<MessageId>>::new();
         for parent in parents.iter().map(|id| &self.messages[id]) {
             let interval = parent.listed.summary.delivered_at_ms.unwrap_or_default() / spread_ms;
@@ -378,9 +366,7 @@ impl CopyTree {
             // The range covers the interval, and `spread_ms` on either side of it.
             let middle_ms = (interval * spread_ms).saturating_add(spread_ms / 2);
             let id_range = ids_around(middle_ms, spread_ms * 3 / 2);
-            ids.extend(
-                store.contents()?.copies(&originals, id_range, EXAMINED_MESSAGES_MAX).await?,
-            );
+            ids.extend(store.copies(&originals, id_range, EXAMINED_MESSAGES_MAX).await?);
         }
         self.add(store, ids).await
     }
@@ -391,7 +377,7 @@ impl CopyTree {
         &mut self,
         store: &dyn OutboxAdmin,
         mut ids: Vec<MessageId>,
-    ) -> Result<Vec<MessageId>, StoreError> {
+    ) -> Result<Vec<MessageId>, OutboxError> {
         ids.retain(|id| !self.messages.contains_key(id));
         ids.sort();
         ids.dedup();
@@ -443,8 +429,8 @@ fn copies_made(last: &EntryDetails) -> Option<usize> {
     if let Some(count) = last.copies {
         return Some(count as usize);
     }
-    // Released relays store no count. But if they made no copy, they explain why in the entry's
-    // response, which then has no HTTP status.
+    // A stored entry may lack the count. But if no copy was made, its response explains why, and
+    // has no HTTP status.
     let made_no_copy = last.entry.response.is_some() && last.entry.http_status.is_none();
     made_no_copy.then_some(0)
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use outboxd_core::MessageId;
-use outboxd_store::{OutboxAdmin, RecipientSearch, Scanned, Search, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError, RecipientSearch, Scanned, Search};
 use serde_json::value::RawValue;
 
 /// The most payloads that are loaded into memory at once.
@@ -42,7 +42,7 @@ impl<'a> FieldSearch<'a> {
         search: &Search,
         recipients: &RecipientSearch,
         mut size: u32,
-    ) -> Result<(Scanned, u32), StoreError> {
+    ) -> Result<(Scanned, u32), OutboxError> {
         let candidates = recipients
             .scan(store, &Search { text: self.database_text(search), ..search.clone() }, size, size)
             .await?;
@@ -54,7 +54,7 @@ impl<'a> FieldSearch<'a> {
             HashSet::<MessageId>::from_iter(recipients.scan(store, search, size, size).await?.ids);
         let mut loaded_bytes = 0;
         for (chunk_count, ids) in (1..).zip(candidates.ids.chunks(PAYLOADS_AT_ONCE)) {
-            let payloads = store.contents()?.payloads(ids).await?;
+            let payloads = store.payloads(ids).await?;
             let has_field =
                 |id| payloads.get(id).is_some_and(|payload: &Vec<u8>| self.matches(payload));
             found

@@ -65,7 +65,6 @@ pub const FILTERS: [(&str, bool, &str); 11] = [
 
 /// More filters, in the format of [`FILTERS`]. That array cannot grow, because its length is part
 /// of a released type.
-#[doc(hidden)]
 pub const MORE_FILTERS: [(&str, bool, &str); 6] = [
     (
         "in_doubt",
@@ -122,7 +121,6 @@ impl<N: AsRef<str>, V: AsRef<str>> FromIterator<(N, V)> for Terms {
 impl Terms {
     pub const NAMES: [&str; FILTERS.len()] = names();
 
-    #[doc(hidden)]
     pub const ALL_NAMES: [&str; FILTERS.len() + MORE_FILTERS.len()] = names();
 
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -168,19 +166,16 @@ impl Terms {
     }
 
     /// Returns whether the terms name a plugin, a tenant or an endpoint.
-    #[doc(hidden)]
     pub fn names_recipient(&self) -> bool {
         self.pairs().any(|(name, _)| matches!(name, "plugin" | "tenant" | "endpoint"))
     }
 
-    #[doc(hidden)]
     pub fn filter(&self, plugins: &[Routing]) -> Result<Filter, String> {
         self.filter_at(times::now_ms(), plugins)
     }
 
     /// Like [`Self::query_at`], but the result also matches an event's copies, and the terms may
     /// name one of `plugins`.
-    #[doc(hidden)]
     pub fn filter_at(&self, now_ms: i64, plugins: &[Routing]) -> Result<Filter, String> {
         // A search for a key lists a delivered event once, and not again for each delivered copy.
         // Those copies match only if the terms ask about recipients.
@@ -285,7 +280,6 @@ impl Terms {
 }
 
 /// Finds a plugin by its name. The error lists the known plugins.
-#[doc(hidden)]
 pub fn find_plugin<'a>(name: &str, plugins: &'a [Routing]) -> Result<&'a Routing, String> {
     plugins.iter().find(|plugin| plugin.plugin == name).ok_or_else(|| {
         let names = Vec::from_iter(plugins.iter().map(|plugin| plugin.plugin.as_str())).join(", ");
@@ -373,7 +367,6 @@ pub struct Query {
 }
 
 impl Query {
-    #[doc(hidden)]
     pub fn takes_cause(&self, cause: &str) -> bool {
         self.causes.is_empty() || self.causes.iter().any(|wanted| cause_matches(wanted, cause))
     }
@@ -393,7 +386,6 @@ impl From<Search> for Query {
 }
 
 /// A query with the conditions on recipients, which the released [`Query`] has no fields for.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     pub query: Query,

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use outboxd_base::times::clock;
 use outboxd_core::{Lineage, MessageId, State, in_doubt};
 use outboxd_store::{
-    Copies, EndpointFilter, Extent, Listed, OutboxAdmin, Scanned, Search, StoreError,
+    Copies, EndpointFilter, Extent, Listed, OutboxAdmin, OutboxError, Scanned, Search,
 };
 use uuid::Uuid;
 
@@ -74,13 +74,12 @@ pub async fn page(
     query: &Query,
     after: Option<MessageId>,
     limit: usize,
-) -> Result<Found, StoreError> {
+) -> Result<Found, OutboxError> {
     let time_for_more_windows = Duration::ZERO;
     page_of(Rows::Messages, store, &query.clone().into(), after, limit, time_for_more_windows).await
 }
 
 /// Whether a page lists every message, or groups copies under their event.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub enum Rows {
     Messages,
@@ -95,18 +94,15 @@ impl Rows {
         store: &dyn OutboxAdmin,
         ids: Vec<MessageId>,
         enough: usize,
-    ) -> Result<Vec<MessageId>, StoreError> {
-        // A store without `contents` can't match a copy with its event.
-        let can_find_originals = store.contents().is_ok();
+    ) -> Result<Vec<MessageId>, OutboxError> {
         match self {
-            Rows::Events if can_find_originals => without_copies(store, &ids, enough).await,
-            _ => Ok(ids),
+            Rows::Events => without_copies(store, &ids, enough).await,
+            Rows::Messages => Ok(ids),
         }
     }
 }
 
 /// Like [`page`], but searches further windows until the page is full or `time_limit` has passed.
-#[doc(hidden)]
 pub async fn page_of(
     rows: Rows,
     store: &dyn OutboxAdmin,
@@ -114,7 +110,7 @@ pub async fn page_of(
     after: Option<MessageId>,
     limit: usize,
     time_limit: Duration,
-) -> Result<Found, StoreError> {
+) -> Result<Found, OutboxError> {
     let started = Instant::now();
     let filter = resolve_filter(store, filter).await?;
     let query = &filter.query;
@@ -171,7 +167,7 @@ pub async fn page_of(
     Ok(found)
 }
 
-async fn load_rows(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<Listed>, StoreError> {
+async fn load_rows(store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<Listed>, OutboxError> {
     let mut messages = Vec::new();
     for ids in ids.chunks(COUNT_MAX) {
         messages.extend(store.listed(ids, Extent::ROWS).await?);
@@ -192,12 +188,12 @@ impl<'a> Scan<'a> {
         store: &'a dyn OutboxAdmin,
         filter: &Filter,
         after: Option<MessageId>,
-    ) -> Result<Self, StoreError> {
+    ) -> Result<Self, OutboxError> {
         Ok(Scan { store, filter: resolve_filter(store, filter).await?, after, is_done: false })
     }
 
     /// Returns the matches of the next window, which may end early at `enough` matches.
-    pub async fn next(&mut self, enough: usize) -> Result<Option<Vec<MessageId>>, StoreError> {
+    pub async fn next(&mut self, enough: usize) -> Result<Option<Vec<MessageId>>, OutboxError> {
         if self.is_done {
             return Ok(None);
         }
@@ -215,18 +211,17 @@ pub async fn all(
     query: &Query,
     after: Option<MessageId>,
     limit: usize,
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     all_of(store, &query.clone().into(), after, limit).await
 }
 
 /// Like [`all`], for a filter.
-#[doc(hidden)]
 pub async fn all_of(
     store: &dyn OutboxAdmin,
     filter: &Filter,
     after: Option<MessageId>,
     limit: usize,
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     let mut scan = Scan::new(store, filter, after).await?;
     let mut ids = Vec::new();
     while ids.len() < limit
@@ -240,7 +235,7 @@ pub async fn all_of(
 
 /// Counts the messages that a purge of `query` would delete. A purge keeps a dead letter that
 /// blocks its key.
-pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<Count, StoreError> {
+pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<Count, OutboxError> {
     let mut scan = Scan::new(store, &query.clone().into(), None).await?;
     let mut count = 0;
     while count <= COUNT_MAX
@@ -262,7 +257,7 @@ async fn scan_window(
     filter: &Filter,
     after: Option<MessageId>,
     enough: usize,
-) -> Result<(Scanned, u32), StoreError> {
+) -> Result<(Scanned, u32), OutboxError> {
     if !filter.captured {
         return scan_for_candidates(store, filter, after, enough).await;
     }
@@ -275,10 +270,10 @@ async fn scan_window(
 pub(super) async fn captured_among(
     store: &dyn OutboxAdmin,
     ids: &[MessageId],
-) -> Result<HashSet<MessageId>, StoreError> {
+) -> Result<HashSet<MessageId>, OutboxError> {
     let mut captured = HashSet::new();
     for ids in ids.chunks(BATCH as usize) {
-        captured.extend(store.contents()?.captured(ids).await?);
+        captured.extend(store.captured(ids).await?);
     }
     Ok(captured)
 }
@@ -289,7 +284,7 @@ async fn scan_for_candidates(
     Filter { query, recipients, in_doubt, scheduled, captured: _ }: &Filter,
     after: Option<MessageId>,
     enough: usize,
-) -> Result<(Scanned, u32), StoreError> {
+) -> Result<(Scanned, u32), OutboxError> {
     let size = if query.search.text.is_some() { TEXT_WINDOW } else { WINDOW };
     let Some(remaining) = ids_after(after, query.search.oldest_first) else {
         return Ok((Scanned::default(), size));
@@ -352,7 +347,7 @@ fn overlap(a: &RangeInclusive<Uuid>, b: &RangeInclusive<Uuid>) -> RangeInclusive
 
 /// Completes a filter with facts from the database: what its ID refers to, and whether there are
 /// any endpoints.
-async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filter, StoreError> {
+async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filter, OutboxError> {
     let query = &given.query;
     let mut filter = Filter { query: resolve_id(store, query).await?, ..given.clone() };
     let finds_copies = given.recipients.copies != Copies::None;
@@ -394,7 +389,7 @@ async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filte
 async fn identified_id(
     store: &dyn OutboxAdmin,
     part: &IdPart,
-) -> Result<Option<MessageId>, StoreError> {
+) -> Result<Option<MessageId>, OutboxError> {
     match part.whole() {
         Some(id) => Ok(Some(id)),
         // The future is boxed because the calls are recursive. The recursion ends, because the
@@ -406,7 +401,7 @@ async fn identified_id(
 /// Turns the query's `id` into a condition for the database. The digits are the start of an ID if
 /// any message starts with them, and otherwise the end. A search text that starts an ID is treated
 /// as that ID too, because the primary key finds it at any age.
-async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, StoreError> {
+async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, OutboxError> {
     let mut query = query.clone();
     let text_as_id = || query.search.text.as_ref()?.parse::<IdPart>().ok();
     let Some(part) = query.id.clone().or_else(text_as_id) else { return Ok(query) };
@@ -433,7 +428,7 @@ async fn resolve_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, Sto
 async fn id_range(
     store: &dyn OutboxAdmin,
     part: &IdPart,
-) -> Result<RangeInclusive<Uuid>, StoreError> {
+) -> Result<RangeInclusive<Uuid>, OutboxError> {
     let Some(id) = part.whole() else { return Ok(part.as_start()) };
     row_id(store, id).await.map(|row| row.0..=row.0)
 }
@@ -464,7 +459,7 @@ impl std::error::Error for NotOne {}
 pub async fn one(
     store: &dyn OutboxAdmin,
     part: &IdPart,
-) -> Result<Result<MessageId, NotOne>, StoreError> {
+) -> Result<Result<MessageId, NotOne>, OutboxError> {
     if let Some(id) = part.whole() {
         return row_id(store, id).await.map(Ok);
     }
@@ -474,7 +469,10 @@ pub async fn one(
 
 /// Returns a few of the messages whose ID starts or ends with `part`: enough to know whether there
 /// is exactly one.
-pub async fn fitting(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Vec<MessageId>, StoreError> {
+pub async fn fitting(
+    store: &dyn OutboxAdmin,
+    part: &IdPart,
+) -> Result<Vec<MessageId>, OutboxError> {
     let mut ids = all(
         store,
         &Search { ids: id_range(store, part).await?, ..Search::default() }.into(),
@@ -508,7 +506,6 @@ pub fn only_searched(searched: u32, after: Option<MessageId>) -> String {
 
 /// Like [`only_searched`], and adds how far back in time the search got, if the ID `next` contains
 /// a time.
-#[doc(hidden)]
 pub fn describe_search_extent(
     searched: u32,
     after: Option<MessageId>,
@@ -522,7 +519,6 @@ pub fn describe_search_extent(
 
 /// Suggests the syntax `payload.NAME=VALUE` if the search text looks like a field with a value.
 /// Call it for a search that found nothing.
-#[doc(hidden)]
 pub fn field_advice(query: &Query) -> Option<String> {
     let text = query.search.text.as_deref().filter(|text| FieldSearch::parse(text).is_none())?;
     let (name, value) = text.split_once(['=', ':'])?;

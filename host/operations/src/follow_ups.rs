@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Draft, Lineage, MessageId, Routing, TenantSource};
-use outboxd_store::{OutboxAdmin, Search, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError, Search};
 
 use super::bulk::BATCH;
 use super::find;
@@ -62,7 +62,7 @@ pub(super) async fn find(
     store: &dyn OutboxAdmin,
     matches: &[Link],
     plugins: &[Routing],
-) -> Result<FollowUps, StoreError> {
+) -> Result<FollowUps, OutboxError> {
     let search = Search { text: Some(Draft::CAUSE_HEADER.into()), ..Search::default() };
     let mut by_cause: BTreeMap<MessageId, Vec<Link>> = BTreeMap::new();
     for ids in find::all(store, &search.into(), None, usize::MAX).await?.chunks(BATCH as usize) {

@@ -89,14 +89,12 @@ pub(crate) fn is_in_doubt(message: &MessageSummary) -> bool {
 
 /// Returns the reason to display. A message in doubt gets "in doubt", because its stored reason
 /// would say that it has no attempts left.
-#[doc(hidden)]
 pub fn shown_reason<'a>(reason: Option<&'a str>, error: Option<&str>) -> Option<&'a str> {
     if in_doubt::is_in_doubt(reason, error) { Some("in doubt") } else { reason }
 }
 
 /// Returns the cause to display, which omits the stored reason for a message in doubt. The filter
 /// `cause` accepts both forms.
-#[doc(hidden)]
 pub fn shown_cause(cause: &str) -> &str {
     let parts = cause
         .split_once(": ")
@@ -104,7 +102,6 @@ pub fn shown_cause(cause: &str) -> &str {
     parts.map_or(cause, |(_, error)| error)
 }
 
-#[doc(hidden)]
 pub fn describe_in_doubt_skipped(count: u64) -> Option<String> {
     (count > 0)
         .then(|| format!("skipping {} in doubt, which may have arrived", counted(count, "message")))
@@ -112,7 +109,6 @@ pub fn describe_in_doubt_skipped(count: u64) -> Option<String> {
 
 /// Describes a stored reason in words. Returns `None` for the usual reason, a plugin's request for
 /// a retry, which needs no explanation.
-#[doc(hidden)]
 pub fn describe_reason(reason: &str) -> Option<&str> {
     Some(match reason.parse() {
         Ok(Reason::Retry) => return None,
@@ -134,7 +130,6 @@ pub fn describe_reason(reason: &str) -> Option<&str> {
 }
 
 /// Returns `REASON: ERROR`, or only the error if the reason adds nothing.
-#[doc(hidden)]
 pub fn error_with_reason(reason: Option<&str>, error: &str) -> String {
     let reason = shown_reason(reason, Some(error)).filter(|reason| !error.starts_with(reason));
     match reason.and_then(describe_reason) {
@@ -145,7 +140,6 @@ pub fn error_with_reason(reason: Option<&str>, error: &str) -> String {
 
 /// Turns a cause into a readable heading. It is only for display: filters need the cause as it is
 /// stored.
-#[doc(hidden)]
 pub fn cause_title(cause: &str) -> String {
     match cause.split_once(": ") {
         // The endpoint's response disabled it. A cause doesn't include the status, so this can't
@@ -164,7 +158,6 @@ pub fn cause_title(cause: &str) -> String {
     }
 }
 
-#[doc(hidden)]
 pub fn is_disabled_endpoint(cause: &str) -> bool {
     cause.starts_with(Reason::EndpointDisabled.as_str())
 }

@@ -15,27 +15,21 @@ pub mod act;
 pub mod activity;
 pub mod actor;
 mod anonymize;
-#[doc(hidden)]
 pub mod attempts;
 mod audit_filters;
 pub mod bulk;
 pub mod causes;
-#[doc(hidden)]
 pub mod compare;
 pub mod copies;
-#[doc(hidden)]
 pub mod copy_info;
 mod differences;
 pub mod dry_run;
 pub mod endpoints;
 pub mod environment;
 pub mod erase;
-#[doc(hidden)]
 pub mod erase_plan;
 mod error;
-#[doc(hidden)]
 pub mod event_types;
-#[doc(hidden)]
 pub mod events;
 mod fields;
 pub mod filter;
@@ -47,27 +41,18 @@ pub mod merged;
 pub mod message_context;
 pub mod orphans;
 mod partial_matches;
-#[doc(hidden)]
 pub mod pauses;
-#[doc(hidden)]
 pub mod playback;
-#[doc(hidden)]
 pub mod recipients;
 pub mod recording;
-#[doc(hidden)]
 pub mod remnants;
-#[doc(hidden)]
 pub mod repair;
 pub mod replay;
 mod reproduction;
 pub mod responses;
 pub mod selected;
-#[doc(hidden)]
 pub mod shown_once;
-#[doc(hidden)]
 pub mod stable_ids;
-#[doc(hidden)]
-#[doc(hidden)]
 pub mod traffic;
 
 pub use error::OperationError;

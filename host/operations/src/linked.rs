@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use outboxd_core::{Lineage, MessageId, State};
-use outboxd_store::{Extent, Listed, OutboxAdmin, StoreError};
+use outboxd_store::{Extent, Listed, OutboxAdmin, OutboxError};
 
 use super::bulk::BATCH;
 use super::copy_info::CopyInfo;
@@ -22,11 +22,11 @@ impl LinkedMessage {
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
         extent: Extent,
-    ) -> Result<Vec<LinkedMessage>, StoreError> {
+    ) -> Result<Vec<LinkedMessage>, OutboxError> {
         let mut messages = Vec::new();
         for ids in ids.chunks(BATCH as usize) {
             // The query for replays is the one that returns headers.
-            let facts = store.replays()?.replay_facts(ids).await?;
+            let facts = store.replay_facts(ids).await?;
             let mut facts_by_id: HashMap<_, _> =
                 facts.into_iter().map(|facts| (facts.id.to_string(), facts)).collect();
             for listed in store.listed(ids, extent).await? {
@@ -42,7 +42,7 @@ impl LinkedMessage {
     pub async fn load_without_payloads(
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
-    ) -> Result<Vec<LinkedMessage>, StoreError> {
+    ) -> Result<Vec<LinkedMessage>, OutboxError> {
         LinkedMessage::load(store, ids, Extent::CAUSES).await
     }
 
@@ -83,7 +83,7 @@ pub(super) async fn without_copies(
     store: &dyn OutboxAdmin,
     ids: &[MessageId],
     enough: usize,
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     let all = BTreeSet::from_iter(ids.iter().copied());
     let has_ancestor_in_list = |copy: &&LinkedMessage| {
         [copy.original(), copy.parent()]

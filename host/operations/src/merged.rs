@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use outboxd_core::MessageId;
-use outboxd_store::{Intervention, KeyFilter, KeySummary, Listed, OutboxAdmin, Store, StoreError};
+use outboxd_store::{Intervention, KeyFilter, KeySummary, Listed, OutboxAdmin, OutboxError, Store};
 
 use super::across::{Across, Named, Target};
 use super::causes::{Causes, Group};
@@ -107,9 +107,9 @@ impl<S: HasStore> Across<S> {
         &mut self,
         limit: usize,
         page: impl Fn(S) -> Work,
-    ) -> Result<Matches, StoreError>
+    ) -> Result<Matches, OutboxError>
     where
-        Work: Future<Output = Result<Found, StoreError>>,
+        Work: Future<Output = Result<Found, OutboxError>>,
     {
         let mut matches = Matches::default();
         let is_single_outbox = self.targets.len() == 1;
@@ -127,7 +127,10 @@ impl<S: HasStore> Across<S> {
     }
 
     /// Finds the messages that a full or short ID matches, at most a few in each outbox.
-    pub async fn locate(&mut self, id: &IdPart) -> Result<Vec<(Target<S>, MessageId)>, StoreError> {
+    pub async fn locate(
+        &mut self,
+        id: &IdPart,
+    ) -> Result<Vec<(Target<S>, MessageId)>, OutboxError> {
         let mut found: Vec<(Target<S>, MessageId)> = Vec::new();
         let find_matches = |outbox: S| async move { find::fitting(outbox.store(), id).await };
         self.each(find_matches, |target, ids| {
@@ -143,22 +146,22 @@ impl<S: HasStore> Across<S> {
         &mut self,
         filter: &KeyFilter,
         limit: u32,
-    ) -> Result<Vec<Named<KeySummary>>, StoreError> {
+    ) -> Result<Vec<Named<KeySummary>>, OutboxError> {
         let keys = |outbox: S| async move { outbox.store().keys(filter, limit).await };
         self.first(limit as usize, |key: &KeySummary| key.since_ms, keys).await
     }
 
     /// Lists the audit log of all outboxes, newest first.
-    pub async fn changes(&mut self, limit: u32) -> Result<Vec<Named<Intervention>>, StoreError> {
+    pub async fn changes(&mut self, limit: u32) -> Result<Vec<Named<Intervention>>, OutboxError> {
         let changes = |outbox: S| async move { outbox.store().interventions(limit).await };
         self.first(limit as usize, |change: &Intervention| Reverse(change.at_ms), changes).await
     }
 
     /// Adds up the outboxes' failures by cause, such as `503 from hooks.example.com`. The cause
     /// with the most dead and waiting messages comes first.
-    pub async fn causes<Work>(&mut self, causes: impl Fn(S) -> Work) -> Result<Causes, StoreError>
+    pub async fn causes<Work>(&mut self, causes: impl Fn(S) -> Work) -> Result<Causes, OutboxError>
     where
-        Work: Future<Output = Result<Causes, StoreError>>,
+        Work: Future<Output = Result<Causes, OutboxError>>,
     {
         let mut groups = BTreeMap::<String, Group>::new();
         let mut more = false;

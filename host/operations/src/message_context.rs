@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use outboxd_base::redact;
 use outboxd_core::{CopyTopic, Draft, Lineage, MessageId, Reason, State};
 use outboxd_store::{
-    Extent, HistoryEntry, MessageDetail, MessageSummary, OutboxAdmin, Search, StoreError,
+    Extent, HistoryEntry, MessageDetail, MessageSummary, OutboxAdmin, OutboxError, Search,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -91,7 +91,7 @@ impl Story {
         store: &dyn OutboxAdmin,
         id: MessageId,
         plugin: impl FnOnce(&str) -> Option<String>,
-    ) -> Result<Option<Story>, StoreError> {
+    ) -> Result<Option<Story>, OutboxError> {
         let Some(message) = store.show(id).await? else { return Ok(None) };
         let mut story = Story::of(message);
         story.checkpoint = store.checkpoint(id).await?.map(|checkpoint| SavedCheckpoint {
@@ -221,7 +221,7 @@ async fn load_parent(
     store: &dyn OutboxAdmin,
     id: Option<&str>,
     child: MessageId,
-) -> Result<Option<Parent>, StoreError> {
+) -> Result<Option<Parent>, OutboxError> {
     let Some(id) = id.and_then(|id| id.parse().ok()).map(MessageId) else { return Ok(None) };
     // A parent is older than its child, so the search for its row can end around the child's time.
     let last_possible_id = *ids_around(child.time_ms(), WIDE_SPREAD_MS).end();
@@ -235,7 +235,7 @@ impl Children {
     pub async fn of_deleted(
         store: &dyn OutboxAdmin,
         id: MessageId,
-    ) -> Result<Children, StoreError> {
+    ) -> Result<Children, OutboxError> {
         Children::find(store, id, id, &[Search { states: UNDELIVERED.into(), ..Search::default() }])
             .await
     }
@@ -247,7 +247,7 @@ impl Children {
         id: MessageId,
         shown_id: MessageId,
         at_ms: i64,
-    ) -> Result<Children, StoreError> {
+    ) -> Result<Children, OutboxError> {
         let near = |spread_ms| Search { ids: ids_around(at_ms, spread_ms), ..Search::default() };
         let undelivered = Search { states: UNDELIVERED.into(), ..near(WIDE_SPREAD_MS) };
         let children = Children::find(store, id, shown_id, &[near(WIDE_SPREAD_MS)]).await?;
@@ -268,7 +268,7 @@ impl Children {
         id: MessageId,
         shown_id: MessageId,
         scopes: &[Search],
-    ) -> Result<Children, StoreError> {
+    ) -> Result<Children, OutboxError> {
         let (copies, related_incomplete) =
             find_by_header(store, scopes, Lineage::header_of_copies(id)).await?;
         // A message is either copied for subscribers or passed to a handler, so it can't have both
@@ -303,7 +303,7 @@ async fn find_by_header(
     store: &dyn OutboxAdmin,
     scopes: &[Search],
     header: (String, String),
-) -> Result<(Vec<MessageSummary>, bool), StoreError> {
+) -> Result<(Vec<MessageSummary>, bool), OutboxError> {
     let mut ids = Vec::new();
     let mut is_incomplete = false;
     for scope in scopes {
@@ -320,7 +320,7 @@ async fn find_by_header(
 
 /// Returns whether the message is a copy. Its headers are loaded only if its topic has the form
 /// that copies have.
-async fn is_copy(store: &dyn OutboxAdmin, message: &MessageSummary) -> Result<bool, StoreError> {
+async fn is_copy(store: &dyn OutboxAdmin, message: &MessageSummary) -> Result<bool, OutboxError> {
     if CopyTopic::parse(&message.topic).is_none() {
         return Ok(false);
     }

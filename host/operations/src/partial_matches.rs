@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use outboxd_core::MessageId;
-use outboxd_store::{Extent, OutboxAdmin, StoreError, contains_whole_words};
+use outboxd_store::{Extent, OutboxAdmin, OutboxError, contains_whole_words};
 
 use super::fields::{FieldSearch, PAYLOADS_AT_ONCE};
 use super::linked::LinkedMessage;
@@ -15,7 +15,7 @@ pub(super) async fn partial_matches(
     store: &dyn OutboxAdmin,
     text: Option<&str>,
     matches: &[LinkedMessage],
-) -> Result<BTreeSet<MessageId>, StoreError> {
+) -> Result<BTreeSet<MessageId>, OutboxError> {
     let Some(text) = text.filter(|text| FieldSearch::parse(text).is_none()) else {
         return Ok(BTreeSet::new());
     };
@@ -33,12 +33,11 @@ async fn whole_matches(
     store: &dyn OutboxAdmin,
     text: &str,
     ids: &[MessageId],
-) -> Result<Vec<MessageId>, StoreError> {
-    let contents = store.contents()?;
-    let payloads = contents.payloads(ids).await?;
+) -> Result<Vec<MessageId>, OutboxError> {
+    let payloads = store.payloads(ids).await?;
     let has_text = |field: &str| contains_whole_words(field, text);
     // Dedup keys come without their IDs, so each is read alone, if any of them has the text.
-    let may_match_dedup_key = contents.dedup_keys(ids).await?.iter().any(|key| has_text(key));
+    let may_match_dedup_key = store.dedup_keys(ids).await?.iter().any(|key| has_text(key));
     let mut whole = Vec::new();
     for message in LinkedMessage::load(store, ids, Extent::ROWS).await? {
         let summary = &message.listed.summary;
@@ -49,7 +48,7 @@ async fn whole_matches(
             || fields.any(|field| has_text(field))
             || payload.is_some_and(|payload| has_text(&payload))
             || (may_match_dedup_key
-                && contents.dedup_keys(&[message.id]).await?.iter().any(|key| has_text(key)))
+                && store.dedup_keys(&[message.id]).await?.iter().any(|key| has_text(key)))
         {
             whole.push(message.id);
         }

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use outboxd_core::{Routing, TopicPattern, endpoint_topic};
-use outboxd_store::{Changed, OutboxAdmin, Paused, Period, PluginPause, StoreError};
+use outboxd_store::{Changed, OutboxAdmin, OutboxError, Paused, Period, PluginPause};
 
 use super::OperationError;
 use super::actor::{Person, Switch};
@@ -31,10 +31,13 @@ pub async fn pause_topic(
     let mut changed = person.switches(store, topic, Switch::Pause).await?;
     // If the topic was paused with its plugin, remove that record, so that resuming the plugin
     // leaves the topic paused.
-    for pause in
-        load_pauses(store).await?.iter().filter(|pause| pause.paused == Paused::Topic(topic.into()))
+    for pause in store
+        .plugin_pauses()
+        .await?
+        .iter()
+        .filter(|pause| pause.paused == Paused::Topic(topic.into()))
     {
-        store.deploys()?.remove_plugin_pause(pause).await?;
+        store.remove_plugin_pause(pause).await?;
         changed = Changed::Yes;
     }
     Ok(changed)
@@ -62,7 +65,7 @@ pub async fn resume_topic(
     plugins: &[Routing],
 ) -> Result<Changed, OperationError> {
     if let Some(PluginPause { plugin, .. }) =
-        load_pauses(store).await?.iter().find(|pause| pause.covers(topic))
+        store.plugin_pauses().await?.iter().find(|pause| pause.covers(topic))
     {
         return Err(OperationError::Invalid(format!(
             "topic {topic:?} is paused with its plugin; run \"outboxd resume --plugin {plugin}\" first"
@@ -80,11 +83,11 @@ pub async fn resume_topic(
 pub async fn resume_with_plugin(
     store: &dyn OutboxAdmin,
     topic: &str,
-) -> Result<Option<String>, StoreError> {
-    let covering = load_pauses(store).await?.into_iter().find(|pause| pause.covers(topic));
+) -> Result<Option<String>, OutboxError> {
+    let covering = store.plugin_pauses().await?.into_iter().find(|pause| pause.covers(topic));
     let Some(PluginPause { plugin, .. }) = covering else { return Ok(None) };
     let pause = PluginPause { plugin, paused: Paused::Topic(topic.into()) };
-    store.deploys()?.add_plugin_pause(&pause).await?;
+    store.add_plugin_pause(&pause).await?;
     Ok(Some(pause.plugin))
 }
 
@@ -112,7 +115,7 @@ pub async fn check_is_topic(
 }
 
 /// Returns whether the topic has a message in any state.
-pub async fn has_messages(store: &dyn OutboxAdmin, topic: &str) -> Result<bool, StoreError> {
+pub async fn has_messages(store: &dyn OutboxAdmin, topic: &str) -> Result<bool, OutboxError> {
     let topics = store.bounded_stats().await?;
     Ok(topics
         .iter()
@@ -136,8 +139,8 @@ pub async fn pause_plugin(
 pub async fn extend_to_new_topics(
     store: &dyn OutboxAdmin,
     plugins: &[Routing],
-) -> Result<(), StoreError> {
-    let pauses = load_pauses(store).await?;
+) -> Result<(), OutboxError> {
+    let pauses = store.plugin_pauses().await?;
     for plugin in plugins {
         let own_pauses = Vec::from_iter(
             pauses.iter().filter(|pause| pause.plugin == plugin.plugin).map(|pause| &pause.paused),
@@ -155,9 +158,8 @@ pub async fn extend_to_new_topics(
 ///
 /// For a plugin with endpoints, `delivered_topics_of` returns only the topic of the endpoints'
 /// copies. So its messages are still copied, and an operator can find the waiting copies by tenant.
-async fn add_pauses(store: &dyn OutboxAdmin, plugin: &Routing) -> Result<bool, StoreError> {
-    let deploys = store.deploys()?;
-    let existing = deploys.plugin_pauses().await?;
+async fn add_pauses(store: &dyn OutboxAdmin, plugin: &Routing) -> Result<bool, OutboxError> {
+    let existing = store.plugin_pauses().await?;
     let patterns = delivered_topics_of(plugin);
     let topics = unpaused_topics(store, &patterns).await?.into_iter().map(Paused::Topic);
     let mut has_changed = false;
@@ -165,7 +167,7 @@ async fn add_pauses(store: &dyn OutboxAdmin, plugin: &Routing) -> Result<bool, S
         let pause = PluginPause { plugin: plugin.plugin.clone(), paused };
         // Store the record first. A topic that was paused without one would stay paused when the
         // plugin is resumed.
-        deploys.add_plugin_pause(&pause).await?;
+        store.add_plugin_pause(&pause).await?;
         if let Paused::Topic(topic) = &pause.paused {
             store.pause(topic).await?;
         }
@@ -182,7 +184,7 @@ pub async fn resume_plugin(
     name: &str,
     plugins: &[Routing],
 ) -> Result<Changed, OperationError> {
-    let mut own_pauses = load_pauses(store).await?;
+    let mut own_pauses = store.plugin_pauses().await?;
     own_pauses.retain(|pause| pause.plugin == name);
     // Without a pause to lift, report a name that no plugin has.
     if own_pauses.is_empty() {
@@ -193,23 +195,15 @@ pub async fn resume_plugin(
             if let Paused::Topic(topic) = &pause.paused {
                 store.resume(topic).await?;
             }
-            store.deploys()?.remove_plugin_pause(pause).await?;
+            store.remove_plugin_pause(pause).await?;
         }
         Ok(Done { changed: u64::from(!own_pauses.is_empty()), more: false })
     };
     Ok(to_changed(person.changes(store, "resume", &format!("plugin {name:?}"), resume).await?))
 }
 
-pub async fn paused_plugins(store: &dyn OutboxAdmin) -> Result<BTreeSet<String>, StoreError> {
-    Ok(load_pauses(store).await?.into_iter().map(|pause| pause.plugin).collect())
-}
-
-/// Loads the pause records of all plugins. A store that keeps nothing about plugins has none.
-async fn load_pauses(store: &dyn OutboxAdmin) -> Result<Vec<PluginPause>, StoreError> {
-    match store.deploys() {
-        Ok(deploys) => deploys.plugin_pauses().await,
-        Err(_) => Ok(Vec::new()),
-    }
+pub async fn paused_plugins(store: &dyn OutboxAdmin) -> Result<BTreeSet<String>, OutboxError> {
+    Ok(store.plugin_pauses().await?.into_iter().map(|pause| pause.plugin).collect())
 }
 
 /// Returns the known topics that match the patterns and aren't paused. It also reads the counts for
@@ -218,11 +212,11 @@ async fn load_pauses(store: &dyn OutboxAdmin) -> Result<Vec<PluginPause>, StoreE
 async fn unpaused_topics(
     store: &dyn OutboxAdmin,
     patterns: &[TopicPattern],
-) -> Result<BTreeSet<String>, StoreError> {
+) -> Result<BTreeSet<String>, OutboxError> {
     let topic_stats = store.bounded_stats().await?;
     let rollups = match store.tallies(Period::Day).await {
         // The outbox has no rollups, or the role may not read them.
-        Err(StoreError::Broken(_)) => Vec::new(),
+        Err(error) if error.is_broken() => Vec::new(),
         tallies => tallies?.rows,
     };
     // A pattern without `*` names a topic too. `check_pausable` rejects the other patterns below.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use outboxd_base::redact::MASK;
 use outboxd_core::transcript::{Exchange, Transcript};
 use outboxd_core::{ENDPOINT_URL, MessageId};
-use outboxd_store::{EntryDetails, OutboxAdmin, StoreError};
+use outboxd_store::{EntryDetails, OutboxAdmin, OutboxError};
 use serde_json::{Value, json};
 
 use super::attempts::history_details;
@@ -51,7 +51,7 @@ impl Playback {
         store: &dyn OutboxAdmin,
         id: MessageId,
         recording: &Recording,
-    ) -> Result<Playback, StoreError> {
+    ) -> Result<Playback, OutboxError> {
         let first_step = recording.checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.step);
         Ok(Playback::of(&history_details(store, id, &recording.message).await?, first_step))
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use outboxd_core::{Lineage, MessageId, Reason, State};
-use outboxd_store::{Extent, MessageSummary, OutboxAdmin, Search, StoreError};
+use outboxd_store::{Extent, MessageSummary, OutboxAdmin, OutboxError, Search};
 
 use super::events::load_recipients;
 use super::find;
@@ -35,7 +35,7 @@ impl LeftOut {
     pub(crate) async fn of(
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
-    ) -> Result<LeftOut, StoreError> {
+    ) -> Result<LeftOut, OutboxError> {
         let copies = Vec::from_iter(
             LinkedMessage::load_without_payloads(store, ids)
                 .await?
@@ -74,7 +74,7 @@ pub async fn replace_events_with_copies(
     store: &dyn OutboxAdmin,
     ids: &[MessageId],
     states: &[State],
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     let mut result = BTreeSet::from_iter(ids.iter().copied());
     // Only a message that is delivered or deleted can be an event that has copies.
     let mut possible_events = result.clone();

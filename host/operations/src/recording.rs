@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::{Checkpoint, CopyTopic, EndpointCopy, Message, MessageId, Payload, binary};
-use outboxd_store::{HistoryEntry, MessageDetail, OutboxAdmin, StoreError};
+use outboxd_store::{HistoryEntry, MessageDetail, OutboxAdmin, OutboxError};
 use serde_json::{Value, json};
 
 pub use super::anonymize::Redaction;
@@ -28,7 +28,7 @@ impl Recording {
     pub async fn load(
         store: &dyn OutboxAdmin,
         id: MessageId,
-    ) -> Result<Option<Recording>, StoreError> {
+    ) -> Result<Option<Recording>, OutboxError> {
         let Some(message) = store.whole(id).await? else { return Ok(None) };
         Ok(Some(Recording { message, checkpoint: store.checkpoint(id).await? }))
     }

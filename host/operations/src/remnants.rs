@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::{Lineage, MessageId, reason_of_quoting_cause};
-use outboxd_store::{Extent, Intervention, OutboxAdmin, Period, Remnant, StoreError};
+use outboxd_store::{Extent, Intervention, OutboxAdmin, OutboxError, Period, Remnant};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -62,7 +62,7 @@ impl Remnants {
         store: &dyn OutboxAdmin,
         Erasure { search, tenant }: &Erasure,
         is_by_id: bool,
-    ) -> Result<Remnants, StoreError> {
+    ) -> Result<Remnants, OutboxError> {
         let mut keys = BTreeSet::from_iter(search.keys.iter().cloned());
         // A tenant's name may be the key of its messages.
         if let Some((tenant, _)) = tenant {
@@ -75,7 +75,7 @@ impl Remnants {
         }
         let audit_log = match store.interventions(AUDIT_ENTRIES_MAX).await {
             // An old schema (version 4) has no audit log.
-            Err(StoreError::Broken(_)) => Vec::new(),
+            Err(error) if error.is_broken() => Vec::new(),
             entries => entries?,
         };
         let mut audit_filters = AuditFilters::of(audit_log.iter().map(|entry| entry.what.as_str()));
@@ -89,7 +89,7 @@ impl Remnants {
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
         keys_and_endpoints: &KeysAndEndpoints,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         self.endpoints.extend(keys_and_endpoints.endpoints.iter().cloned());
         if self.is_personal {
             self.keys.extend(keys_and_endpoints.keys.iter().cloned());
@@ -102,14 +102,14 @@ impl Remnants {
             if !self.audit_filters.needs_content() {
                 break;
             }
-            let mut texts = store.contents()?.dedup_keys(ids).await?;
+            let mut texts = store.dedup_keys(ids).await?;
             for LinkedMessage { listed, headers, .. } in
                 LinkedMessage::load(store, ids, Extent::ROWS).await?
             {
                 texts.push(json!(BTreeMap::from_iter(headers)).to_string());
                 texts.extend(listed.summary.key.into_iter().chain(listed.summary.last_error));
             }
-            let payloads = store.contents()?.payloads(ids).await?;
+            let payloads = store.payloads(ids).await?;
             texts.extend(
                 payloads
                     .into_values()
@@ -170,9 +170,9 @@ impl Remnants {
     }
 }
 
-async fn erase_all(store: &dyn OutboxAdmin, remnants: Vec<Remnant<'_>>) -> Result<(), StoreError> {
+async fn erase_all(store: &dyn OutboxAdmin, remnants: Vec<Remnant<'_>>) -> Result<(), OutboxError> {
     for remnant in remnants {
-        store.contents()?.erase_remnant(remnant).await?;
+        store.erase_remnant(remnant).await?;
     }
     Ok(())
 }
@@ -185,7 +185,7 @@ async fn erase_all(store: &dyn OutboxAdmin, remnants: Vec<Remnant<'_>>) -> Resul
 pub struct LiveCauses(BTreeSet<String>);
 
 impl LiveCauses {
-    pub async fn load(store: &dyn OutboxAdmin) -> Result<LiveCauses, StoreError> {
+    pub async fn load(store: &dyn OutboxAdmin) -> Result<LiveCauses, OutboxError> {
         // Without the counts of past attempts, the causes come only from the messages that exist.
         let no_past_attempts = Activity::empty(Period::Hour);
         let all_topics = &[];
@@ -202,12 +202,12 @@ impl LiveCauses {
 
     /// Renames the causes in the rollups that must be erased. Each gets a unique name, so that no
     /// two rows have to be merged.
-    pub async fn erase_others(&self, store: &dyn OutboxAdmin) -> Result<(), StoreError> {
-        for name in &store.contents()?.rollup_causes().await? {
+    pub async fn erase_others(&self, store: &dyn OutboxAdmin) -> Result<(), OutboxError> {
+        for name in &store.rollup_causes().await? {
             if let Some(reason) = self.reason_if_erased(name) {
                 let replacement =
                     &format!("{reason} (erased {})", short_id(&Uuid::new_v4().to_string()));
-                store.contents()?.erase_remnant(Remnant::Cause { name, replacement }).await?;
+                store.erase_remnant(Remnant::Cause { name, replacement }).await?;
             }
         }
         Ok(())

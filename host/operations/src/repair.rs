@@ -3,7 +3,7 @@
 
 use outboxd_base::input::without_bom;
 use outboxd_core::{MessageId, binary};
-use outboxd_store::{MessageDetail, OutboxAdmin, StoreError};
+use outboxd_store::{MessageDetail, OutboxAdmin, OutboxError};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
@@ -33,7 +33,7 @@ pub async fn dead_letter(
 pub async fn warnings(
     store: &dyn OutboxAdmin,
     id: MessageId,
-) -> Result<Vec<&'static str>, StoreError> {
+) -> Result<Vec<&'static str>, OutboxError> {
     let mut warnings = vec![
         "the message keeps its ID and its idempotency keys, so a receiver that deduplicates may ignore or reject the correction; if so, publish a new message",
     ];
@@ -56,11 +56,11 @@ pub async fn repair(
     // `id` may be the stable ID that targets see for a copy, which differs from the ID of its row.
     let id = super::stable_ids::row_id(store, id).await?;
     let message = dead_letter(store, id).await?;
-    let contents = store.contents()?;
-    let stored = stored_form(&message, payload, contents.payload_bytes_max())
+
+    let stored = stored_form(&message, payload, store.payload_bytes_max())
         .map_err(OperationError::Invalid)?;
     let warnings = warnings(store, id).await?;
-    let change = async { Ok(contents.repair(id, &stored).await?.into()) };
+    let change = async { Ok(store.repair(id, &stored).await?.into()) };
     // `changes` runs the change, and writes its entry in the audit log.
     let done = person.changes(store, "repair", &format!("the payload of {id}"), change).await?;
     if done.changed == 0 { Err(not_dead(id)) } else { Ok(Repaired { warnings }) }

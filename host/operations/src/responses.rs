@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use http::{HeaderName, HeaderValue};
 use outboxd_core::{MessageId, State};
-use outboxd_store::{MessageDetail, OutboxAdmin, Search, StoreError};
+use outboxd_store::{MessageDetail, OutboxAdmin, OutboxError, Search};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -85,7 +85,7 @@ impl Simulated {
         &mut self,
         store: &dyn OutboxAdmin,
         topic: &str,
-    ) -> Result<Result<Vec<Value>, String>, StoreError> {
+    ) -> Result<Result<Vec<Value>, String>, OutboxError> {
         let sample = match (&self.body, self.samples.get(topic)) {
             (Body::Given(bodies), _) if !bodies.is_empty() => {
                 return Ok(Ok(bodies.iter().map(|body| self.reply(200, Some(body))).collect()));
@@ -123,7 +123,7 @@ impl Sample {
     pub async fn of_topic(
         store: &dyn OutboxAdmin,
         topic: &str,
-    ) -> Result<Result<Sample, String>, StoreError> {
+    ) -> Result<Result<Sample, String>, OutboxError> {
         let search = Search {
             states: vec![State::Delivered],
             topics: vec![topic.into()],
@@ -147,7 +147,7 @@ impl Sample {
     async fn load(
         store: &dyn OutboxAdmin,
         id: MessageId,
-    ) -> Result<Result<Sample, String>, StoreError> {
+    ) -> Result<Result<Sample, String>, OutboxError> {
         let Some(mut message) = store.show(id).await? else {
             return Ok(Err(format!("there is no message {id}")));
         };

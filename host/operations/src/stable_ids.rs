@@ -6,7 +6,7 @@
 //! that. So the search starts at that time and moves forward.
 
 use outboxd_core::{Lineage, MessageId};
-use outboxd_store::{OutboxAdmin, Search, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError, Search};
 use uuid::Uuid;
 
 /// How many messages the first statement examines. Each further statement examines four times as
@@ -15,7 +15,7 @@ const WINDOW_MIN: u32 = 500;
 const WINDOW_MAX: u32 = 50_000;
 
 /// Returns the row ID of the copy that has the stable ID `id`, or `id` itself if no copy has it.
-pub async fn row_id(store: &dyn OutboxAdmin, id: MessageId) -> Result<MessageId, StoreError> {
+pub async fn row_id(store: &dyn OutboxAdmin, id: MessageId) -> Result<MessageId, OutboxError> {
     row_id_before(store, id, Uuid::max()).await
 }
 
@@ -23,7 +23,7 @@ pub async fn row_id(store: &dyn OutboxAdmin, id: MessageId) -> Result<MessageId,
 pub async fn row_ids(
     store: &dyn OutboxAdmin,
     ids: &[MessageId],
-) -> Result<Vec<MessageId>, StoreError> {
+) -> Result<Vec<MessageId>, OutboxError> {
     let mut rows = Vec::with_capacity(ids.len());
     for id in ids {
         rows.push(row_id(store, *id).await?);
@@ -36,7 +36,7 @@ pub(crate) async fn row_id_before(
     store: &dyn OutboxAdmin,
     id: MessageId,
     last: Uuid,
-) -> Result<MessageId, StoreError> {
+) -> Result<MessageId, OutboxError> {
     // A producer's own IDs may look like stable IDs, so first check whether a row has this ID.
     if !id.may_be_stable() || !store.statuses(&[id]).await?.is_empty() {
         return Ok(id);

@@ -21,7 +21,6 @@ mod bundle;
 mod cache;
 mod candidates;
 mod compile;
-#[doc(hidden)]
 pub mod fuzzing;
 #[cfg(test)]
 #[path = "../../../tests/sandbox/guest.rs"]
@@ -53,13 +52,11 @@ pub use manifest::{
     peers,
 };
 pub use one_plugin::{Invoked, Measured, OnePlugin};
-#[doc(hidden)]
 pub use one_plugin::{Responses, Run};
 pub use outboxd_egress as egress;
 pub use outboxd_egress::secrets::{Secrets, webhook_signatures};
 pub use outboxd_egress::{BrokerSend, Exchange};
 pub use outboxd_files::COMPONENT_BYTES_MAX;
-#[doc(hidden)]
 pub use outboxes::{AttachedOutbox, PluginStore};
 pub use plugin_host::{FolderCheck, PluginHost, PluginOptions};
 pub use plugin_info::{CanaryInfo, LimitsInfo, PluginInfo};
@@ -70,7 +67,6 @@ pub use reload::{
 };
 pub use runtime::script::EngineState;
 pub use runtime::{POOLED_CALLS_MAX, Pooling, SandboxOptions};
-#[doc(hidden)]
 pub use serving::OverrideGuard;
 /// The former name of [`TestCase`].
 pub use test_cases::TestCase as Golden;

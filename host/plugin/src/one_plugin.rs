@@ -139,14 +139,12 @@ impl OnePlugin {
         })
     }
 
-    #[doc(hidden)]
     pub fn event_types(&self) -> Option<&EventTypes> {
         self.version_handler.version.extras.event_types.as_ref()
     }
 
     /// Puts a message's event type into its header, as a relay does. The error says why a relay
     /// would not call the plugin with this message.
-    #[doc(hidden)]
     pub fn check_type(&self, message: &mut Message) -> Result<(), String> {
         let Some(types) = self.event_types() else { return Ok(()) };
         let topic = self.version_handler.version.code.setup.shown_topic(message);
@@ -199,7 +197,6 @@ impl OnePlugin {
     }
 
     /// Like [`Self::replay`], but also accepts recorded responses and returns the transcript.
-    #[doc(hidden)]
     pub async fn run(
         &self,
         claim: &Claim,
@@ -264,7 +261,6 @@ impl OnePlugin {
     }
 
     /// Like [`Self::invoke_batch`], but also returns the transcript.
-    #[doc(hidden)]
     pub async fn run_batch(&self, claims: Vec<Claim>) -> Result<(Vec<Outcome>, Run), String> {
         let VersionHandler { sandbox, version, .. } = &*self.version_handler;
         let exchanges = Arc::new(Exchanges::default());

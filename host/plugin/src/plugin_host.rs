@@ -136,7 +136,6 @@ impl PluginHost {
 
     /// Waits until more than `count` plugins are live while other plugins are still loading.
     /// Returns how many are live.
-    #[doc(hidden)]
     pub async fn more_live_than(&self, count: usize) -> usize {
         let live = || self.registry.set.load().plugins.len();
         self.loader
@@ -150,7 +149,6 @@ impl PluginHost {
 
     /// Returns the plugins in the folder that have no live version, because they are loading, were
     /// rejected, or have a manifest but no code.
-    #[doc(hidden)]
     pub fn not_live(&self) -> Vec<String> {
         let list = self.list();
         let mut names = BTreeSet::from_iter(list.iter().map(|info| info.name.clone()));
@@ -166,7 +164,6 @@ impl PluginHost {
 
     /// Lets the plugin host use an outbox's database until the result is dropped. `name` is the
     /// outbox's name in `CallControl::outbox`.
-    #[doc(hidden)]
     pub fn attach(
         &self,
         name: Option<Arc<str>>,
@@ -176,7 +173,6 @@ impl PluginHost {
     }
 
     /// Records the folder's subscribers in the outbox, and reads those of other relays.
-    #[doc(hidden)]
     pub async fn sync_subscribers(&self, outbox: &AttachedOutbox) -> Result<(), String> {
         let synced = self.registry.outboxes.sync_sightings(outbox, READ_INTERVAL_MIN).await?;
         match &synced.error {
@@ -188,7 +184,6 @@ impl PluginHost {
     /// Calls [`Self::sync_subscribers`] whenever the folder's subscribers change, and at the
     /// interval `every` while the outbox has any. Failures are reported through `outage`, and
     /// retried. Returns when `end` is cancelled.
-    #[doc(hidden)]
     pub async fn sync_subscribers_until(
         &self,
         outbox: &AttachedOutbox,
@@ -223,13 +218,11 @@ impl PluginHost {
 
     /// Returns the guard that blocks a plugin which seems to have been renamed. It would have lost
     /// its overrides in `[plugin.NAME]` of outboxd.toml, and might send to another environment.
-    #[doc(hidden)]
     pub fn override_guard(&self) -> &watch::Sender<OverrideGuard> {
         &self.registry.override_guard
     }
 
     /// Forgets the last error of each plugin and broker, which may quote an erased message.
-    #[doc(hidden)]
     pub fn forget_last_errors(&self) {
         for plugin in &self.registry.set.load().plugins {
             plugin.version.stats.forget_last_error();

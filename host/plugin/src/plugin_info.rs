@@ -115,13 +115,11 @@ impl PluginInfo {
     }
 
     /// Returns whether a version of the plugin gets messages.
-    #[doc(hidden)]
     pub fn is_live(&self) -> bool {
         !matches!(self.state, "loading" | "bad")
     }
 
     /// Returns whether the plugin has no live version yet, and is loading.
-    #[doc(hidden)]
     pub fn is_loading(&self) -> bool {
         self.state == "loading"
     }

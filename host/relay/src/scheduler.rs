@@ -17,7 +17,7 @@ use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
 use outboxd_base::problems::{Report, Reports};
 use outboxd_base::schedule::Schedule;
-use outboxd_store::{OutboxAdmin, StoreError, StoredSchedule, StoredSchedules, Tick};
+use outboxd_store::{OutboxAdmin, OutboxError, StoredSchedule, StoredSchedules, Tick};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -114,7 +114,6 @@ pub async fn follow_until(
 
 impl Scheduler {
     /// Makes a scheduler for [`Scheduler::publish_due`]. A relay's only outbox has no name.
-    #[doc(hidden)]
     pub fn of(outbox: Option<Arc<str>>) -> Self {
         Scheduler { outbox, ..Scheduler::default() }
     }
@@ -186,7 +185,7 @@ impl Scheduler {
         &mut self,
         store: &dyn OutboxAdmin,
         schedules: &[Schedule],
-    ) -> Result<Duration, StoreError> {
+    ) -> Result<Duration, OutboxError> {
         let mut running = HashSet::new();
         let wait = self.publish_each(store, schedules, &mut running).await;
         self.stopped.set(schedules, |schedule| !running.contains(&schedule.name));
@@ -200,7 +199,7 @@ impl Scheduler {
         store: &dyn OutboxAdmin,
         schedules: &[Schedule],
         running: &mut HashSet<String>,
-    ) -> Result<Duration, StoreError> {
+    ) -> Result<Duration, OutboxError> {
         self.registered.retain(|name, _| schedules.iter().any(|schedule| schedule.name == *name));
         if schedules.is_empty() {
             return Ok(READ_CLOCK_EVERY);
@@ -210,10 +209,10 @@ impl Scheduler {
         let mut rejected = None;
         for schedule in schedules {
             match self.publish_latest(store, schedule, &stored).await {
-                Err(error @ StoreError::Unavailable(_)) => return Err(error),
+                Err(error) if error.is_unavailable() => return Err(error),
                 Err(error) => {
                     rejected =
-                        Some(StoreError::Refused(format!("schedule {:?}: {error}", schedule.name)))
+                        Some(OutboxError::refused(format!("schedule {:?}: {error}", schedule.name)))
                 }
                 Ok(()) => {
                     let last_tick_ms = stored.get(&schedule.name).and_then(|row| row.last_tick_ms);
@@ -248,7 +247,7 @@ impl Scheduler {
         store: &dyn OutboxAdmin,
         schedule: &Schedule,
         stored: &StoredSchedules,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         let Schedule { name, timetable, expires, .. } = schedule;
         let row = stored.get(name);
         let now_ms = stored.now_ms;

@@ -18,7 +18,7 @@ use outboxd_admin::operations::across::{Across, Target, Unavailable};
 use outboxd_admin::operations::environment::{Owner, refusal};
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_core::MessageId;
-use outboxd_store::{OutboxAdmin, Store, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError, Store};
 use tokio::sync::Mutex;
 
 use super::options::Global;
@@ -187,10 +187,7 @@ impl ChangeGuard<'_> {
             Err(error) => {
                 // SQLite reports a missing file as unavailable, but that is only a missing outbox.
                 let is_sqlite = outbox_config.server().is_empty();
-                let is_temporary = matches!(
-                    error.downcast_ref(),
-                    Some(StoreError::Unavailable(_) | StoreError::Locked(_))
-                );
+                let is_temporary = error.downcast_ref().is_some_and(OutboxError::is_temporary);
                 if is_temporary && !is_sqlite { Err(error) } else { Ok(()) }
             }
         }

@@ -6,7 +6,7 @@ use clap::Args;
 use outboxd_admin::operations::across::Named;
 use outboxd_admin::operations::causes::{Group, activity_of, causes_of};
 use outboxd_admin::operations::format::{number, shown_cause};
-use outboxd_store::{Period, Store, StoreError, Tallies};
+use outboxd_store::{Period, Store, Tallies};
 
 use super::options::Global;
 use super::{filters, outbox, output, pause};
@@ -40,7 +40,7 @@ pub async fn failures(global: &Global, args: FailuresArgs) -> anyhow::Result<()>
         let tallies = match store.tallies(period).await {
             // The table with the counts of attempts can't be read. Say so once, not for each
             // outbox, and group the failures without it.
-            Err(StoreError::Broken(why)) => {
+            Err(why) if why.is_broken() => {
                 static NOTED: Once = Once::new();
                 NOTED.call_once(|| output::note(&format!("attempts are not counted: {why}")));
                 Tallies::default()

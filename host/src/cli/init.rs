@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
-use outboxd_store::StoreError;
+use outboxd_store::OutboxError;
 
 use super::migrate::MigrateArgs;
 use super::options::Global;
@@ -123,7 +123,7 @@ async fn create_project(
     std::env::set_current_dir(here).context("cannot return to the current folder")?;
     // If the database is at fault, and not the settings, the error names it.
     match (migrated, database_description) {
-        (Err(error), Ok(database)) if matches!(error.downcast_ref(), Some(StoreError::Broken(_))) => {
+        (Err(error), Ok(database)) if error.downcast_ref().is_some_and(OutboxError::is_broken) => {
             Err(error.context(format!("nothing was written, since no outbox can be created in {database}")))
         }
         (Err(error), Ok(database)) if !error.is::<WrongSettings>() => Err(error.context(format!(

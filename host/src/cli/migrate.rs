@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::Args;
 use outboxd_admin::operations::across::Unavailable;
 use outboxd_admin::operations::environment::Owner;
-use outboxd_store::{MessagesTable, Printed, Store, StoreError, StoreOptions, citus};
+use outboxd_store::{MessagesTable, OutboxError, Printed, Store, StoreOptions, citus};
 
 use super::change::ChangeGuard;
 use super::options::Global;
@@ -88,7 +88,7 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     let work = |outbox: OutboxConfig| async move {
         migrate_one(guard, &outbox, args)
             .await
-            .map_err(|error| StoreError::Broken(format!("{error:#}")))
+            .map_err(|error| OutboxError::broken(format!("{error:#}")))
     };
     // `each` migrates the outboxes. Its result can be ignored, because it moves every outbox that
     // fails to `unavailable`.

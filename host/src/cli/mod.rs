@@ -60,9 +60,7 @@ use args::Command;
 use options::Global;
 // Exported for tests/fuzz.
 pub use crate::config::WrongSettings;
-#[doc(hidden)]
 pub use crate::config::database_name::without_password;
-#[doc(hidden)]
 pub use show_message::format_message;
 
 use crate::process::logging;

@@ -14,7 +14,9 @@ use outboxd_admin::operations::across::{Across, Target, Unavailable};
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::find;
 use outboxd_core::MessageId;
-use outboxd_store::{Notify, OutboxAdmin, ServerOptions, Servers, Store, StoreError, StoreOptions};
+use outboxd_store::{
+    Notify, OutboxAdmin, OutboxError, ServerOptions, Servers, Store, StoreOptions,
+};
 
 use super::options::Global;
 use super::output;
@@ -196,7 +198,7 @@ async fn drop_unavailable(config: &Config, listed: &mut Across<OutboxConfig>) {
         join_all(std::mem::take(&mut listed.targets).into_iter().map(check)).await
     {
         match error {
-            Some(error @ StoreError::Unavailable(_)) => {
+            Some(error) if error.is_unavailable() => {
                 listed
                     .unavailable
                     .push(Unavailable { outbox: outbox.name, error: error.to_string() });
@@ -213,7 +215,7 @@ pub async fn open(config: &Config, mut listed: Across<OutboxConfig>) -> Across<S
     let servers = &servers(config);
     let connect = |outbox: OutboxConfig| async move {
         let options = command_options(config, &outbox)
-            .map_err(|error| StoreError::Broken(error.to_string()))?;
+            .map_err(|error| OutboxError::broken(error.to_string()))?;
         servers.connect_as(&outbox.name, &options).await
     };
     listed.patience = Some(RESPONSE_TIMEOUT);
@@ -232,10 +234,10 @@ pub async fn keep_writable(
     drop_unavailable(config, &mut listed).await;
     let probe = |outbox: OutboxConfig| async move {
         let options = command_options(config, &outbox)
-            .map_err(|error| StoreError::Broken(error.to_string()))?;
+            .map_err(|error| OutboxError::broken(error.to_string()))?;
         // A server that is read-only counts as unavailable here.
         match outboxd_store::primary_url(&options).await {
-            Err(error @ StoreError::Unavailable(_)) => Err(error),
+            Err(error) if error.is_unavailable() => Err(error),
             // The command itself explains other errors better.
             _ => Ok(()),
         }
@@ -329,7 +331,7 @@ pub fn fail_if_any(failed: &[Unavailable]) -> anyhow::Result<()> {
 /// Adds the name of the database to an error that came from the outbox.
 pub fn add_database_context(global: &Global, error: anyhow::Error) -> anyhow::Error {
     let is_store_error = error.chain().any(|cause| {
-        cause.is::<StoreError>() || cause.is::<outboxd_admin::operations::bulk::ChangeError>()
+        cause.is::<OutboxError>() || cause.is::<outboxd_admin::operations::bulk::ChangeError>()
     });
     match load_for_command(global).and_then(|config| single_selected(&config)) {
         Ok(Some(outbox)) if is_store_error => error.context(outbox.described()),

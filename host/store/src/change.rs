@@ -2,8 +2,7 @@
 //!
 //! A settlement is the core's decision about one attempt. A [`Change`] is the same decision as
 //! plain column values, with a new history entry whose strings and transcript are truncated to size
-//! limits. A settlement may have a *note*, which adds the transcript, the handler's log, and the
-//! *carryover*: the state that the next attempt needs.
+//! limits.
 
 use std::time::Duration;
 
@@ -15,7 +14,6 @@ use outboxd_core::{
 };
 use serde::Serialize;
 
-use crate::delivery::Notes;
 use crate::retries::NOT_CALLED_REASONS;
 use crate::row::milliseconds;
 use crate::{HistoryEntry, OnDelivered, OutboxError};
@@ -108,7 +106,7 @@ pub(crate) struct NewHistoryEntry {
 }
 
 impl Change {
-    fn new(settlement: &Settlement, on_delivered: OnDelivered, notes: &Notes) -> Self {
+    fn new(settlement: &Settlement, on_delivered: OnDelivered) -> Self {
         let transition = &settlement.transition;
         let (state, after) = match transition {
             Transition::Delivered if on_delivered == OnDelivered::Delete => {
@@ -121,10 +119,8 @@ impl Change {
             Transition::Dead { .. } => ("dead", Duration::ZERO),
         };
         let reason_and_error = transition.cause();
-        let note = notes.get(&settlement.id);
-        // Why the message waits. It is set only if the message will be tried again.
-        let wait = note.and_then(|note| note.wait);
-        let carryover = note.map(|note| note.carryover.clone()).unwrap_or_default();
+        let wait = settlement.wait;
+        let carryover = settlement.carryover.clone();
 
         // Decide what happens to the key. After a failed call, a message may wait a long time. If
         // its key has a concurrency limit instead of a strict order, it frees its slot, so that the
@@ -154,7 +150,7 @@ impl Change {
             .response_excerpt
             .as_deref()
             .map(|text| truncate_to(text, HISTORY_RESPONSE_BYTES_MAX));
-        let mut transcript = note.map(|note| note.transcript.clone()).unwrap_or_default();
+        let mut transcript = settlement.transcript.clone();
         // Leave out what the entry has in its own fields, and then shrink the rest to the limit.
         transcript.compact(record.http_status, response.as_deref());
         transcript.fit(transcript_bytes_max(settlement, &transcript));
@@ -167,7 +163,7 @@ impl Change {
             pause_ms: milliseconds(pause.time),
             cause: pause.cause.map(KeyPauseCause::as_str),
             key_failures: pause.failures,
-            after_ms: milliseconds(after) - note.map_or(0, |note| milliseconds(note.overdue_by)),
+            after_ms: milliseconds(after) - milliseconds(settlement.overdue_by),
             reason: reason_and_error.map(|(reason, _)| reason.as_str()),
             error: reason_and_error.map(|(_, error)| truncate_to(error, ERROR_BYTES_MAX)),
             entry: NewHistoryEntry {
@@ -190,9 +186,7 @@ impl Change {
                 copies: settlement.routed_copies(),
                 wait,
                 carryover,
-                log: note
-                    .and_then(|note| note.log.as_deref())
-                    .map(|log| truncate_to(log, HISTORY_LOG_BYTES_MAX)),
+                log: settlement.log.as_deref().map(|log| truncate_to(log, HISTORY_LOG_BYTES_MAX)),
             },
         }
     }
@@ -244,7 +238,6 @@ impl Change {
     pub(crate) fn for_settle(
         settlements: &[Settlement],
         on_delivered: OnDelivered,
-        notes: &Notes,
     ) -> Result<Vec<Self>, OutboxError> {
         if settlements
             .iter()
@@ -254,14 +247,11 @@ impl Change {
                 "a release was handed to settle; this is a bug in outboxd",
             ));
         }
-        Ok(Self::sorted_by_id(settlements, on_delivered, notes))
+        Ok(Self::sorted_by_id(settlements, on_delivered))
     }
 
     /// Converts releases, sorted by ID. Fails on any other transition.
-    pub(crate) fn for_release(
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<Self>, OutboxError> {
+    pub(crate) fn for_release(released: &[Settlement]) -> Result<Vec<Self>, OutboxError> {
         if released
             .iter()
             .any(|settlement| !matches!(settlement.transition, Transition::Released { .. }))
@@ -270,20 +260,14 @@ impl Change {
                 "a settle was handed to release; this is a bug in outboxd",
             ));
         }
-        Ok(Self::sorted_by_id(released, OnDelivered::Keep, notes))
+        Ok(Self::sorted_by_id(released, OnDelivered::Keep))
     }
 
     /// Converts and sorts the settlements. If their transcripts are too large for one statement,
     /// each gets an equal share of its limit.
-    fn sorted_by_id(
-        settlements: &[Settlement],
-        on_delivered: OnDelivered,
-        notes: &Notes,
-    ) -> Vec<Self> {
-        let mut changes: Vec<_> = settlements
-            .iter()
-            .map(|settlement| Change::new(settlement, on_delivered, notes))
-            .collect();
+    fn sorted_by_id(settlements: &[Settlement], on_delivered: OnDelivered) -> Vec<Self> {
+        let mut changes: Vec<_> =
+            settlements.iter().map(|settlement| Change::new(settlement, on_delivered)).collect();
         changes.sort_by_cached_key(|change| change.id);
         let transcript_bytes =
             changes.iter().map(|change| change.entry.transcript.bytes()).sum::<usize>();

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::delivery::DeliveryStore;
 use outboxd_core::DatabaseKind;
 use outboxd_core::connection::SeenAddresses;
 use sqlx::sqlite::SqliteConnectOptions;
@@ -13,12 +14,12 @@ use crate::memory::MemoryStore;
 use crate::mysql::{self, MySql};
 use crate::postgres::{self, Postgres};
 use crate::sqlite::{Sqlite, open_error};
-use crate::{Notify, OutboxAdmin, OutboxError, OutboxStore, Schema, StoreError, StoreOptions};
+use crate::{Notify, OutboxAdmin, OutboxError, Schema, StoreOptions};
 
 /// One outbox, with an interface for relays and one for operators.
 #[derive(Clone)]
 pub struct Store {
-    pub outbox: Arc<dyn OutboxStore>,
+    pub outbox: Arc<dyn DeliveryStore>,
     pub admin: Arc<dyn OutboxAdmin>,
     /// The database's addresses, as far as its host name could be resolved. Plugins may not connect
     /// to them.
@@ -31,13 +32,7 @@ impl Store {
     /// Creates the store without opening a connection, so it succeeds even while the database is
     /// down. Fails if the URL or the table name is invalid. It must be called within a Tokio
     /// runtime, because it may start the task that listens for notifications.
-    pub async fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
-        Ok(Self::connect_typed(options).await?)
-    }
-
-    /// Like [`Store::connect`], with the error's cause.
-    #[doc(hidden)]
-    pub async fn connect_typed(options: &StoreOptions) -> Result<Self, OutboxError> {
+    pub async fn connect(options: &StoreOptions) -> Result<Self, OutboxError> {
         let addresses = addresses(options).await?;
         let store = match kind(&options.url)? {
             DatabaseKind::Postgres => Self::from_backend(Arc::new(Postgres::connect(options)?)),
@@ -52,13 +47,7 @@ impl Store {
         Self::from_backend(store)
     }
 
-    /// Returns the relay's interface to the outbox.
-    #[doc(hidden)]
-    pub fn delivery(&self) -> Arc<dyn crate::delivery::DeliveryStore> {
-        crate::adapt(self.outbox.clone())
-    }
-
-    pub(crate) fn from_backend<S: OutboxStore + OutboxAdmin + 'static>(store: Arc<S>) -> Self {
+    pub(crate) fn from_backend<S: DeliveryStore + OutboxAdmin + 'static>(store: Arc<S>) -> Self {
         Store {
             outbox: store.clone(),
             admin: store,
@@ -80,7 +69,7 @@ pub(crate) async fn addresses(options: &StoreOptions) -> Result<Arc<[SocketAddr]
 
 /// Connects once, as a relay does, and returns a URL of the server that it chose, for use with
 /// sqlx.
-pub async fn primary_url(options: &StoreOptions) -> Result<String, StoreError> {
+pub async fn primary_url(options: &StoreOptions) -> Result<String, OutboxError> {
     const TIMEOUT: Duration = Duration::from_secs(60);
     match kind(&options.url)? {
         DatabaseKind::Postgres => {
@@ -94,19 +83,13 @@ pub async fn primary_url(options: &StoreOptions) -> Result<String, StoreError> {
 }
 
 /// Connects once to read the schema's state.
-pub async fn schema(options: &StoreOptions) -> Result<Schema, StoreError> {
-    Ok(schema_typed(options).await?)
-}
-
-pub(crate) async fn schema_typed(options: &StoreOptions) -> Result<Schema, OutboxError> {
-    admin(options).await?.schema_typed().await
+pub async fn schema(options: &StoreOptions) -> Result<Schema, OutboxError> {
+    admin(options).await?.schema().await
 }
 
 /// Opens the outbox for a few statements, without a listener.
 pub(crate) async fn admin(options: &StoreOptions) -> Result<Arc<dyn OutboxAdmin>, OutboxError> {
-    Ok(Store::connect_typed(&StoreOptions { notify: Notify::PollOnly, ..options.clone() })
-        .await?
-        .admin)
+    Ok(Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?.admin)
 }
 
 /// Classifies the error of a connection to `url` that the caller has opened itself.

@@ -3,14 +3,12 @@
 //! The type [`Held`] identifies a lease. It is unrelated to the state `held`, in which a message
 //! waits for others with its key.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Carryover, DelayedMessage, Position, Previous, Wait};
-use outboxd_core::transcript::Transcript;
-use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
+use outboxd_core::failure::{DelayedMessage, Position, Previous};
+use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 pub use crate::successors::{Settled, Successors};
 pub use crate::wake::WakeCause;
@@ -27,25 +25,6 @@ pub struct Claimed {
     /// messages may be able to start even if it has found too few.
     pub searched_topics: Vec<Arc<str>>,
 }
-
-/// Extra data that is written together with a message's result.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Note {
-    /// Why a retried or released message waits.
-    pub wait: Option<Wait>,
-    /// The state that the next attempt needs, such as a smaller batch size.
-    pub carryover: Carryover,
-    /// Makes a released message due this much earlier, so that it keeps its place in a backlog.
-    pub overdue_by: Duration,
-    /// The messages to publish that announce a dead letter.
-    pub events: Vec<Draft>,
-    /// The last lines that the handler has logged.
-    pub log: Option<String>,
-    pub transcript: Transcript,
-}
-
-/// The notes of a batch of results, by message ID. A result may have none.
-pub type Notes = BTreeMap<MessageId, Note>;
 
 /// How [`DeliveryStore::live_topics`] reads the table. The two differ only while an open snapshot
 /// keeps the database from removing dead rows, which are the old versions of updated and deleted
@@ -114,7 +93,6 @@ pub trait DeliveryStore: Send + Sync {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError>;
 
@@ -126,11 +104,7 @@ pub trait DeliveryStore: Send + Sync {
     /// expiries. Returns the statuses in the order of `released`, which must not repeat a message
     /// and may only contain `Released`. In a topic that is limited by key, one that failed and has
     /// a [`Wait`] frees its slot.
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError>;
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError>;
 
     /// Writes a message's checkpoint if its lease is still held, as durably as a settle.
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, OutboxError>;
@@ -147,8 +121,8 @@ pub trait DeliveryStore: Send + Sync {
     /// claimed.
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError>;
 
-    /// The outbox's customer endpoints. Every database has them.
-    fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints>;
+    /// The outbox's customer endpoints.
+    fn endpoints(&self) -> &dyn crate::OutboxEndpoints;
 
     /// Lists the topics that are not paused and have a pending or processing message. Each comes
     /// with the milliseconds for which it has been due. A negative number is the time until it will
@@ -170,10 +144,6 @@ pub trait DeliveryStore: Send + Sync {
         messages: &[Position],
         overdue_by: Duration,
     ) -> Result<u64, OutboxError>;
-
-    /// Returns whether [`DeliveryStore::wake`] works, as it does in every built-in store. If not,
-    /// the relay delays no message beyond its backoff.
-    fn can_wake(&self) -> bool;
 
     /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. Producers
     /// send notifications only to a relay that has registered as idle, which it doesn't do for a

@@ -5,7 +5,7 @@
 use async_trait::async_trait;
 use outboxd_core::{MessageId, TopicPattern};
 
-use crate::StoreError;
+use crate::OutboxError;
 
 /// A topic or a pattern that is paused because its plugin is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct PluginPause {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Paused {
     /// A topic pattern from the plugin's manifest. If it is a prefix, no topic that matches it is
-    /// due. Older relays ignore this record.
+    /// due.
     Pattern(TopicPattern),
     /// A topic that got an ordinary topic pause, which ends when the plugin is resumed.
     Topic(String),
@@ -30,35 +30,34 @@ impl PluginPause {
     }
 }
 
-/// The operations behind deploys. They work on every released schema, with a relay's usual
-/// privileges.
+/// The operations behind deploys. They need only a relay's usual privileges.
 #[async_trait]
 pub trait OutboxDeploys: Send + Sync {
-    async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, StoreError>;
+    async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, OutboxError>;
 
-    async fn add_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError>;
+    async fn add_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError>;
 
-    async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError>;
+    async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError>;
 
     /// Returns the IDs of the plugin versions that have a *proof*: a record that the version has
     /// delivered a message.
-    async fn proofs(&self) -> Result<Vec<String>, StoreError>;
+    async fn proofs(&self) -> Result<Vec<String>, OutboxError>;
 
     /// Records that a plugin version has delivered a message. Only the plugin's latest few versions
     /// are remembered.
-    async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError>;
+    async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), OutboxError>;
 
     /// Returns the plugins that have run in `environment`.
-    async fn loaded_plugins(&self, environment: &str) -> Result<Vec<String>, StoreError>;
+    async fn loaded_plugins(&self, environment: &str) -> Result<Vec<String>, OutboxError>;
 
-    async fn add_loaded_plugin(&self, environment: &str, plugin: &str) -> Result<(), StoreError>;
+    async fn add_loaded_plugin(&self, environment: &str, plugin: &str) -> Result<(), OutboxError>;
 
     /// Returns the database's time in milliseconds since the epoch, and the *sightings*: the
     /// records of the subscribers that relays have seen.
-    async fn sightings(&self) -> Result<(i64, Vec<String>), StoreError>;
+    async fn sightings(&self) -> Result<(i64, Vec<String>), OutboxError>;
 
     /// Adds sightings and then removes others. Each is a JSON object.
-    async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError>;
+    async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), OutboxError>;
 
     /// Returns whether a key of an ordered topic has unfinished messages whose ID is less than
     /// `before`, or the topic has too many to tell. A dead letter that blocks its key is
@@ -68,5 +67,5 @@ pub trait OutboxDeploys: Send + Sync {
         topic: &str,
         key: &str,
         before: MessageId,
-    ) -> Result<bool, StoreError>;
+    ) -> Result<bool, OutboxError>;
 }

@@ -10,7 +10,7 @@ use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _, Row as _};
 
 use crate::error::with_timeout;
-use crate::{OutboxError, StoreError, StoreOptions, connect, mysql, postgres, sqlite};
+use crate::{OutboxError, StoreOptions, connect, mysql, postgres, sqlite};
 
 /// The first column of each row. `None` is NULL.
 type OutboxNames = Vec<Option<String>>;
@@ -21,16 +21,16 @@ pub async fn query_names(
     options: &StoreOptions,
     query: &str,
     rows_max: usize,
-) -> Result<OutboxNames, StoreError> {
+) -> Result<OutboxNames, OutboxError> {
     let query = query.trim_end_matches(|char: char| char == ';' || char.is_whitespace());
-    Ok(with_timeout(options.client_timeout(), async {
+    with_timeout(options.client_timeout(), async {
         match connect::kind(&options.url)? {
             DatabaseKind::Postgres => query_postgres(options, query, rows_max).await,
             DatabaseKind::MySql => query_mysql(options, query, rows_max).await,
             DatabaseKind::Sqlite => query_sqlite(options, query, rows_max).await,
         }
     })
-    .await?)
+    .await
 }
 
 /// Converts an error of the operator's query. The usual conversion would advise running a migration

@@ -14,8 +14,8 @@ use crate::database::Database;
 use crate::error::GRANTS;
 use crate::objects::Comparison;
 use crate::{
-    ErrorCause, Feature, Notify, OutboxError, Privileges, Schema, Store, StoreError, StoreOptions,
-    mysql, postgres, sqlite,
+    ErrorCause, Feature, Notify, OutboxError, Privileges, Schema, Store, StoreOptions, mysql,
+    postgres, sqlite,
 };
 
 /// The result of one check.
@@ -59,7 +59,6 @@ impl Finding {
     }
 
     /// The warning for a check that could not be made.
-    #[doc(hidden)]
     pub fn unknown(check: &'static str, error: &dyn std::fmt::Display) -> Self {
         Finding::warn(
             check,
@@ -79,7 +78,7 @@ impl Finding {
 pub async fn examine(
     options: &StoreOptions,
     snapshot_max: Duration,
-) -> Result<Vec<Finding>, StoreError> {
+) -> Result<Vec<Finding>, OutboxError> {
     examine_for(options, snapshot_max, &[]).await
 }
 
@@ -89,7 +88,7 @@ pub async fn examine_for(
     options: &StoreOptions,
     snapshot_max: Duration,
     used: &[Feature],
-) -> Result<Vec<Finding>, StoreError> {
+) -> Result<Vec<Finding>, OutboxError> {
     let kind = kind(&options.url)?;
     let mut findings = match kind {
         DatabaseKind::Postgres => postgres::examine(options, snapshot_max).await,
@@ -240,7 +239,7 @@ fn check_features(schema: Schema) -> Finding {
 }
 
 /// Like [`check_features`], for endpoints.
-async fn check_endpoints(schema: Schema, options: &StoreOptions) -> Result<Finding, StoreError> {
+async fn check_endpoints(schema: Schema, options: &StoreOptions) -> Result<Finding, OutboxError> {
     const CHECK: &str = "endpoints";
     if !schema.has_endpoints {
         return Ok(Finding::ok(CHECK, format!("off; to use them, {ENABLE_ADVICE}")));

@@ -1,4 +1,4 @@
-//! The results of polling for due topics and of waiting for work.
+//! The result of polling for due topics.
 
 use std::time::Duration;
 
@@ -34,11 +34,4 @@ pub struct DueTopic {
     pub topic: String,
     /// The time that its oldest due message has been waiting, on the database's clock.
     pub oldest_due: Duration,
-}
-
-/// The event that ended a wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wake {
-    Notify,
-    Poll,
 }

@@ -17,7 +17,6 @@ use outboxd_core::{
     Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition, binary,
 };
 
-use crate::delivery::Notes;
 use crate::row::fence;
 use crate::{OutboxAdmin, OutboxError};
 
@@ -46,8 +45,8 @@ pub(crate) struct NewCopy {
 }
 
 impl Effects {
-    /// Collects the effects of these results. Their dead-letter events come from `notes`.
-    pub(crate) fn of(settlements: &[Settlement], notes: &Notes) -> Effects {
+    /// Collects the effects of these results.
+    pub(crate) fn of(settlements: &[Settlement]) -> Effects {
         let mut effects = Effects::default();
         for settlement in settlements {
             let held = fence(settlement);
@@ -69,9 +68,7 @@ impl Effects {
                     FollowUp::New(draft) => effects.drafts.push((held, draft)),
                 }
             }
-            if let Some(note) = notes.get(&held.id) {
-                effects.drafts.extend(note.events.iter().map(|event| (held, event.clone())));
-            }
+            effects.drafts.extend(settlement.events.iter().map(|event| (held, event.clone())));
             if settlement.has_checkpoint && settlement.transition == Transition::Delivered {
                 effects.checkpoints.push(held);
             }
@@ -116,7 +113,7 @@ impl BinaryGate {
         if self.is_open.load(Ordering::Relaxed) || !effects.drafts.iter().any(is_binary) {
             return Ok(());
         }
-        if !outbox.schema_typed().await?.has_features {
+        if !outbox.schema().await?.has_features {
             return Err(OutboxError::refused(binary::NOT_ENABLED));
         }
         self.is_open.store(true, Ordering::Relaxed);

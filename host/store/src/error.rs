@@ -1,10 +1,6 @@
 //! The store's error type. Decisions use its cause, and never its text.
 //!
 //! `drivers.rs` classifies each database's errors, and `shortage.rs` those of this machine.
-//!
-//! Released traits and functions return [`crate::StoreError`] instead, which keeps only the class
-//! and the text. Where the binary needs the cause of such an error, it calls a hidden twin whose
-//! name ends in `_typed`.
 
 mod drivers;
 pub(crate) mod shortage;
@@ -29,9 +25,6 @@ pub(crate) const READ_ONLY: &str =
     "the server is read-only; the database URL must lead to the primary";
 
 /// Why an operation on an outbox failed, and what to do about it.
-///
-/// It doesn't implement `Error`, so it has to become a `StoreError` before it enters an
-/// `anyhow::Error`. Commands and other programs downcast to that type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutboxError {
     cause: ErrorCause,
@@ -75,7 +68,7 @@ pub enum ErrorCause {
     Broken,
 }
 
-/// What an error means for a retry. These are the variants of [`crate::StoreError`].
+/// What an error means for a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorClass {
     /// Try again. The statement may still have been executed.
@@ -231,7 +224,7 @@ impl OutboxError {
     }
 
     /// The message with its advice, for use inside another text. It leaves out the general advice
-    /// about privileges, which the released error adds when it is displayed.
+    /// about privileges.
     pub fn reason(&self) -> String {
         let has_general_advice = self.is_missing_privilege() && self.advice.is_none();
         match self.advice() {
@@ -250,6 +243,8 @@ impl fmt::Display for OutboxError {
         self.advice().map_or(Ok(()), |advice| write!(f, "; {advice}"))
     }
 }
+
+impl std::error::Error for OutboxError {}
 
 /// Cancels `work` after `limit`. Use it only for work that can safely be dropped halfway, together
 /// with its connection.

@@ -11,13 +11,11 @@ mod admin;
 mod cancellations;
 mod change;
 mod claiming;
-mod compat;
 mod connect;
 mod connection_health;
 mod connections;
 mod connector;
 mod database;
-#[doc(hidden)]
 pub mod delivery;
 mod deploys;
 mod discovery;
@@ -57,43 +55,33 @@ mod text;
 mod tls;
 mod wake;
 
-#[doc(hidden)]
 pub use admin::contents::{EntryDetails, FinishedMessage, OutboxContents, Remnant};
 pub use admin::delivered_summary::Kept;
-#[doc(hidden)]
 pub use admin::recipient_search::{Copies, RecipientSearch};
-pub use admin::records::Scanned as Sifted;
 pub use admin::records::{
-    AttemptLog, Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search,
+    Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search,
 };
 pub use admin::replay::{NewCopy, OutboxReplay, ReplayFacts, Requeue};
 pub use admin::rollups::{Period, Tallies, Tally, TallySheet};
-#[doc(hidden)]
 pub use admin::waits::FailedMessage;
 pub use admin::waits::{EndpointCounts, KeyWait, TopicWaits};
-#[doc(hidden)]
 pub use admin::whole_words::contains_whole_words;
 pub use admin::{
     Changed, Finished, HistoryEntry, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, Listening,
     MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, Selection,
     SnapshotHolder, SpacedTopic, TopicStats,
 };
-#[doc(hidden)]
-pub use compat::adapt;
-pub use compat::{Claimed, Note, Notes, OutboxRetries, OutboxStore, StoreError};
 pub use connect::{Store, primary_url, schema};
-#[doc(hidden)]
 pub use deploys::{OutboxDeploys, Paused, PluginPause};
 pub use discovery::query_names;
 pub use doctor::{Finding, Verdict, examine};
-pub use due::{Due, DueTopic, Wake};
+pub use due::{Due, DueTopic};
 pub use endpoints::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget,
     NewEndpoint, OutboxEndpoints, new_endpoint_secret,
 };
-#[doc(hidden)]
 pub use error::{ErrorCause, ErrorClass, OutboxError};
-pub use memory::{MemoryCancelled, MemoryMessage, MemoryStore};
+pub use memory::{MemoryCancelled, MemoryMessage, MemoryStore, Shortcuts};
 pub use migrate::{
     PendingProcedures, Printed, Procedures, check_version, enable_features, index_keys, migrate,
     migrate_explicitly, print_migrations, repair,
@@ -103,23 +91,18 @@ pub use options::{
 };
 pub use outboxd_core::TableName;
 pub use postgres::citus;
-#[doc(hidden)]
 pub use postgres::relays::{foreign_relay, name_connections};
-#[doc(hidden)]
 pub use removal::{MessagesTable, print_removal};
 pub use retries::{ClaimTerms, SleeperPage};
 pub use schedules::{OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
 pub use schema::{Migrated, Schema};
-#[doc(hidden)]
 pub use servers::poll::{Member, Poller, Probe};
 pub use servers::{Prepare, SERVER_CONNECTIONS_MIN, ServerOptions, Servers};
-#[doc(hidden)]
 pub use shared_limits::{OutboxLimits, StoredLimit};
-#[doc(hidden)]
 pub use {
     connect::classify_error,
     doctor::examine_for,
-    migrate::{check_version_typed, enable_stable_ids, has_stable_ids, migrate_typed},
+    migrate::{enable_stable_ids, has_stable_ids},
     privileges::{Feature, Privileges},
     stable_ids::OutboxStableIds,
 };

@@ -2,6 +2,8 @@
 
 mod admin;
 mod cancel;
+mod contents;
+mod deploys;
 mod effects;
 mod endpoints;
 mod keys;
@@ -10,6 +12,7 @@ mod records;
 mod replay;
 mod schedules;
 mod shared_limits;
+mod shortcuts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +24,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 pub use self::cancel::MemoryCancelled;
+pub use self::shortcuts::Shortcuts;
 use crate::claiming::ClaimState;
 use crate::retries::{NOT_CALLED_REASONS, has_only_waited};
 use crate::row::milliseconds;
@@ -41,10 +45,6 @@ pub struct MemoryStore {
     claim_state: ClaimState,
 }
 
-/// The released type is `UnwindSafe`. Tokio's `OnceCell` in the claim state would remove the
-/// automatic implementation, so it is declared here.
-impl std::panic::UnwindSafe for MemoryStore {}
-
 /// All tables of the outbox.
 pub(crate) struct Table {
     pub(crate) rows: BTreeMap<MessageId, Row>,
@@ -55,6 +55,8 @@ pub(crate) struct Table {
     cancellations: BTreeMap<(MessageId, crate::cancellations::Kind), String>,
     /// By topic and replace key.
     replacements: BTreeMap<(String, String), cancel::Replacement>,
+    environment: Option<String>,
+    deploys: deploys::Deploys,
     audit_log: Vec<Intervention>,
     /// The aggregated counts for the charts.
     rollups: TallySheet,
@@ -127,6 +129,8 @@ impl MemoryStore {
             keys: BTreeMap::new(),
             cancellations: BTreeMap::new(),
             replacements: BTreeMap::new(),
+            environment: None,
+            deploys: deploys::Deploys::default(),
             audit_log: Vec::new(),
             rollups: TallySheet::default(),
             schedules: BTreeMap::new(),

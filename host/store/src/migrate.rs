@@ -4,17 +4,12 @@ use outboxd_core::DatabaseKind;
 use tokio::time::timeout;
 
 use crate::schema::{Migrated, VERSION_MIN};
-use crate::{ErrorCause, OutboxError, StoreError, StoreOptions, connect, mysql, postgres, sqlite};
+use crate::{ErrorCause, OutboxError, StoreOptions, connect, mysql, postgres, sqlite};
 
 /// Migrates the schema to this binary's version. An interrupted migration can be run again, and
 /// concurrent ones wait for each other. It gives up after a minute if another session holds a lock.
 /// An incomplete outbox needs [`repair`] first.
-pub async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    Ok(migrate_typed(options).await?)
-}
-
-/// Like [`migrate`], with the error's cause.
-pub async fn migrate_typed(options: &StoreOptions) -> Result<Migrated, OutboxError> {
+pub async fn migrate(options: &StoreOptions) -> Result<Migrated, OutboxError> {
     within_a_minute(async {
         match connect::kind(&options.url)? {
             DatabaseKind::Postgres => postgres::migrate(options).await,
@@ -39,7 +34,7 @@ fn with_advice(error: OutboxError) -> OutboxError {
 /// procedures on MySQL, where replacing one requires dropping it first.
 pub async fn migrate_explicitly(
     options: &StoreOptions,
-) -> Result<(Migrated, Procedures), StoreError> {
+) -> Result<(Migrated, Procedures), OutboxError> {
     match connect::kind(&options.url)? {
         DatabaseKind::MySql => {
             Ok(within_a_minute(mysql::migrate_explicitly(options)).await.map_err(with_advice)?)
@@ -56,13 +51,13 @@ pub async fn migrate_explicitly(
 ///
 /// Building an index reads the whole table, and has no time limit. After an upgrade, there may be
 /// more to repair.
-pub async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
+pub async fn repair(options: &StoreOptions) -> Result<Option<String>, OutboxError> {
     let repaired = match connect::kind(&options.url)? {
         DatabaseKind::Postgres => postgres::repair(options).await,
         DatabaseKind::MySql => mysql::repair(options).await,
         DatabaseKind::Sqlite => sqlite::repair(options).await,
     };
-    Ok(repaired.map_err(with_repair_advice)?)
+    repaired.map_err(with_repair_advice)
 }
 
 /// Adds advice to an error about rows that violate a recreated index or constraint.
@@ -83,9 +78,9 @@ fn with_repair_advice(error: OutboxError) -> OutboxError {
 ///
 /// It first builds the index of endpoint copies if that is missing, which reads the whole table and
 /// has no time limit.
-pub async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
+pub async fn enable_features(options: &StoreOptions) -> Result<(), OutboxError> {
     // Endpoints were added last, so an outbox that has them has the earlier features too.
-    let is_enabled = within_a_minute(connect::schema_typed(options)).await?.has_endpoints;
+    let is_enabled = within_a_minute(connect::schema(options)).await?.has_endpoints;
     match connect::kind(&options.url)? {
         DatabaseKind::Postgres => postgres::enable_features(options, is_enabled).await,
         DatabaseKind::MySql if is_enabled => Ok(()),
@@ -96,7 +91,7 @@ pub async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
 }
 
 /// The part of [`enable_features`] that also applies to Citus, through its coordinator.
-pub async fn enable_stable_ids(options: &StoreOptions) -> Result<(), StoreError> {
+pub async fn enable_stable_ids(options: &StoreOptions) -> Result<(), OutboxError> {
     match connect::admin(options).await?.stable_ids() {
         Some(outbox) if !outbox.copies_have_stable_ids().await? => {
             outbox.give_copies_stable_ids().await
@@ -106,7 +101,7 @@ pub async fn enable_stable_ids(options: &StoreOptions) -> Result<(), StoreError>
 }
 
 /// Connects once to read whether new copies get stable IDs.
-pub async fn has_stable_ids(options: &StoreOptions) -> Result<bool, StoreError> {
+pub async fn has_stable_ids(options: &StoreOptions) -> Result<bool, OutboxError> {
     match connect::admin(options).await?.stable_ids() {
         Some(outbox) => outbox.copies_have_stable_ids().await,
         None => Ok(false),
@@ -115,7 +110,7 @@ pub async fn has_stable_ids(options: &StoreOptions) -> Result<bool, StoreError> 
 
 /// Builds the optional index that finds delivered messages by key. That reads the whole table and
 /// has no time limit. Only on SQLite do producers wait meanwhile.
-pub async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
+pub async fn index_keys(options: &StoreOptions) -> Result<(), OutboxError> {
     match connect::kind(&options.url)? {
         DatabaseKind::Postgres => Ok(postgres::index_keys(options).await?),
         // MySQL's index of keys already covers every message.
@@ -156,12 +151,7 @@ pub(crate) async fn within_a_minute<T>(
 
 /// Returns the schema's version without changing it. Fails if it is too old or too new for this
 /// binary.
-pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    Ok(check_version_typed(options).await?)
-}
-
-/// Like [`check_version`], with the error's cause.
-pub async fn check_version_typed(options: &StoreOptions) -> Result<Migrated, OutboxError> {
+pub async fn check_version(options: &StoreOptions) -> Result<Migrated, OutboxError> {
     const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
     let work = async {
         match connect::kind(&options.url)? {
@@ -204,7 +194,7 @@ pub enum Printed {
 
 /// Returns the SQL of all migrations, for running them by other means. It needs no database
 /// connection.
-pub fn print_migrations(options: &StoreOptions, printed: Printed) -> Result<String, StoreError> {
+pub fn print_migrations(options: &StoreOptions, printed: Printed) -> Result<String, OutboxError> {
     let statements = match connect::kind(&options.url)? {
         DatabaseKind::Postgres => {
             postgres::with_lock_timeout(&postgres::print(&options.table, options.adopts))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use outboxd_core::{Jitter, PAYLOAD_BYTES_MAX_DEFAULT, TableName, connection};
 use uuid::Uuid;
 
-use crate::StoreError;
+use crate::OutboxError;
 use crate::citus::Shard;
 
 /// How much longer than `statement_timeout` to wait before a server counts as frozen. A working
@@ -22,7 +22,7 @@ pub type UrlReader = Arc<dyn Fn() -> String + Send + Sync>;
 /// Supplies a short-lived password for each new connection, such as an RDS IAM token.
 #[async_trait::async_trait]
 pub trait PasswordSource: Send + Sync {
-    async fn password(&self, host: &str, port: u16, user: &str) -> Result<String, StoreError>;
+    async fn password(&self, host: &str, port: u16, user: &str) -> Result<String, OutboxError>;
 }
 
 /// Where the outbox is, and how a relay uses it.

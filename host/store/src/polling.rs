@@ -126,7 +126,7 @@ async fn count_earlier_claims(
     bounds: &Mutex<DueBounds>,
     records: &impl OutboxRecords,
 ) -> Result<(), OutboxError> {
-    let rollups = match records.tallies_typed(Period::Day).await {
+    let rollups = match records.tallies(Period::Day).await {
         // The schema is too old for rollups, or the role may not read them.
         Err(error) if error.is_broken() => return Ok(()),
         rollups => rollups?,

@@ -7,7 +7,7 @@ use sqlx::MySqlConnection;
 use crate::connector::Driver as _;
 use crate::database::Database;
 use crate::table::plain_or_quoted;
-use crate::{OutboxError, StoreError, StoreOptions, connect};
+use crate::{OutboxError, StoreOptions, connect};
 
 /// Something that a role may need privileges for. The last three belong to producers, and the
 /// others to relays.
@@ -186,7 +186,7 @@ pub struct Privileges {
 
 impl Privileges {
     /// Returns `None` for SQLite, which has no roles.
-    pub fn of(options: &StoreOptions, is_citus: bool) -> Result<Option<Privileges>, StoreError> {
+    pub fn of(options: &StoreOptions, is_citus: bool) -> Result<Option<Privileges>, OutboxError> {
         Ok(match connect::kind(&options.url)? {
             DatabaseKind::Postgres => Some(Privileges::postgres(options, is_citus)),
             DatabaseKind::MySql => Some(Privileges::mysql(options)),

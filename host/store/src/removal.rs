@@ -9,7 +9,7 @@ use outboxd_core::{DatabaseKind, TableName};
 use crate::objects::{Kind, Object};
 use crate::schema::check_sql;
 use crate::statement::Names;
-use crate::{OutboxError, Printed, StoreError, StoreOptions, connect, mysql, postgres, sqlite};
+use crate::{OutboxError, Printed, StoreOptions, connect, mysql, postgres, sqlite};
 
 /// It is raised by SQL, where MySQL allows no comma.
 const UNDELIVERED_ERROR: &str =
@@ -35,7 +35,7 @@ pub fn print_removal(
     options: &StoreOptions,
     printed: Printed,
     messages: MessagesTable,
-) -> Result<String, StoreError> {
+) -> Result<String, OutboxError> {
     let table = &options.table;
     Ok(match (connect::kind(&options.url)?, printed) {
         (DatabaseKind::Postgres, Printed::Statements) => for_postgres(table, messages),

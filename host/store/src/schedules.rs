@@ -4,7 +4,7 @@
 use async_trait::async_trait;
 use outboxd_core::Draft;
 
-use crate::StoreError;
+use crate::OutboxError;
 use crate::text::Text;
 
 /// The operations behind schedules. They need schema 6. Times are milliseconds since the epoch on
@@ -12,16 +12,16 @@ use crate::text::Text;
 #[async_trait]
 pub trait OutboxSchedules: Send + Sync {
     /// Reads all schedules that were ever registered, and the time.
-    async fn schedules(&self) -> Result<StoredSchedules, StoreError>;
+    async fn schedules(&self) -> Result<StoredSchedules, OutboxError>;
 
     /// Adds a schedule, or records that its timetable changes now. Does nothing if the timetable is
     /// the stored one.
-    async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError>;
+    async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), OutboxError>;
 
     /// Publishes a tick's message and records the tick, in one transaction. Returns false and does
     /// nothing if the schedule is not registered, or if this tick or a later one is recorded. It is
     /// safe to retry.
-    async fn publish_tick(&self, tick: &Tick) -> Result<bool, StoreError>;
+    async fn publish_tick(&self, tick: &Tick) -> Result<bool, OutboxError>;
 }
 
 /// One run of a schedule.

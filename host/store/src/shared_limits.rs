@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use crate::StoreError;
+use crate::OutboxError;
 
 /// A limit's row. One that doesn't exist yet has revision 0 and an empty state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,10 +15,14 @@ pub struct StoredLimit {
 
 #[async_trait]
 pub trait OutboxLimits: Send + Sync {
-    async fn read_limit(&self, name: &str) -> Result<StoredLimit, StoreError>;
+    async fn read_limit(&self, name: &str) -> Result<StoredLimit, OutboxError>;
 
     /// A compare-and-swap: replaces the state and increments the revision, if the stored revision
     /// is still `revision`. Returns whether it did.
-    async fn write_limit(&self, name: &str, revision: i64, state: &str)
-    -> Result<bool, StoreError>;
+    async fn write_limit(
+        &self,
+        name: &str,
+        revision: i64,
+        state: &str,
+    ) -> Result<bool, OutboxError>;
 }

@@ -11,7 +11,8 @@ use outboxd_core::{
     AttemptRecord, LeaseStatus, MessageId, Reason, Settlement, Transition, one_line, safe_text,
 };
 use outboxd_core::{Lane, OnDead, Order};
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _};
 use scraper::Html;
 use tower::ServiceExt as _;
 
@@ -83,7 +84,7 @@ async fn fail(store: &MemoryStore, id: MessageId, text: &str) {
     let order = Order::ByKey { on_dead: OnDead::Block };
     let lanes = [Lane::new(text, 1, order)];
     let claims = store
-        .claim(&lanes, Duration::from_secs(9), 3)
+        .claim_oldest(&lanes, Duration::from_secs(9), 3)
         .await
         .expect("the memory store answers")
         .claims;
@@ -99,7 +100,7 @@ async fn fail(store: &MemoryStore, id: MessageId, text: &str) {
     };
     let transition = Transition::Dead { reason: Reason::Trap, error: text.into() };
     let settlement = Settlement { record, ..Settlement::of(claim, transition) };
-    let settled = store.settle(&[settlement]).await.expect("the memory store answers");
+    let settled = store.settle_only(&[settlement]).await.expect("the memory store answers");
     assert_eq!(settled, [LeaseStatus::Held]);
 }
 

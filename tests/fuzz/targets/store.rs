@@ -8,7 +8,9 @@ use outboxd_core::{
     Attempt, AttemptRecord, Held, Lane, LeaseId, LeaseStatus, MessageId, Order, Reason, Settlement,
     State, Transition,
 };
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Selection};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::DeliveryStore as _;
+use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, Selection};
 
 use crate::wait;
 
@@ -203,7 +205,7 @@ impl Run {
         let lanes = [0, 1].map(|lane| Lane::new(TOPICS[lane], slots[lane].into(), Order::None));
         let claims = self
             .store
-            .claim(&lanes, LEASE, lapses_max.into())
+            .claim_oldest(&lanes, LEASE, lapses_max.into())
             .await
             .expect("the memory store answers")
             .claims;
@@ -255,10 +257,16 @@ impl Run {
             record,
             follow_ups: vec![],
             has_checkpoint: false,
+            wait: None,
+            carryover: Default::default(),
+            overdue_by: Duration::ZERO,
+            events: Vec::new(),
+            log: None,
+            transcript: Default::default(),
         }];
         let settled = match is_release {
             true => self.store.release(&settlement).await,
-            false => self.store.settle(&settlement).await,
+            false => self.store.settle_only(&settlement).await,
         };
         let status = self.status(held);
         assert_eq!(settled.expect("the memory store answers"), [status]);

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use outboxd_base::plugins::{Bottleneck, Plugins, Route};
 use outboxd_core::Rate;
 use outboxd_relay::delivery::{Dispatcher, SharedLimit};
-use outboxd_store::{MemoryStore, OutboxLimits, StoreError, StoredLimit};
+use outboxd_store::{MemoryStore, OutboxError, OutboxLimits, StoredLimit};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -34,11 +34,14 @@ struct Row {
 }
 
 impl Row {
-    async fn statement<T>(&self, run: impl FnOnce(&mut StoredLimit) -> T) -> Result<T, StoreError> {
+    async fn statement<T>(
+        &self,
+        run: impl FnOnce(&mut StoredLimit) -> T,
+    ) -> Result<T, OutboxError> {
         self.statements.fetch_add(1, Relaxed);
         sleep(self.random.millis(1..3)).await;
         if self.is_down.load(Relaxed) {
-            return Err(StoreError::Unavailable("connection refused".into()));
+            return Err(OutboxError::unavailable("connection refused"));
         }
         let result = run(&mut self.stored.lock().expect("not poisoned"));
         sleep(self.random.millis(1..3)).await;
@@ -48,7 +51,7 @@ impl Row {
 
 #[async_trait]
 impl OutboxLimits for Row {
-    async fn read_limit(&self, _: &str) -> Result<StoredLimit, StoreError> {
+    async fn read_limit(&self, _: &str) -> Result<StoredLimit, OutboxError> {
         self.statement(|row| StoredLimit {
             now_us: (1 << 50) + self.started.elapsed().as_micros() as i64,
             ..row.clone()
@@ -56,7 +59,7 @@ impl OutboxLimits for Row {
         .await
     }
 
-    async fn write_limit(&self, _: &str, revision: i64, state: &str) -> Result<bool, StoreError> {
+    async fn write_limit(&self, _: &str, revision: i64, state: &str) -> Result<bool, OutboxError> {
         let next = StoredLimit { revision: revision + 1, state: state.into(), now_us: 0 };
         self.statement(|row| (row.revision == revision).then(|| *row = next).is_some()).await
     }

@@ -4,9 +4,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use outboxd_store::{
-    Notify, Store, StoreError, StoreOptions, Verdict, Wake, examine, migrate, primary_url,
-};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::WakeCause;
+use outboxd_store::{Notify, Store, StoreOptions, Verdict, examine, migrate, primary_url};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::{Behavior, Proxy};
@@ -49,8 +49,9 @@ async fn a_relay_leaves_a_server_that_still_works(old: TestStore, new: TestStore
 
     file.lock().unwrap().clone_from(&new.options.url);
 
-    let claim =
-        async || relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let claim = async || {
+        relay.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims
+    };
     until("the new server's message is claimed", async || !claim().await.is_empty()).await;
     relay
 }
@@ -78,7 +79,7 @@ async fn postgres_connections_and_the_listener_are_replaced_at_their_maximum_age
                      where application_name = 'outboxd listener' and datname = current_database()";
     until("the listener has moved", async || count(&mut observer, listeners).await == 1).await;
     sqlx::raw_sql(AssertSqlSafe(notify)).execute(&mut observer).await.unwrap();
-    assert_eq!(relay.outbox.wait_for_work(Duration::from_secs(60)).await, Wake::Notify);
+    assert_ne!(relay.outbox.wait_for_work(Duration::from_secs(60)).await, WakeCause::Poll);
 }
 
 #[tokio::test]
@@ -131,10 +132,7 @@ async fn postgres_hosts_in_a_list_are_skipped_if_silent_down_or_read_only() {
         "{findings:?}"
     );
     assert!(no_primary.to_string().contains("the server is read-only"), "{no_primary}");
-    assert!(
-        matches!(&error, StoreError::Unavailable(text) if text.contains("no server")),
-        "{error}"
-    );
+    assert!(error.is_unavailable() && error.reason().contains("no server"), "{error}");
 }
 
 #[tokio::test]

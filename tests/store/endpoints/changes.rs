@@ -7,6 +7,7 @@ use futures::future::join_all;
 use outboxd_client::Outbox;
 use outboxd_client::endpoints::{EndpointError, Settings};
 use outboxd_core::{Draft, MessageId, endpoint_rules as rules};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointFilter, EndpointState, MessageFilter, NewEndpoint,
     new_endpoint_secret,
@@ -329,8 +330,11 @@ async fn a_test_event_names_its_endpoint(store: TestStore) {
 
         let sent = send().await.unwrap();
 
-        let mut claimed =
-            store.outbox.claim(&[lane(rules::TEST_TOPIC, 9)], LEASE, LAPSES_MAX).await.unwrap();
+        let mut claimed = store
+            .outbox
+            .claim_oldest(&[lane(rules::TEST_TOPIC, 9)], LEASE, LAPSES_MAX)
+            .await
+            .unwrap();
         let message = claimed.claims.pop().unwrap().message;
         let headers = BTreeMap::from_iter(message.headers);
         assert_eq!((message.id, headers[rules::TENANT_HEADER].as_str()), (sent, "Äcme"));

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use outboxd_core::{AttemptRecord, MessageId, Settlement, Transition};
 use outboxd_store::EndpointDelivery;
+use outboxd_store::Shortcuts as _;
 
 use super::{block_after, is_memory, lines};
 use crate::backend::{
@@ -23,13 +24,22 @@ async fn copy(store: &TestStore, endpoint: &str, original: &str) -> MessageId {
 }
 
 async fn attempt(store: &TestStore, transition: Transition, status: u16, response: &str) {
-    let claim =
-        store.outbox.claim(&[lane(COPIES, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.remove(0);
+    let claim = store
+        .outbox
+        .claim_oldest(&[lane(COPIES, 1)], LEASE, LAPSES_MAX)
+        .await
+        .unwrap()
+        .claims
+        .remove(0);
     let http_status = Some(status);
     let response_excerpt = Some(response.into());
     let record =
         AttemptRecord { http_status, response_excerpt, ..AttemptRecord::of(claim.attempt) };
-    store.outbox.settle(&[Settlement { record, ..settlement(&claim, transition) }]).await.unwrap();
+    store
+        .outbox
+        .settle_only(&[Settlement { record, ..settlement(&claim, transition) }])
+        .await
+        .unwrap();
 }
 
 /// The columns that the test selects from the view.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use outboxd_client::Outbox;
 use outboxd_client::endpoints::{EndpointError, Settings};
 use outboxd_store::{
-    EndpointChange, EndpointTarget, NewEndpoint, StoreError, StoreOptions, new_endpoint_secret,
+    EndpointChange, EndpointTarget, NewEndpoint, OutboxError, StoreOptions, new_endpoint_secret,
 };
 use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 
@@ -107,8 +107,8 @@ fn is_memory(store: &TestStore) -> bool {
     store.options.url == StoreOptions::default().url
 }
 
-fn refusal(error: StoreError) -> String {
-    assert!(matches!(error, StoreError::Refused(_)), "{error}");
+fn refusal(error: OutboxError) -> String {
+    assert!(error.is_refused(), "{error}");
     error.to_string()
 }
 
@@ -129,7 +129,7 @@ async fn add(store: &TestStore, tenant: &str) -> String {
 }
 
 async fn target(store: &TestStore, id: &str) -> EndpointTarget {
-    let endpoints = store.outbox.endpoints().unwrap();
+    let endpoints = store.outbox.endpoints();
     endpoints.endpoint_targets(&[id.to_owned()]).await.unwrap().pop().expect("the endpoint exists")
 }
 

@@ -3,7 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
-use outboxd_store::{Store, StoreError, StoreOptions, check_version, migrate};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{Store, StoreOptions, check_version, migrate};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::repository;
 
@@ -30,11 +31,11 @@ async fn the_documented_privileges_are_enough_and_a_missing_one_is_named() {
 
     migrate(&relay).await.expect("there is nothing to do");
     let claims = outbox
-        .claim(&[outboxd_core::Lane::new(TOPIC, 9, BLOCK)], LEASE, LAPSES_MAX)
+        .claim_oldest(&[outboxd_core::Lane::new(TOPIC, 9, BLOCK)], LEASE, LAPSES_MAX)
         .await
         .unwrap()
         .claims;
-    outbox.settle(&[settlement(&claims[0], dead())]).await.unwrap();
+    outbox.settle_only(&[settlement(&claims[0], dead())]).await.unwrap();
     admin.pause(TOPIC).await.unwrap();
 
     assert_eq!(admin.stats().await.unwrap()[0].blocked_keys, 1);
@@ -79,7 +80,9 @@ async fn a_wrong_password_or_url_is_a_permanent_error_that_shows_no_password() {
             check_version(&StoreOptions { url, ..StoreOptions::default() }).await.unwrap_err();
 
         assert!(
-            matches!(&error, StoreError::Broken(text) if text.contains(said) && !text.contains("hunter2")),
+            error.is_broken()
+                && error.reason().contains(said)
+                && !error.reason().contains("hunter2"),
             "{error}"
         );
     }

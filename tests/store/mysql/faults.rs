@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use outboxd_core::{LeaseStatus, Reason, Transition};
-use outboxd_store::{Selection, Store, StoreError, StoreOptions};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::{Selection, Store, StoreOptions};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::proxy::{Behavior, Proxy};
 
@@ -35,10 +36,9 @@ async fn a_relay_that_freezes_during_a_claim_locks_its_messages_only_for_a_lease
         StoreOptions { url, statement_timeout: LONG, lock_timeout: LONG, ..store.options.clone() };
     let frozen = Store::connect(&options).await.unwrap();
     store.execute("lock tables outbox write").await.unwrap();
-    let claiming =
-        tokio::spawn(
-            async move { frozen.outbox.claim(&[lane(TOPIC, 1)], LEASE / 6, LAPSES_MAX).await },
-        );
+    let claiming = tokio::spawn(async move {
+        frozen.outbox.claim_oldest(&[lane(TOPIC, 1)], LEASE / 6, LAPSES_MAX).await
+    });
     until_one_runs(&store, "skip locked").await;
 
     proxy.behave(Behavior::Blackhole);
@@ -58,7 +58,7 @@ async fn a_relay_that_freezes_during_a_claim_locks_its_messages_only_for_a_lease
     until("the lock is gone", async || !is_hidden().await).await;
     assert_eq!(store.claim_one().await.attempt.0, 1);
     proxy.behave(Behavior::Forward);
-    assert!(matches!(claiming.await.unwrap(), Err(StoreError::Unavailable(_))));
+    assert!(claiming.await.unwrap().as_ref().is_err_and(|error| error.is_unavailable()));
 }
 
 #[tokio::test]
@@ -74,8 +74,14 @@ async fn a_server_that_is_frozen_killed_or_read_only_is_unavailable_until_it_is_
     let options =
         StoreOptions { url, statement_timeout: Duration::from_secs(1), ..store.options.clone() };
     let relay = Store::connect(&options).await.unwrap();
-    let is_unavailable =
-        async || matches!(relay.outbox.settle(&delivered).await, Err(StoreError::Unavailable(_)));
+    let is_unavailable = async || {
+        relay
+            .outbox
+            .settle_only(&delivered)
+            .await
+            .as_ref()
+            .is_err_and(|error| error.is_unavailable())
+    };
 
     server.execute("set global read_only = 1").unwrap();
     assert!(is_unavailable().await);
@@ -130,12 +136,14 @@ async fn a_locked_row_holds_up_only_its_own_result_and_its_own_key() {
         .await;
     }
 
-    assert!(matches!(store.outbox.settle(&delivered).await, Err(StoreError::Locked(_))));
-    assert_eq!(store.outbox.settle(&delivered[1..]).await.unwrap(), [LeaseStatus::Held; 2]);
+    assert!(
+        store.outbox.settle_only(&delivered).await.as_ref().is_err_and(|error| error.is_locked())
+    );
+    assert_eq!(store.outbox.settle_only(&delivered[1..]).await.unwrap(), [LeaseStatus::Held; 2]);
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[5]]);
     run(&mut forgotten, "rollback").await;
 
-    assert_eq!(store.outbox.settle(&delivered[..1]).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(store.outbox.settle_only(&delivered[..1]).await.unwrap(), [LeaseStatus::Held]);
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[3]]);
 }
 
@@ -190,7 +198,7 @@ async fn results_that_are_larger_than_a_packet_together_are_written() {
     };
     let results: Vec<_> = store.claim(1200).await.iter().map(died).collect();
 
-    assert_eq!(store.outbox.settle(&results).await.unwrap(), [LeaseStatus::Held; 1200]);
+    assert_eq!(store.outbox.settle_only(&results).await.unwrap(), [LeaseStatus::Held; 1200]);
 
     assert_eq!(store.admin.stats().await.unwrap()[0].dead, 1200);
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{run, texts};
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, lane};
 use crate::keys::BLOCK;
+use outboxd_store::Shortcuts as _;
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
@@ -106,7 +107,12 @@ async fn topics_and_keys_are_compared_by_their_bytes() {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), by_key);
     for (name, id) in names.iter().zip(by_topic) {
         assert_eq!(
-            ids(&store.outbox.claim(&[lane(name, 9)], LEASE, LAPSES_MAX).await.unwrap().claims),
+            ids(&store
+                .outbox
+                .claim_oldest(&[lane(name, 9)], LEASE, LAPSES_MAX)
+                .await
+                .unwrap()
+                .claims),
             [id]
         );
     }

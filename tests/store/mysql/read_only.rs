@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use outboxd_client::{NewMessage, standalone};
 use outboxd_core::{LeaseStatus, State, Transition};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{
-    Finished, Store, StoreError, StoreOptions, TableName, migrate, migrate_explicitly,
+    Finished, OutboxError, Store, StoreOptions, TableName, migrate, migrate_explicitly,
 };
 use outboxd_test_support::mysql::TestMySql;
 
@@ -14,9 +15,11 @@ use super::{failures, run, texts, until};
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, held, lane, settlement};
 
 #[track_caller]
-fn assert_read_only_error<T: Debug>(result: Result<T, StoreError>) {
+fn assert_read_only_error<T: Debug>(result: Result<T, OutboxError>) {
     assert!(
-        matches!(&result, Err(StoreError::Unavailable(text)) if text.contains("read-only")),
+        result
+            .as_ref()
+            .is_err_and(|error| error.is_unavailable() && error.reason().contains("read-only")),
         "{result:?}"
     );
 }
@@ -41,10 +44,10 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
 
     server.execute("set global read_only = 1").unwrap();
 
-    assert_read_only_error(outbox.claim(&lanes, LEASE, LAPSES_MAX).await);
+    assert_read_only_error(outbox.claim_oldest(&lanes, LEASE, LAPSES_MAX).await);
     assert_read_only_error(outbox.due_topics().await);
     assert_read_only_error(outbox.renew(&[held(&claim)], LEASE).await);
-    assert_read_only_error(outbox.settle(&delivered).await);
+    assert_read_only_error(outbox.settle_only(&delivered).await);
     assert_read_only_error(admin.purge(Finished::Delivered, Duration::ZERO, 10).await);
     assert_read_only_error(admin.pause(TOPIC).await);
     assert_read_only_error(admin.ping().await);
@@ -66,7 +69,7 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     assert_eq!(store.state_of(claim.message.id).await, State::Processing, "reading still works");
 
     server.execute("set global read_only = 0").unwrap();
-    assert_eq!(outbox.settle(&delivered).await.unwrap(), [LeaseStatus::Held]);
+    assert_eq!(outbox.settle_only(&delivered).await.unwrap(), [LeaseStatus::Held]);
 
     // A switchover locks the tables first, so a claim can start on a primary and end on a replica.
     let patient =
@@ -74,7 +77,7 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     let relay = Store::connect(&patient).await.unwrap().outbox;
     let mut operator = store.mysql_connection().await;
     run(&mut operator, "flush tables with read lock").await;
-    let claiming = tokio::spawn(async move { relay.claim(&lanes, LEASE, LAPSES_MAX).await });
+    let claiming = tokio::spawn(async move { relay.claim_oldest(&lanes, LEASE, LAPSES_MAX).await });
     let waiting =
         "select id from information_schema.processlist where state like 'Waiting for%lock'";
     until("the claim waits", async || !texts(&mut observer, waiting).await.is_empty()).await;

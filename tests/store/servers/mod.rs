@@ -9,6 +9,7 @@ mod poll;
 use std::time::Duration;
 
 use outboxd_core::{Claim, LeaseStatus, Transition};
+use outboxd_store::Shortcuts as _;
 use outboxd_store::{Prepare, ServerOptions, Servers, Store, StoreOptions, TableName};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
@@ -131,7 +132,12 @@ impl Tenant {
     }
 
     async fn claim(&self) -> Vec<Claim> {
-        self.store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.expect("claim").claims
+        self.store
+            .outbox
+            .claim_oldest(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX)
+            .await
+            .expect("claim")
+            .claims
     }
 
     /// Claims a message like a dormant relay, which only claims after it is woken.
@@ -146,7 +152,7 @@ impl Tenant {
 
     async fn settle(&self, claim: &Claim, transition: Transition) {
         let statuses =
-            self.store.outbox.settle(&[settlement(claim, transition)]).await.expect("settle");
+            self.store.outbox.settle_only(&[settlement(claim, transition)]).await.expect("settle");
         assert_eq!(statuses, [LeaseStatus::Held]);
     }
 

@@ -1,6 +1,8 @@
 //! Opening outboxes: their names, migrations and poolers.
 
-use outboxd_store::{Pooler, Prepare, StoreError, StoreOptions};
+use crate::backend::reason_of;
+use outboxd_store::ErrorClass;
+use outboxd_store::{Pooler, Prepare, StoreOptions};
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
@@ -17,9 +19,7 @@ async fn a_check_refuses_an_unmigrated_outbox_and_accepts_it_after_a_migration(
     let servers = servers(4);
     let options = options(&database(), "outbox");
 
-    let Err(StoreError::Broken(error)) = servers.open("a", &options, Prepare::Check).await else {
-        panic!("it opens")
-    };
+    let error = reason_of(ErrorClass::Broken, servers.open("a", &options, Prepare::Check).await);
     let (_, created) = servers.open("a", &options, Prepare::Migrate).await.unwrap();
     let (_, checked) = servers.open("a", &options, Prepare::Check).await.unwrap();
 
@@ -33,9 +33,7 @@ async fn assert_one_name_per_table(first: StoreOptions, same: StoreOptions, othe
     let servers = servers(20);
     let store = servers.connect_as("first", &first).await.unwrap();
 
-    let Err(StoreError::Broken(error)) = servers.connect_as("same", &same).await else {
-        panic!("it has two names")
-    };
+    let error = reason_of(ErrorClass::Broken, servers.connect_as("same", &same).await);
 
     assert!(error.contains("the same table as that of outbox \"first\""), "{error}");
     assert!(servers.connect_as("other", &other).await.is_ok());

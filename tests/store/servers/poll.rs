@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use outboxd_core::Transition;
-use outboxd_store::{
-    Listening, Notify, Selection, ServerOptions, Servers, Store, StoreOptions, Wake,
-};
+use outboxd_store::Shortcuts as _;
+use outboxd_store::delivery::WakeCause;
+use outboxd_store::{Listening, Notify, Selection, ServerOptions, Servers, Store, StoreOptions};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
 use tokio::time::{sleep, timeout};
@@ -42,7 +42,8 @@ async fn the_poll_finds_work_that_no_publish_announces(database: fn() -> String)
     tenant.publish().await;
 
     // The lease of a relay that died expires.
-    let claimed = other.outbox.claim(&[lane(TOPIC, 1)], 10 * POLL, LAPSES_MAX).await.unwrap();
+    let claimed =
+        other.outbox.claim_oldest(&[lane(TOPIC, 1)], 10 * POLL, LAPSES_MAX).await.unwrap();
     assert_eq!(claimed.claims.len(), 1);
     let claim = tenant.claim_when_woken().await;
 
@@ -138,7 +139,7 @@ async fn one_listener_wakes_each_outbox_without_a_poll() {
 
         assert_eq!(
             timeout(PATIENCE, tenant.store.outbox.wait_for_work(FOREVER)).await,
-            Ok(Wake::Notify)
+            Ok(WakeCause::Publish)
         );
         assert_eq!(tenant.store.admin.listening(), Listening::Yes);
     }

@@ -4,7 +4,7 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::{Extension, Json};
 use outboxd_core::Routing;
-use outboxd_store::StoreError;
+use outboxd_store::OutboxError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -156,9 +156,7 @@ pub async fn erase_messages(
             plan.carry_out(&*admin.store, &operator, found, &ignore_progress).await?;
         Ok(Json(EraseResult { changed: done.changed, more: done.more, warnings, ..counts }))
     });
-    erasure
-        .await
-        .map_err(|_| StoreError::Unavailable("the erasure was interrupted; repeat it".into()))?
+    erasure.await.map_err(|_| OutboxError::unavailable("the erasure was interrupted; repeat it"))?
 }
 
 impl EraseRequest {

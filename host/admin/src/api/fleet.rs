@@ -16,7 +16,7 @@ use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use outboxd_store::{Extent, StoreError};
+use outboxd_store::{Extent, OutboxError};
 use serde::Serialize;
 use serde_json::json;
 
@@ -173,7 +173,7 @@ async fn list_messages(
     let load_page = |admin: Admin| async move {
         let ids = find::all_of(&*admin.store, filter, after, limit).await?;
         let messages = admin.store.listed(&ids, Extent::ROWS).await?;
-        Ok::<_, StoreError>(Found { messages, ..Found::default() })
+        Ok::<_, OutboxError>(Found { messages, ..Found::default() })
     };
     let found = across.search(limit, load_page).await?;
     let events = Event::across(&mut across, found.messages, &selection.event_types()).await?;
@@ -247,7 +247,7 @@ async fn get_activity(
     let topic_names = &fields.get_all("topic");
     let mut sum = Traffic::empty(period);
     let load_traffic = |admin: Admin| async move {
-        Ok::<_, StoreError>(topics::traffic(&admin, period, topic_names).await)
+        Ok::<_, OutboxError>(topics::traffic(&admin, period, topic_names).await)
     };
     across.each(load_traffic, |_outbox, traffic| sum.add(traffic)).await?;
     Ok(partial_response(&across, sum))

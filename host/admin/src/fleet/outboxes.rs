@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::MessageId;
-use outboxd_store::{OutboxAdmin, StoreError, TopicStats};
+use outboxd_store::{OutboxAdmin, OutboxError, TopicStats};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -63,7 +63,6 @@ impl Outboxes {
         self.report_discovery(entry, &problems, Severity::Page);
     }
 
-    #[doc(hidden)]
     pub fn report_discovery(&self, entry: &str, errors: &[String], severity: Severity) {
         self.0
             .lock()
@@ -156,7 +155,7 @@ impl SelectedOutboxes {
                 first.name, second.name
             ))),
             ([], None) => Err(RequestError::NotFound(format!("there is no message {id}"))),
-            ([], Some(Unavailable { outbox, error })) => Err(StoreError::Unavailable(format!(
+            ([], Some(Unavailable { outbox, error })) => Err(OutboxError::unavailable(format!(
                 "message {id} is in no outbox that responds; {outbox}: {error}"
             ))
             .into()),

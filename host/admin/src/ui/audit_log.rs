@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use maud::{Markup, html};
-use outboxd_store::{Intervention, StoreError};
+use outboxd_store::Intervention;
 
 use super::context::url;
 use super::frame::{Page, PageResult};
@@ -15,7 +15,7 @@ const LIMIT: usize = 200;
 
 pub async fn show(State(admin): State<Admin>) -> PageResult {
     let (changes, empty_text) = match admin.store.interventions(LIMIT as u32 + 1).await {
-        Err(StoreError::Broken(why)) => (
+        Err(why) if why.is_broken() => (
             vec![],
             format!(
                 "Changes are written to the log, but the audit log table cannot be read: {why}"

@@ -1,14 +1,14 @@
 //! The schedules on the overview.
 
 use maud::{Markup, html};
-use outboxd_store::StoreError;
+use outboxd_store::OutboxError;
 
 use super::context::url;
 use super::layout::{link, text, timestamp};
 use crate::schedules::ScheduleStatus;
 
 /// Shows nothing if no plugin has a schedule.
-pub fn section(schedules: &Result<Vec<ScheduleStatus>, StoreError>) -> Markup {
+pub fn section(schedules: &Result<Vec<ScheduleStatus>, OutboxError>) -> Markup {
     let has_no_schedules = schedules.as_ref().is_ok_and(Vec::is_empty);
     html! {
         div #live-schedules data-live {

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use outboxd_base::handler::Route;
 use outboxd_base::times::span;
 use outboxd_core::{KeyPauseCause, MessageId, Order, State};
-use outboxd_store::{MessageDetail, StoreError};
+use outboxd_store::{MessageDetail, OutboxError};
 
 use super::context::url;
 use super::layout::{link, text, timestamp};
@@ -23,7 +23,7 @@ pub async fn section(
     admin: &Admin,
     id: MessageId,
     message: &MessageDetail,
-) -> Result<Markup, StoreError> {
+) -> Result<Markup, OutboxError> {
     let summary = &message.summary;
     if !matches!(summary.state.as_str(), "pending" | "held") {
         return Ok(html! {});
@@ -100,7 +100,7 @@ async fn key_reasons(
     message: &MessageDetail,
     key: &str,
     route: Option<&Route>,
-) -> Result<Vec<Markup>, StoreError> {
+) -> Result<Vec<Markup>, OutboxError> {
     let topic = &message.summary.topic;
     let is_held = message.summary.state == "held";
     let wait = admin.store.key_wait(topic, key).await?;

@@ -15,7 +15,6 @@ use outboxd_core::{Admission, BatchLimits, Claim, Order, Rate, RetryPolicy};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-#[doc(hidden)]
 pub use self::adapters::adapt;
 use crate::endpoints::{Endpoints, Recipient};
 pub use crate::plugins::types::{
@@ -114,7 +113,6 @@ pub trait Handlers: Send + Sync {
     }
 
     /// Returns the internal interface if these are outboxd's own plugins, which need no adapter.
-    #[doc(hidden)]
     fn as_plugins(self: Arc<Self>) -> Option<Arc<dyn crate::plugins::Plugins>> {
         None
     }

@@ -77,13 +77,11 @@ pub fn memory_bytes() -> Option<u64> {
 }
 
 /// Measures how many more bytes this process can use before the kernel kills something.
-#[doc(hidden)]
 pub fn memory_left() -> Option<u64> {
     LIMITS.memory_left()
 }
 
 /// Reads the limits of this process.
-#[doc(hidden)]
 pub fn machine() -> Machine {
     // The main stack and new mappings are near the top of the address space. That shows the limit
     // of the kernel, which is only 512 GiB on some ARM boards.

@@ -53,12 +53,10 @@ pub fn memory_bytes() -> Option<u64> {
     None
 }
 
-#[doc(hidden)]
 pub fn memory_left() -> Option<u64> {
     None
 }
 
-#[doc(hidden)]
 pub fn machine() -> Machine {
     let open_files = getrlimit(Resource::Nofile).current;
     Machine {

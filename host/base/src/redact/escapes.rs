@@ -26,7 +26,6 @@ pub(super) fn layers(text: &str) -> impl Iterator<Item = Layer<'_>> {
 }
 
 /// Returns a text with its escapes decoded, also nested ones.
-#[doc(hidden)]
 pub fn unescaped(text: &str) -> Cow<'_, str> {
     layers(text).last().map_or(text.into(), |layer| layer.text)
 }

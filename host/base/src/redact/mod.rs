@@ -32,7 +32,6 @@ pub use mask::{endpoint_url, stored_by_plugin, text, text_with_urls};
 pub use patterns::MASK;
 pub use redactor::{Redactor, settings_credentials};
 pub use values::Values;
-#[doc(hidden)]
 pub use {
     escapes::unescaped, mask::sent_payload, record::RecordRedactor, uses::is_missing_credential,
 };

@@ -104,7 +104,6 @@ impl Redactor {
 
     /// Stops guessing at the path of a request that a header authenticates. A segment stays masked
     /// if there is another reason, such as a setting or a response's field `token`.
-    #[doc(hidden)]
     pub fn trust_path(&self, url: &str) {
         let mut state = self.0.lock();
         uses::find_in_url(url, |kind, value| {
@@ -125,13 +124,11 @@ impl Redactor {
     }
 
     /// Like [`Self::watch_headers`], for one header whose name is in lower case.
-    #[doc(hidden)]
     pub fn watch_header(&self, name: &str, value: &[u8]) {
         uses::find_in_header(name, value, |kind, value| self.0.lock().watch(kind, value));
     }
 
     /// Watches the credentials in the fields of a body that is sent.
-    #[doc(hidden)]
     pub fn watch_body(&self, body: &[u8]) {
         let watch = |text: &str| {
             uses::find_in_body(text, |kind, value| self.0.lock().watch(kind, value));
@@ -160,7 +157,6 @@ impl Redactor {
 
     /// Like [`Self::watch_response`], but also watches values with spaces. In an error response,
     /// those are usually sentences about a field, such as `"password": "is too short"`.
-    #[doc(hidden)]
     pub fn watch_successful_response(&self, body: &[u8]) {
         let text = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
         self.watch_suspects(

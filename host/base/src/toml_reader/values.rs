@@ -115,7 +115,6 @@ impl Reader {
     }
 
     /// Reads the rate of a plugin, or of a limit that plugins share.
-    #[doc(hidden)]
     pub fn rate_limit(&self, key: &str) -> Option<outboxd_core::Rate> {
         let calls = self.rate(key)?;
         if !(1.0 / 3600.0..=100_000.0).contains(&calls) {
@@ -161,7 +160,6 @@ impl Reader {
 
     /// Finds an entry of the table `key` whose value is `{ env = … }` or `{ file = … }`. Returns
     /// the name of the entry, and `"env"` or `"file"`.
-    #[doc(hidden)]
     pub fn reference_in(&self, key: &str) -> Option<(String, &'static str)> {
         let Value::Table(table) = &self.node.entries.get(key)?.value else { return None };
         table.entries.iter().find_map(|(name, entry)| {

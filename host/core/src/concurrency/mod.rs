@@ -9,7 +9,6 @@ mod limit;
 use std::time::Duration;
 
 pub use compat::{Concurrency, Started};
-#[doc(hidden)]
 pub use limit::{Bounds, Call, Limit};
 
 /// The number of slots that a plugin starts with. Only timeouts and refusals lead to fewer.

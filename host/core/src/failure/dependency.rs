@@ -22,7 +22,6 @@ impl Dependency {
 
     /// The message's own content. The success of another message never counts as a recovery of this
     /// cause.
-    #[doc(hidden)]
     pub const MESSAGE: Dependency = Dependency(1);
 
     /// The scheme, host and port of a URL.

@@ -140,7 +140,6 @@ impl EarlyRetries {
 
     /// Lets each probe be a batch. Probes of one message would split the failed batches, whose
     /// parts would then each need a call.
-    #[doc(hidden)]
     pub fn set_messages_per_call(&mut self, count: usize) {
         self.messages_per_call = count;
     }

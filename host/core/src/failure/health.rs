@@ -92,14 +92,12 @@ impl Health {
 
     /// Notes that the version has delivered a message in another process. Unlike a success, that
     /// clears no faults.
-    #[doc(hidden)]
     pub fn note_success_elsewhere(&mut self) {
         self.is_known_to_work = !self.was_denied;
     }
 
     /// Notes that the version was denied a host or a secret. This process may lack a secret that
     /// other processes had, so from now on only a success in this process counts.
-    #[doc(hidden)]
     pub fn note_denial(&mut self) {
         if !self.succeeded {
             self.was_denied = true;

@@ -47,12 +47,9 @@ pub use dead_letter::{dead_letter_event, is_dead_letter_event};
 pub use dependency::{CallDetails, Contacts, Dependency};
 pub use early_retries::{DelayedMessage, EarlyRetries, Position};
 pub use health::{Admission, Fault, Health};
-#[doc(hidden)]
 pub use off_schedule::{HELD_BACK, HOLD_MAX};
 pub use outages::{Outage, Outages};
-#[doc(hidden)]
 pub use previous::{Carryover, Previous};
-#[doc(hidden)]
 pub use retry_share::SlotUse;
 pub use retry_share::{Pick, RetryShare, retry_slots};
 pub use streak::Streak;

@@ -29,7 +29,6 @@ pub const HELD_BACK: &str = "held back until its turn";
 /// The shortest interval between the probes of an ordered key.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(15);
 
-#[doc(hidden)]
 impl EndedAttempt<'_> {
     /// Releases a held-back message without using an attempt. `cause` identifies the
     /// [`crate::pacing::Line`] that it waits in. It is due after `within` unless it is woken, and

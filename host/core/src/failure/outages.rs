@@ -139,7 +139,6 @@ impl Outages {
     }
 
     /// Returns whether every call that used the dependency has failed for a while.
-    #[doc(hidden)]
     pub fn is_down(&self, plugin: &str, cause: Dependency, now: Instant) -> bool {
         self.plugins
             .get(plugin)
@@ -149,7 +148,6 @@ impl Outages {
 
     /// Returns whether a message keeps failing although the dependency works for other messages.
     /// `last` is the message's attempt before the one that has just failed.
-    #[doc(hidden)]
     pub fn fails_alone(
         &self,
         plugin: &str,

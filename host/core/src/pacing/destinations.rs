@@ -151,7 +151,6 @@ impl Paces {
 
     /// Returns whether a destination's first attempts are sent at full speed only to test whether
     /// their gap is needed.
-    #[doc(hidden)]
     pub fn is_in_test(&self, destination: Dependency, now: Instant) -> bool {
         self.destinations
             .get(&destination)
@@ -159,7 +158,6 @@ impl Paces {
     }
 
     /// Returns whether a destination has refused a request recently.
-    #[doc(hidden)]
     pub fn refuses_some(&self, destination: Dependency, now: Instant) -> bool {
         self.destinations.get(&destination).is_some_and(|state| state.is_paced(now))
     }
@@ -220,7 +218,6 @@ impl Paces {
     }
 
     /// Like [`Paces::start`], for a first attempt whose response must not change the pace.
-    #[doc(hidden)]
     pub fn start_uncounted(&mut self, line: Line, wait: Duration, now: Instant) -> Ticket {
         let state =
             self.destinations.entry(line.destination).or_insert_with(|| DestinationState::new(now));

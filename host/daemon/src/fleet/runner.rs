@@ -14,7 +14,7 @@ use outboxd_base::schedule::Schedule;
 use outboxd_relay::delivery::Stopped;
 use outboxd_relay::metrics::{Figures, Gauges, Snapshot};
 use outboxd_relay::scheduler::Scheduler;
-use outboxd_store::{StoreError, TopicStats};
+use outboxd_store::{OutboxError, TopicStats};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -129,17 +129,16 @@ impl OutboxRunner {
                 Ok(Ok(open)) => return Some(open),
                 Ok(Err(error)) => error,
                 Err(panic) => {
-                    StoreError::Broken(format!("outboxd itself failed, please report it: {panic}"))
+                    OutboxError::broken(format!("outboxd itself failed, please report it: {panic}"))
                 }
             };
             let why = redact::text(&format!("{error} ({})", outbox.described())).into_owned();
             // An error is logged when its kind changes. All errors of an outage have the empty
             // kind, even if their text varies. For any other error, the kind is its text.
-            let (kind, delay_max) = match error {
-                StoreError::Unavailable(_) | StoreError::Locked(_) => {
-                    (String::new(), REOPEN_UNAVAILABLE_MAX)
-                }
-                StoreError::Refused(_) | StoreError::Broken(_) => (why.clone(), REOPEN_BROKEN_MAX),
+            let (kind, delay_max) = if error.is_temporary() {
+                (String::new(), REOPEN_UNAVAILABLE_MAX)
+            } else {
+                (why.clone(), REOPEN_BROKEN_MAX)
             };
             if logged_kind.as_ref() != Some(&kind) {
                 warn!("cannot open the outbox: {why}; retrying");

@@ -10,7 +10,7 @@ use outboxd_core::connection::SeenAddresses;
 use outboxd_plugin::PluginHost;
 use outboxd_relay::delivery::{Dispatcher, Relay, Stopped};
 use outboxd_relay::metrics::FleetMetrics;
-use outboxd_store::{Notify, Prepare, ServerOptions, Servers, Store, StoreError, StoreOptions};
+use outboxd_store::{Notify, OutboxError, Prepare, ServerOptions, Servers, Store, StoreOptions};
 use tokio::time::timeout;
 use tracing::{Span, error, error_span, info, warn};
 
@@ -101,7 +101,7 @@ impl Shared {
         &self,
         outbox: &OutboxConfig,
         stamps: &SiblingStamps,
-    ) -> Result<OpenOutbox, StoreError> {
+    ) -> Result<OpenOutbox, OutboxError> {
         let connected = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await;
         // The guard refuses an outbox with another environment's stamp. Siblings without a stamp
         // wait for this one's to be read, and `mark_attempted` ends that wait, even after a failure
@@ -128,7 +128,7 @@ impl Shared {
     /// Migrates the outbox, or only checks its version if `migrate` is off. If the migration fails
     /// for lack of privileges or because the table stays locked, the outbox still opens, provided
     /// that its schema is new enough to deliver.
-    pub async fn prepare_schema(&self, outbox: &OutboxConfig) -> Result<(), StoreError> {
+    pub async fn prepare_schema(&self, outbox: &OutboxConfig) -> Result<(), OutboxError> {
         let options = &self.options(outbox)?;
         let check = || self.servers.prepare(options, Prepare::Check);
         if outbox.migrate == MigrateMode::Off {
@@ -143,7 +143,7 @@ impl Shared {
                     outbox.described()
                 );
             }
-            Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => match check().await {
+            Err(error) if error.is_broken() || error.is_locked() => match check().await {
                 // The check passes, so the schema can deliver, although it is not the latest.
                 Ok(found) if found.from < found.to => {
                     warn_about_old_schema(options, &found, &error)
@@ -156,9 +156,9 @@ impl Shared {
         Ok(())
     }
 
-    fn options(&self, outbox: &OutboxConfig) -> Result<StoreOptions, StoreError> {
+    fn options(&self, outbox: &OutboxConfig) -> Result<StoreOptions, OutboxError> {
         let options = outbox_options(&self.config, outbox)
-            .map_err(|error| StoreError::Broken(format!("{error:#}")))?;
+            .map_err(|error| OutboxError::broken(format!("{error:#}")))?;
         Ok(self.with_address_tracking(options))
     }
 

@@ -39,7 +39,6 @@ pub(crate) struct TrackedSend<'a> {
 impl CallEgress {
     /// Refuses any further write. If the call must not be retried because a write may have arrived,
     /// returns the reason.
-    #[doc(hidden)]
     pub fn close_writes(&self) -> Option<String> {
         let mut writes = self.at_most_once_writes.as_ref()?.lock();
         let reason = writes.close()?;
@@ -47,7 +46,6 @@ impl CallEgress {
     }
 
     /// Records a checkpoint, which lets a retry skip the writes that have ended.
-    #[doc(hidden)]
     pub fn note_saved_checkpoint(&self) {
         if let Some(writes) = &self.at_most_once_writes {
             writes.lock().save_checkpoint();

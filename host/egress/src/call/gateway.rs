@@ -113,26 +113,22 @@ impl Gateway {
     }
 
     /// Sets the responses for `run --capture`, once the version has passed its test cases.
-    #[doc(hidden)]
     pub fn set_capture_mocks(&self, mocks: CaptureMocks) {
         self.capture_mocks.get_or_init(|| mocks);
     }
 
     /// Returns a gateway whose records have headers and bodies.
-    #[doc(hidden)]
     pub fn with_full_records(&self) -> Arc<Self> {
         Arc::new(Gateway { records_in_full: true, ..self.clone() })
     }
 
     /// Returns a gateway that never resends an email, or a request such as a `POST`.
-    #[doc(hidden)]
     pub fn at_most_once(&self) -> Arc<Self> {
         Arc::new(Gateway { at_most_once: true, ..self.clone() })
     }
 
     /// Returns the settings that make a call repeatable, such as a fixed clock. They are set when
     /// two plugin versions are compared on mock responses, and are unrelated to `outboxd replay`.
-    #[doc(hidden)]
     pub fn replay(&self) -> Option<crate::Replay> {
         if let Transport::Mock(script) = &self.transport { script.replay } else { None }
     }

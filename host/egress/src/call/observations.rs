@@ -97,7 +97,6 @@ impl CallEgress {
     }
 
     /// Returns the key in `[limits]` of a budget that the call has used up.
-    #[doc(hidden)]
     pub fn reached_limit(&self) -> Option<&'static str> {
         self.reached_limit.get().copied()
     }
@@ -138,7 +137,6 @@ impl CallEgress {
 
     /// Returns how many writes may have had an effect. Writes that their target rejected as invalid
     /// don't count. Returns `None` if the call may have used raw TCP.
-    #[doc(hidden)]
     pub fn writes(&self) -> Option<usize> {
         let writes = self
             .effect_count

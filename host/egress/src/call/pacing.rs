@@ -16,7 +16,6 @@ use tokio::time::Instant;
 use super::state::CallEgress;
 use super::target_health::HealthSignal;
 
-#[doc(hidden)]
 impl CallEgress {
     pub fn set_pacing(&self, pacing: Arc<CallPacing>) {
         // Raw TCP could have an effect at any moment, so such a call is never held back.

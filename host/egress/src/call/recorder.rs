@@ -103,13 +103,11 @@ impl Transcripts {
 impl CallEgress {
     /// Returns whether the record has headers, bodies and log lines. A stored batch has none,
     /// because they may be about any of its messages, unless the relay is capturing.
-    #[doc(hidden)]
     pub fn records_in_full(&self) -> bool {
         self.capture().is_some() || (self.gateway.records_in_full && !self.is_stored_batch())
     }
 
     /// Sets the number of the latest checkpoint, which is recorded with each later exchange.
-    #[doc(hidden)]
     pub fn set_step(&self, step: u32) {
         let mut recorder = self.recorder.lock();
         recorder.step = step;
@@ -118,7 +116,6 @@ impl CallEgress {
     }
 
     /// Records that the handler has read its checkpoint.
-    #[doc(hidden)]
     pub fn end_prelude(&self) {
         let Recorder { entries, prelude_len, .. } = &mut *self.recorder.lock();
         prelude_len.get_or_insert(entries.len());
@@ -173,7 +170,6 @@ impl CallEgress {
         record
     }
 
-    #[doc(hidden)]
     pub fn note_follow_up(&self) {
         let mut recorder = self.recorder.lock();
         recorder.decisive = None;
@@ -181,7 +177,6 @@ impl CallEgress {
     }
 
     /// Describes how the call's last write has failed. If it only read, its last read counts.
-    #[doc(hidden)]
     pub fn last_write_failure(&self, check: StatusCheck) -> Option<String> {
         match self.recorder.lock().decisive.as_ref()? {
             Entry::Request { record, .. } => record.describe_failure(check),
@@ -192,7 +187,6 @@ impl CallEgress {
     }
 
     /// Returns the idempotency keys of the requests in the record.
-    #[doc(hidden)]
     pub fn sent_keys(&self) -> SentKeys {
         let mut keys = SentKeys::default();
         for (step, entry) in &self.recorder.lock().entries {
@@ -215,7 +209,6 @@ impl CallEgress {
 
     /// Ends the recording, and returns the redacted transcripts. If the call `has_failed`, they
     /// keep more of each response.
-    #[doc(hidden)]
     pub fn take_transcripts(&self, has_failed: bool) -> Transcripts {
         let Recorder { entries, omitted, prelude_len, .. } =
             std::mem::take(&mut *self.recorder.lock());

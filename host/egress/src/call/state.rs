@@ -184,18 +184,15 @@ impl CallEgress {
         self.batch.get_or_init(|| claims);
     }
 
-    #[doc(hidden)]
     pub fn set_memory(&self, memory: CallMemory) {
         self.memory.get_or_init(|| memory);
     }
 
-    #[doc(hidden)]
     pub fn set_call_deadline(&self, deadline: CallDeadline) {
         self.call_deadline.get_or_init(|| deadline);
     }
 
     /// Returns the call's deadline. If none was set, it is `ends` without extensions.
-    #[doc(hidden)]
     pub fn call_deadline(&self) -> &CallDeadline {
         self.call_deadline.get_or_init(|| CallDeadline::fixed(self.ends))
     }
@@ -254,7 +251,6 @@ impl CallEgress {
 
     /// Returns `signature`, which was made with the secret `name`. When two plugin versions are
     /// compared, it returns a repeatable substitute instead.
-    #[doc(hidden)]
     pub fn signature_for_guest(
         &self,
         signature: Vec<u8>,

@@ -78,7 +78,6 @@ impl Lookups {
     }
 
     /// Uses at most this many threads.
-    #[doc(hidden)]
     pub fn with_limit(resolver: Arc<dyn Resolve>, threads: usize) -> Arc<Self> {
         let names_max = threads.min(NAMES_MAX);
         Arc::new(Lookups {

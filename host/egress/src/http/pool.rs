@@ -53,7 +53,6 @@ impl Default for Pools {
 
 impl Pools {
     /// Allows this many open connections, whether they are idle or in use.
-    #[doc(hidden)]
     pub fn with_limit(connections: usize) -> Self {
         let idle = Idle { connections: IdleSet::new(IDLE_CONNECTIONS_MAX), has_sweeper: false };
         Pools {

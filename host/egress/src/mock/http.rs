@@ -108,7 +108,6 @@ impl Script {
 
     /// Creates targets that give each request the first unused response to the same request line,
     /// or else 200.
-    #[doc(hidden)]
     pub fn replaying(
         recorded: Vec<(String, ScriptedReply)>,
         brokers: BrokerScript,
@@ -118,7 +117,6 @@ impl Script {
     }
 
     /// For each request so far, the index of the recorded response that it got.
-    #[doc(hidden)]
     pub fn used(&self) -> Vec<Option<usize>> {
         self.used.lock().clone()
     }
@@ -160,13 +158,11 @@ impl Script {
         self.received().into_iter().map(|received| received.request).collect()
     }
 
-    #[doc(hidden)]
     pub fn received(&self) -> Vec<Received> {
         self.received.lock().clone()
     }
 
     /// The names of the secrets that have signed something in a comparison.
-    #[doc(hidden)]
     pub fn signing_keys(&self) -> BTreeSet<String> {
         self.signing_keys.lock().clone()
     }

@@ -41,7 +41,6 @@ pub struct Grants {
 
 impl Grants {
     /// Returns whether requests may go to more than one origin, broker or customer endpoint.
-    #[doc(hidden)]
     pub fn has_several_servers(&self) -> bool {
         let has_wildcard = self.hosts.iter().any(|host| !host.is_exact());
         has_wildcard || !self.endpoint_hosts.is_empty() || self.hosts.len() + self.brokers.len() > 1

@@ -31,7 +31,6 @@ use outboxd_core::{
 
 pub use self::compat::{dead_letter_topic, endpoint_options, read_secrets};
 pub use self::credentials::credential_allowlist;
-#[doc(hidden)]
 pub use self::extras::{ManifestExtras, SilencedWarnings};
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
 pub use self::rollout::Rollout;

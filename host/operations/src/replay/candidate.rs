@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use outboxd_core::{CopyTopic, Lineage, MessageId, Reason, Routing, State};
-use outboxd_store::{Extent, Listed, OutboxAdmin, ReplayFacts, StoreError};
+use outboxd_store::{Extent, Listed, OutboxAdmin, OutboxError, ReplayFacts};
 
 use crate::format::is_in_doubt;
 
@@ -35,8 +35,8 @@ impl Candidate {
     pub async fn load(
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
-    ) -> Result<Vec<Candidate>, StoreError> {
-        let facts = store.replays()?.replay_facts(ids).await?;
+    ) -> Result<Vec<Candidate>, OutboxError> {
+        let facts = store.replay_facts(ids).await?;
         let mut facts: HashMap<String, ReplayFacts> =
             facts.into_iter().map(|row| (row.id.to_string(), row)).collect();
         let candidate = |Listed { summary, last, .. }: Listed| {
@@ -114,8 +114,7 @@ impl Candidate {
 pub async fn expired(
     store: &dyn OutboxAdmin,
     ids: Vec<MessageId>,
-) -> Result<HashSet<MessageId>, StoreError> {
-    let facts =
-        if ids.is_empty() { Vec::new() } else { store.replays()?.replay_facts(&ids).await? };
+) -> Result<HashSet<MessageId>, OutboxError> {
+    let facts = if ids.is_empty() { Vec::new() } else { store.replay_facts(&ids).await? };
     Ok(facts.iter().filter(|row| row.is_expired).map(|row| row.id).collect())
 }

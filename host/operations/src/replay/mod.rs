@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use outboxd_base::times::moment;
 use outboxd_core::{MessageId, Routing, State};
-use outboxd_store::{Copies, OutboxAdmin, RecipientSearch, StoreError};
+use outboxd_store::{Copies, OutboxAdmin, OutboxError, RecipientSearch};
 
 use self::recipient::Recipient;
 use self::select::RowChange;
@@ -66,8 +66,6 @@ pub struct Replay {
     in_doubt: bool,
     /// Selects only the messages and copies whose delivery was captured.
     captured: bool,
-    /// Whether the store can search for a recipient's copies. Otherwise, all rows are examined.
-    finds_copies: bool,
 }
 
 impl Replay {
@@ -137,30 +135,17 @@ impl Replay {
         query.search.oldest_first = true;
         // No plugin has event types until `with_types` sets them.
         let types = PluginTypes::new(plugins.clone(), |_| None);
-        let finds_copies = store.contents().is_ok();
-        Ok(Replay {
-            request,
-            query,
-            copy_filter,
-            recipient,
-            plugins,
-            types,
-            in_doubt,
-            captured,
-            finds_copies,
-        })
+        Ok(Replay { request, query, copy_filter, recipient, plugins, types, in_doubt, captured })
     }
 
     /// Makes the replay respect the plugins' `event_type` and `subscribe_types`.
-    #[doc(hidden)]
     pub fn with_types(self, types: PluginTypes) -> Replay {
         Replay { types, ..self }
     }
 
     /// Makes the replay of a fanned-out message apply to all of its delivered copies. It has no
     /// effect if the request names a subscriber or an endpoint.
-    #[doc(hidden)]
-    pub async fn with_recipients(mut self, store: &dyn OutboxAdmin) -> Result<Replay, StoreError> {
+    pub async fn with_recipients(mut self, store: &dyn OutboxAdmin) -> Result<Replay, OutboxError> {
         if self.recipient.is_none() {
             self.copy_filter.copies = Copies::All;
             // A filter that consists of one full ID is treated like naming that ID.
@@ -204,7 +189,6 @@ impl Replay {
         selection: &Selection,
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<Done, ChangeError> {
-        let replays = store.replays()?;
         let mut changed = 0;
         // A step changes one row: it makes a message pending again, or inserts a copy.
         for steps in selection.steps.chunks(BATCH as usize) {
@@ -232,14 +216,14 @@ impl Replay {
                 }
             }
             if !requeued.is_empty() {
-                changed += replays
+                changed += store
                     .requeue(&requeued)
                     .await
                     .map_err(|error| ChangeError { changed, error })?;
             }
             // Don't run an empty insert: without fan-out, the role may lack the insert privilege.
             if !copies.is_empty() {
-                changed += replays
+                changed += store
                     .insert_copies(&copies)
                     .await
                     .map_err(|error| ChangeError { changed, error })?;
@@ -291,6 +275,6 @@ pub fn describe_reach(oldest_ms: Option<i64>) -> String {
 
 /// Returns when the oldest message that can be replayed was delivered. Milliseconds since the
 /// epoch.
-pub async fn oldest_delivery(store: &dyn OutboxAdmin) -> Result<Option<i64>, StoreError> {
-    store.replays()?.oldest_delivery().await
+pub async fn oldest_delivery(store: &dyn OutboxAdmin) -> Result<Option<i64>, OutboxError> {
+    store.oldest_delivery().await
 }

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd_core::{CopyTopic, MessageId, Reason, Routing, State, endpoint_topic};
-use outboxd_store::{Copies, NewCopy, OutboxAdmin, RecipientSearch, Requeue, Search, StoreError};
+use outboxd_store::{Copies, NewCopy, OutboxAdmin, OutboxError, RecipientSearch, Requeue, Search};
 use serde::Serialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -165,13 +165,11 @@ impl Selection {
     }
 
     /// The fanned-out messages that were skipped, with the plugins that they went to.
-    #[doc(hidden)]
     pub fn left_out(&self) -> &LeftOut {
         &self.fanned_out
     }
 
     /// The number of copies that match, but are skipped because they are in doubt.
-    #[doc(hidden)]
     pub fn in_doubt_skipped(&self) -> u64 {
         self.in_doubt_skipped
     }
@@ -239,7 +237,7 @@ impl Replay {
         &self,
         store: &dyn OutboxAdmin,
         limit: usize,
-    ) -> Result<Selection, StoreError> {
+    ) -> Result<Selection, OutboxError> {
         let mut found = Findings::default();
         self.classify_all(store, &self.request.ids, &mut found).await?;
         self.classify_copies_of_deleted(store, &mut found).await?;
@@ -295,9 +293,9 @@ impl Replay {
     /// Returns whether the recipient may have no copy of a message that it is to get. A delivered
     /// copy from before the period shows that an endpoint existed, and that retention has kept its
     /// later copies. That saves a search for the tenant's events, which no index finds.
-    async fn may_lack_copies(&self, store: &dyn OutboxAdmin) -> Result<bool, StoreError> {
+    async fn may_lack_copies(&self, store: &dyn OutboxAdmin) -> Result<bool, OutboxError> {
         let Search { topics, time_ms, .. } = &self.query.search;
-        let may_trust = self.finds_copies && !self.request.missed && topics.is_empty();
+        let may_trust = !self.request.missed && topics.is_empty();
         match &self.recipient {
             Some(recipient @ Recipient::Endpoint(..)) if may_trust && self.makes_copies() => {
                 let states = vec![State::Delivered];
@@ -321,7 +319,6 @@ impl Replay {
         // except for an ID, a text or the end of a period.
         let needs_originals = may_lack_copies
             || matches!(recipient, Recipient::Subscriber(_))
-            || !self.finds_copies
             || self.has_ids()
             || search.text.is_some()
             || search.time_ms.end < Search::ALWAYS.end;
@@ -354,9 +351,7 @@ impl Replay {
     /// match by the topic and key of their event, which retention may have deleted.
     fn copies_of(&self, recipient: &Recipient) -> RecipientSearch {
         let (copies, endpoints) = match recipient {
-            Recipient::Endpoint(endpoint, _) if self.finds_copies => {
-                (Copies::All, vec![endpoint.id.clone()])
-            }
+            Recipient::Endpoint(endpoint, _) => (Copies::All, vec![endpoint.id.clone()]),
             _ => (Copies::Undelivered, Vec::new()),
         };
         RecipientSearch { copies, endpoints, ..RecipientSearch::default() }
@@ -374,7 +369,7 @@ impl Replay {
         &self,
         store: &dyn OutboxAdmin,
         found: &mut Findings,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         let Some(recipient) = &self.recipient else { return Ok(()) };
         let mut named = self.request.ids.clone();
         named.extend(self.query.id.as_ref().and_then(IdPart::whole));
@@ -403,7 +398,7 @@ impl Replay {
         store: &dyn OutboxAdmin,
         ids: &[MessageId],
         found: &mut Findings,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         for ids in ids.chunks(BATCH as usize) {
             Candidate::load(store, ids)
                 .await?
@@ -478,7 +473,7 @@ impl Replay {
         store: &dyn OutboxAdmin,
         recipient: &Recipient,
         found: &mut Findings,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         let Some(first) = found.lowest_copy_id else { return Ok(()) };
         let topics =
             BTreeSet::from_iter(found.planned_copies.keys().map(|(_, topic)| topic.clone()))
@@ -597,7 +592,7 @@ async fn drop_copies_in_progress(
     store: &dyn OutboxAdmin,
     recipient: &Recipient,
     found: &mut Findings,
-) -> Result<(), StoreError> {
+) -> Result<(), OutboxError> {
     let Recipient::Endpoint(_, plugins) = recipient else { return Ok(()) };
     for plugin in plugins {
         let subscribed = found.original_topics.iter().filter(|topic| plugin.subscribes_to(topic));

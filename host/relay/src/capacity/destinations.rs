@@ -40,15 +40,6 @@ pub struct LineRoom {
     pub started_messages: u64,
 }
 
-/// How a held-back message becomes due again.
-#[derive(Clone, Copy, Debug)]
-pub enum Hold {
-    /// `delay` is at most [`super::HELD_BACK_FOR`], and gives the message its place in the line.
-    UntilWoken { delay: Duration },
-    /// Its store can't wake messages.
-    UntilDue,
-}
-
 impl<M> Capacity<M> {
     /// Decides when a request of a running call may be sent. Also returns whether the call has
     /// *moved*. If each of a plugin's servers has its own limit, a call counts against that limit
@@ -104,20 +95,22 @@ impl<M> Capacity<M> {
         Some(&mut self.plugins.get_mut(plugin)?.held_back.paces)
     }
 
-    /// Puts a message into a line, and returns the delay after which it is due.
-    pub fn hold_back(&mut self, plugin: &str, line: Line, hold: Hold, now: Instant) -> Duration {
+    /// Puts a message into a line, and returns the delay after which it is due. `delay` is at most
+    /// [`super::HELD_BACK_FOR`], and gives the message its place in the line.
+    pub fn hold_back(
+        &mut self,
+        plugin: &str,
+        line: Line,
+        delay: Duration,
+        now: Instant,
+    ) -> Duration {
         let Some(plugin) = self.plugins.get_mut(plugin) else { return Duration::ZERO };
-        match (plugin.batch_load(), hold) {
-            (None, Hold::UntilWoken { delay }) => {
-                plugin.held_back.remember(line, now);
-                delay
-            }
-            (load, _) => {
-                let server_wait = plugin.automatic.expected_wait(line, now);
-                let messages_per_call = load.map_or(1, |load| load.messages_per_call);
-                plugin.held_back.push_with_estimate(line, server_wait, messages_per_call, now)
-            }
-        }
+        let Some(load) = plugin.batch_load() else {
+            plugin.held_back.remember(line, now);
+            return delay;
+        };
+        let server_wait = plugin.automatic.expected_wait(line, now);
+        plugin.held_back.push_with_estimate(line, server_wait, load.messages_per_call, now)
     }
 
     /// For this `time`, holds back new messages for these lines, so that older ones go first.

@@ -37,7 +37,7 @@ mod tests;
 
 pub use accounts::ClaimMode;
 pub use calls::{Capacity, Released, Start};
-pub use destinations::{Hold, LineRoom};
+pub use destinations::LineRoom;
 pub use held_back::HELD_BACK_FOR;
 pub use message::{Finished, MessageInfo, OutboxId, Slot};
 pub use reserve::{ClaimPlan, Demand, Reservation};

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use outboxd_base::handler::{self, Handlers};
 use outboxd_core::Jitter;
-use outboxd_store::OutboxStore;
+use outboxd_store::delivery::DeliveryStore;
 
 pub use self::options::RelayOptions;
 use crate::delivery::{Concurrency, Relay, Settings, SharedState};
-use crate::metrics::{Metered, MeteredHandlers, Recent};
+use crate::metrics::MeteredHandlers;
 
 /// What the outboxes of one process share: the plugins' workers, rate limits and failure counts. It
 /// also ensures that only one message at a time runs that may have crashed a relay.
@@ -27,7 +27,7 @@ impl Slots {
 
 impl Relay {
     pub fn new(
-        store: Arc<dyn OutboxStore>,
+        store: Arc<dyn DeliveryStore>,
         handlers: Arc<dyn Handlers>,
         draw_jitter: Arc<dyn Fn() -> Jitter + Send + Sync>,
         options: RelayOptions,
@@ -38,7 +38,7 @@ impl Relay {
         let settings = Settings { concurrency, ..options.settings(options.calls_max()) };
         let outbox_name = None;
         Relay::assemble(
-            outboxd_store::adapt(store),
+            store,
             handler::adapt(handlers),
             SharedState::new(concurrency),
             outbox_name,
@@ -52,13 +52,6 @@ impl Relay {
         self.outbox = Some(outbox);
         self.shared = slots.0.clone();
         self
-    }
-}
-
-impl Metered {
-    /// Wraps a store. Its results are also counted in `recent`, for the admin UI.
-    pub fn new(inner: Arc<dyn OutboxStore>, recent: Arc<Recent>) -> Self {
-        Metered::around(outboxd_store::adapt(inner), recent)
     }
 }
 

@@ -36,7 +36,6 @@ impl RelayOptions {
     pub const AUTOMATIC: usize = 0;
 
     /// Converts these options, for a relay that may make `calls_max` concurrent calls.
-    #[doc(hidden)]
     pub fn settings(&self, calls_max: usize) -> Settings {
         let RelayOptions { poll_interval, lease, grace, max_lapses, .. } = *self;
         let concurrency = if self.is_automatic() {

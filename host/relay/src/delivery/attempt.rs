@@ -27,7 +27,7 @@ use outboxd_core::{
     Attempt, AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy,
     Settlement, Target, Transition, admit, in_doubt,
 };
-use outboxd_store::delivery::{DeliveryStore, Note};
+use outboxd_store::delivery::DeliveryStore;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -386,7 +386,7 @@ impl Attempts {
             self.waker.add(&claim.message.topic, wait, carryover.held_back);
         }
 
-        // Build what is written: the settlement, and a note if there is anything to add to it.
+        // Build what is written.
         let events = match transition {
             Transition::Dead { .. } if !is_cancelled_by_producer => {
                 dead_letter_events(&dead_letter_topics(), &claim.message, &transition)
@@ -406,8 +406,7 @@ impl Attempts {
             }
             _ => Duration::ZERO,
         };
-        let note = Some(Note { wait, carryover, overdue_by, events, log, transcript })
-            .filter(|note| *note != Note::default());
+
         let record = AttemptRecord {
             attempt,
             took,
@@ -423,6 +422,12 @@ impl Attempts {
             record,
             follow_ups,
             has_checkpoint,
+            wait,
+            carryover,
+            overdue_by,
+            events,
+            log,
+            transcript,
             ..Settlement::of(&claim, transition)
         };
 
@@ -453,13 +458,8 @@ impl Attempts {
             publishing,
         };
 
-        let mut result = PendingResult {
-            settlement,
-            note,
-            resources,
-            urgency: Urgency::IMMEDIATE,
-            siblings: None,
-        };
+        let mut result =
+            PendingResult { settlement, resources, urgency: Urgency::IMMEDIATE, siblings: None };
         if !must_not_wait {
             result.urgency =
                 Urgency { is_awaited: result.is_awaited(), queued: self.queued(worker) };

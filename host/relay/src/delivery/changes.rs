@@ -33,7 +33,7 @@ impl Changes {
             self.due_time.notify_one();
         }
         let published = batch.settlements.iter().flat_map(Settlement::published);
-        let dead_letter_events = batch.notes.values().flat_map(|note| &note.events);
+        let dead_letter_events = batch.settlements.iter().flat_map(|settlement| &settlement.events);
         let topics: HashSet<&str> = published
             .filter_map(topic_if_due_now)
             .chain(dead_letter_events.map(|event| &*event.topic))

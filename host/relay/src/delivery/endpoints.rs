@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use outboxd_base::endpoints::{EndpointTopics, Endpoints, Recipient};
 use outboxd_core::Draft;
 use outboxd_store::delivery::DeliveryStore;
-use outboxd_store::{Endpoint, EndpointState, EndpointTarget, OutboxEndpoints, StoreError};
+use outboxd_store::{Endpoint, EndpointState, EndpointTarget, OutboxEndpoints, OutboxError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -40,10 +40,10 @@ impl StoredEndpoints {
     pub fn new(store: Store, runtime: Handle) -> Self {
         StoredEndpoints {
             by_tenant: BatchedLookup::new(|store, tenants| {
-                Box::pin(async move { endpoint_table(&store)?.endpoints_of(&tenants).await })
+                Box::pin(async move { store.endpoints().endpoints_of(&tenants).await })
             }),
             by_id: BatchedLookup::new(|store, ids| {
-                Box::pin(async move { endpoint_table(&store)?.endpoint_targets(&ids).await })
+                Box::pin(async move { store.endpoints().endpoint_targets(&ids).await })
             }),
             store,
             runtime,
@@ -67,7 +67,7 @@ impl StoredEndpoints {
     /// Runs a statement in its own task, and waits for its result.
     async fn write<T: Send + 'static>(
         &self,
-        statement: impl Future<Output = Result<T, StoreError>> + Send + 'static,
+        statement: impl Future<Output = Result<T, OutboxError>> + Send + 'static,
     ) -> Result<T, String> {
         self.runtime
             .spawn(statement)
@@ -100,9 +100,9 @@ impl Endpoints for StoredEndpoints {
         let id = endpoint.id.clone();
         let revision = endpoint.revision;
         let error = error.to_owned();
-        self.write(async move {
-            endpoint_table(&store)?.record_endpoint_failure(&id, revision, &error).await
-        })
+        self.write(
+            async move { store.endpoints().record_endpoint_failure(&id, revision, &error).await },
+        )
         .await
     }
 
@@ -110,10 +110,8 @@ impl Endpoints for StoredEndpoints {
         let store = self.store.clone();
         let id = endpoint.id.clone();
         let revision = endpoint.revision;
-        self.write(
-            async move { endpoint_table(&store)?.record_endpoint_success(&id, revision).await },
-        )
-        .await
+        self.write(async move { store.endpoints().record_endpoint_success(&id, revision).await })
+            .await
     }
 
     async fn disable(
@@ -127,16 +125,10 @@ impl Endpoints for StoredEndpoints {
         let revision = endpoint.revision;
         let reason = reason.to_owned();
         self.write(async move {
-            endpoint_table(&store)?
-                .disable_failing_endpoint(&id, revision, &reason, &notification)
-                .await
+            store.endpoints().disable_failing_endpoint(&id, revision, &reason, &notification).await
         })
         .await
     }
-}
-
-fn endpoint_table(store: &Store) -> Result<&dyn OutboxEndpoints, StoreError> {
-    store.endpoints().ok_or_else(|| StoreError::Broken("this outbox has no endpoints".into()))
 }
 
 fn recipient(target: &EndpointTarget) -> Recipient {
@@ -162,7 +154,7 @@ type Rows<T> = Result<Arc<Vec<T>>, String>;
 /// A key to read, and where to send the result.
 type Waiter<T> = (String, oneshot::Sender<Rows<T>>);
 type ReadStatement<T> =
-    fn(Store, Vec<String>) -> Pin<Box<dyn Future<Output = Result<Vec<T>, StoreError>> + Send>>;
+    fn(Store, Vec<String>) -> Pin<Box<dyn Future<Output = Result<Vec<T>, OutboxError>> + Send>>;
 
 /// A statement that reads the rows of several keys, and the calls that wait for its next run.
 struct BatchedLookup<T> {
@@ -204,7 +196,7 @@ impl<T> BatchedLookup<T> {
     }
 
     async fn run(self: Arc<Self>, store: Store) {
-        let describe = |error: StoreError| format!("cannot read the endpoints: {error}");
+        let describe = |error: OutboxError| format!("cannot read the endpoints: {error}");
         let shared_at = self.shared_at.lock().take();
         if shared_at.is_some_and(|at| BETWEEN_ROUNDS.contains(&at.elapsed())) {
             sleep(LINGER).await;
@@ -217,8 +209,8 @@ impl<T> BatchedLookup<T> {
                 *self.shared_at.lock() = Some(Instant::now());
             }
             // One tenant's unreadable row must not fail the others.
-            let must_read_separately = has_several_keys
-                && matches!(batch_rows, Err(StoreError::Refused(_) | StoreError::Broken(_)));
+            let must_read_separately =
+                has_several_keys && batch_rows.as_ref().is_err_and(|error| !error.is_temporary());
             let batch_rows = batch_rows.map(Arc::new).map_err(describe);
             for (key, sender) in batch {
                 let rows = if must_read_separately {

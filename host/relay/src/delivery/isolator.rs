@@ -150,16 +150,15 @@ impl Isolator {
     /// Tries to write a single result without its dead-letter events, and returns whether that
     /// worked. If not, the result keeps them.
     async fn write_without_event(&mut self, result: &mut ResultBatch, error: &OutboxError) -> bool {
-        if !result.notes.values().any(|note| !note.events.is_empty()) {
+        let events = std::mem::take(&mut result.settlements[0].events);
+        if events.is_empty() {
             return false;
         }
-        let notes = result.notes.clone();
-        result.notes.values_mut().for_each(|note| note.events.clear());
         let is_written = self.writer.try_once(result).await.is_ok();
         if is_written {
             report_dropped_event(&result.settlements[0], &error.to_string());
         } else {
-            result.notes = notes;
+            result.settlements[0].events = events;
         }
         is_written
     }
@@ -213,7 +212,7 @@ impl Isolator {
 ///
 /// 1. Its follow-ups, which turns the result into a failed attempt.
 /// 2. Its dead-letter events.
-/// 3. Its note, if that has a record of what the attempt sent.
+/// 3. Its log and the record of what the attempt sent.
 ///
 /// If none of these is left, the result is dropped, since another try would be rejected too.
 fn replace_rejected(mut result: ResultBatch, error: &str) -> Option<ResultBatch> {
@@ -221,18 +220,17 @@ fn replace_rejected(mut result: ResultBatch, error: &str) -> Option<ResultBatch>
     let resources = result.resources.first_mut()?;
     let id = settlement.id;
     if let Some(publishing) = resources.publishing.take() {
-        result.notes.entry(id).or_default().events = publishing.fail_attempt(settlement, error);
+        settlement.events = publishing.fail_attempt(settlement, error);
         return Some(result);
     }
-    if let Some(note) = result.notes.get_mut(&id)
-        && !note.events.is_empty()
-    {
-        note.events.clear();
+    if !settlement.events.is_empty() {
+        settlement.events.clear();
         report_dropped_event(settlement, error);
         return Some(result);
     }
-    let removed_note = result.notes.remove(&id);
-    if removed_note.is_some_and(|note| !note.transcript.is_empty()) {
+    if !settlement.transcript.is_empty() {
+        settlement.transcript = Default::default();
+        settlement.log = None;
         warn!(message.id = %id, "the database rejected the result of message {id}, so its record is left out: {error}");
         return Some(result);
     }

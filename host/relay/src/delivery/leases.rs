@@ -324,12 +324,16 @@ mod tests {
             payload: b"{}".to_vec(),
             ..MemoryMessage::default()
         });
-        let claim =
-            outboxd_store::OutboxStore::claim(&*store, &[Lane::new("a", 1, Order::None)], LEASE, 1)
-                .await
-                .unwrap()
-                .claims
-                .remove(0);
+        let claim = outboxd_store::Shortcuts::claim_oldest(
+            &*store,
+            &[Lane::new("a", 1, Order::None)],
+            LEASE,
+            1,
+        )
+        .await
+        .unwrap()
+        .claims
+        .remove(0);
         let leases = Leases::new(store, LEASE);
         let recorder = PrometheusBuilder::new().build_recorder();
         let lease = leases.hold(&claim, Instant::now());

@@ -54,11 +54,9 @@ mod writer;
 
 pub(crate) use self::relay::SharedState;
 pub use self::relay::{Once, Relay, Stopped};
-#[doc(hidden)]
 pub use self::{
     dispatcher::Dispatcher,
     settings::{Concurrency, Settings},
 };
 pub use crate::compat::{RelayOptions, Slots};
-#[doc(hidden)]
 pub use outboxd_core::shared_limit::SharedLimit;

@@ -10,7 +10,7 @@ use outboxd_core::failure::{Dependency, Previous};
 use outboxd_core::pacing::Line;
 
 use super::attempt::{Attempts, LeasedMessage};
-use crate::capacity::{HELD_BACK_FOR, Hold};
+use crate::capacity::HELD_BACK_FOR;
 
 /// A message that was due for longer than this is part of a backlog. See [`Caller::is_new`].
 const NEW_FOR: Duration = Duration::from_secs(1);
@@ -43,12 +43,8 @@ impl Attempts {
     /// Puts a message into a line of held-back messages, and returns its delay.
     pub(super) fn join_line(&self, leased: &LeasedMessage, route: &Route, line: Line) -> Duration {
         metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
-        let hold = if self.store.can_wake() {
-            Hold::UntilWoken { delay: leased.hold_delay() }
-        } else {
-            Hold::UntilDue
-        };
-        self.slots.pool.with(|capacity, now| capacity.hold_back(&route.plugin, line, hold, now))
+        let delay = leased.hold_delay();
+        self.slots.pool.with(|capacity, now| capacity.hold_back(&route.plugin, line, delay, now))
     }
 }
 

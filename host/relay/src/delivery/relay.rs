@@ -19,7 +19,7 @@ use outboxd_base::problems::Reports;
 use outboxd_core::failure::{Outages, Pick};
 use outboxd_core::{Admission, Order};
 use outboxd_store::delivery::{DeliveryStore, Scan, WakeCause};
-use outboxd_store::{ClaimTerms, Due, DueTopic, OutboxError, StoreError};
+use outboxd_store::{ClaimTerms, Due, DueTopic, OutboxError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -102,8 +102,8 @@ impl SharedState {
 
 /// A check of the database that has to succeed before the loop claims. See [`Relay::rechecking`]
 /// and [`Relay::guarded_by`].
-type Check<E = StoreError> =
-    Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), E>> + Send>> + Send + Sync>;
+type Check =
+    Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), OutboxError>> + Send>> + Send + Sync>;
 
 /// A running loop. It returns how the relay stopped, and whether it claimed any message.
 type RunFuture<'a> =
@@ -121,7 +121,7 @@ pub struct Relay {
     settings: Settings,
     new_routes: Arc<Notify>,
     recheck: Option<Check>,
-    guard: Option<Check<OutboxError>>,
+    guard: Option<Check>,
     reports: Reports,
 }
 
@@ -180,7 +180,6 @@ impl Relay {
 
     /// Makes the relay's tasks add their failures to `reports`, the list of problems that operators
     /// see.
-    #[doc(hidden)]
     pub fn reporting_to(self, reports: Reports) -> Self {
         Relay { reports, ..self }
     }
@@ -190,7 +189,7 @@ impl Relay {
     /// have to be created again.
     pub fn rechecking<F>(self, recheck: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
-        F: Future<Output = Result<(), StoreError>> + Send + 'static,
+        F: Future<Output = Result<(), OutboxError>> + Send + 'static,
     {
         Relay { recheck: Some(Box::new(move || Box::pin(recheck()))), ..self }
     }
@@ -199,18 +198,6 @@ impl Relay {
     /// after a database error, since another database may have been restored in this one's place.
     /// It also runs before the first claim from a topic, which a paused plugin may have gained.
     pub fn guarded_by<F>(self, guard: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<(), StoreError>> + Send + 'static,
-    {
-        self.guarded_by_typed(move || {
-            let check = guard();
-            async move { check.await.map_err(OutboxError::from) }
-        })
-    }
-
-    /// Like [`Relay::guarded_by`], for a check whose error has a cause.
-    #[doc(hidden)]
-    pub fn guarded_by_typed<F>(self, guard: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), OutboxError>> + Send + 'static,
     {
@@ -260,7 +247,7 @@ impl Relay {
 
     /// Delivers all due messages and returns. It waits for rate limits and pacing, but not for
     /// retries or paused keys. It returns on the first database error.
-    pub async fn run_once(&self, shutdown: CancellationToken) -> Result<Once, StoreError> {
+    pub async fn run_once(&self, shutdown: CancellationToken) -> Result<Once, OutboxError> {
         let (stopped, has_claimed) = self.run_until(Until::NothingIsDue, shutdown, None).await;
         Ok(Once { stopped, has_claimed: has_claimed? })
     }

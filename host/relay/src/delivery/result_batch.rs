@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use outboxd_core::{Held, Settlement, Transition};
 use outboxd_store::OutboxError;
-use outboxd_store::delivery::{DeliveryStore, Note, Notes, Settled, Successors};
+use outboxd_store::delivery::{DeliveryStore, Settled, Successors};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -22,8 +22,6 @@ pub const PARTS: usize = 8;
 /// A result to be written.
 pub struct PendingResult {
     pub settlement: Settlement,
-    /// What is written together with it, such as the handler's log or a dead-letter event.
-    pub note: Option<Note>,
     pub resources: Resources,
     pub urgency: Urgency,
     /// Counts the results that are still to come and should be written with this one, such as those
@@ -73,8 +71,7 @@ impl PendingResult {
     /// Returns whether writing it inserts messages, which needs a privilege and may run the
     /// application's triggers.
     pub fn publishes(&self) -> bool {
-        self.resources.publishing.is_some()
-            || self.note.as_ref().is_some_and(|note| !note.events.is_empty())
+        self.resources.publishing.is_some() || !self.settlement.events.is_empty()
     }
 
     /// Returns whether other messages can start or have to stop once it is written, or a released
@@ -99,24 +96,16 @@ pub struct ResultBatch {
     statement: Statement,
     pub settlements: Vec<Settlement>,
     pub resources: Vec<Resources>,
-    pub notes: Notes,
     /// Whether an earlier try may have succeeded, although its response was lost.
     pub may_be_written: bool,
 }
 
 impl ResultBatch {
     pub fn new(statement: Statement, may_be_written: bool) -> ResultBatch {
-        ResultBatch {
-            statement,
-            settlements: Vec::new(),
-            resources: Vec::new(),
-            notes: Notes::new(),
-            may_be_written,
-        }
+        ResultBatch { statement, settlements: Vec::new(), resources: Vec::new(), may_be_written }
     }
 
-    pub fn push(&mut self, settlement: Settlement, note: Option<Note>, resources: Resources) {
-        self.notes.extend(note.map(|note| (settlement.id, note)));
+    pub fn push(&mut self, settlement: Settlement, resources: Resources) {
         self.settlements.push(settlement);
         self.resources.push(resources);
     }
@@ -134,10 +123,8 @@ impl ResultBatch {
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
         match self.statement {
-            Statement::Settle => store.settle(&self.settlements, &self.notes, successors).await,
-            Statement::Release => {
-                store.release(&self.settlements, &self.notes).await.map(Settled::from)
-            }
+            Statement::Settle => store.settle(&self.settlements, successors).await,
+            Statement::Release => store.release(&self.settlements).await.map(Settled::from),
         }
     }
 
@@ -171,15 +158,14 @@ impl ResultBatch {
         self,
         key_of: impl Fn(usize, &Settlement, &Resources) -> K,
     ) -> BTreeMap<K, ResultBatch> {
-        let ResultBatch { statement, settlements, resources, mut notes, may_be_written } = self;
+        let ResultBatch { statement, settlements, resources, may_be_written } = self;
         let mut groups = BTreeMap::new();
         for (index, (settlement, resources)) in settlements.into_iter().zip(resources).enumerate() {
             let key = key_of(index, &settlement, &resources);
-            let note = notes.remove(&settlement.id);
             groups
                 .entry(key)
                 .or_insert_with(|| ResultBatch::new(statement, may_be_written))
-                .push(settlement, note, resources);
+                .push(settlement, resources);
         }
         groups
     }

@@ -330,7 +330,7 @@ fn take_batches(ready: &mut Vec<PendingResult>) -> [ResultBatch; 3] {
         // A message that is held back again and again should keep a single history entry. Only the
         // store's statement for releases that change no key does that. So held-back messages get
         // their own batch, apart from releases that may change a key.
-        let is_held_back = result.note.as_ref().is_some_and(|note| note.carryover.held_back);
+        let is_held_back = result.settlement.carryover.held_back;
         let batch = if is_held_back {
             &mut held_back
         } else if matches!(result.settlement.transition, Transition::Released { .. }) {
@@ -338,7 +338,7 @@ fn take_batches(ready: &mut Vec<PendingResult>) -> [ResultBatch; 3] {
         } else {
             &mut settled
         };
-        batch.push(result.settlement, result.note, result.resources);
+        batch.push(result.settlement, result.resources);
     }
     [settled, released, held_back]
 }
@@ -463,6 +463,6 @@ mod tests {
             _suspect_permit: None,
             publishing: None,
         };
-        PendingResult { settlement, note: None, resources, urgency, siblings: None }
+        PendingResult { settlement, resources, urgency, siblings: None }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use outboxd_base::outage::Outage;
 use outboxd_base::redact;
 use outboxd_core::shared_limit::{Ledger, RENEW_EVERY, ShareRequest};
-use outboxd_store::{OutboxLimits, StoreError};
+use outboxd_store::{OutboxError, OutboxLimits};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -111,7 +111,7 @@ impl Renewer {
 
     /// Renews the share once. If other relays write the row first in every try, the old share
     /// stays, and that is no error.
-    async fn renew(&mut self, mut request: ShareRequest) -> Result<(), StoreError> {
+    async fn renew(&mut self, mut request: ShareRequest) -> Result<(), OutboxError> {
         for _ in 0..TRIES_MAX {
             let requested_at = Instant::now().into_std();
             let row = self.store.read_limit(&self.name).await?;

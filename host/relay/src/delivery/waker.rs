@@ -129,7 +129,7 @@ impl Waker {
     /// Returns whether this waker wakes retries. If it doesn't, no retry may be delayed beyond its
     /// backoff.
     pub fn wakes_retries(&self) -> bool {
-        self.until == Until::Stopped && self.store.can_wake()
+        self.until == Until::Stopped
     }
 
     pub fn runs_once(&self) -> bool {

@@ -16,7 +16,6 @@ use outboxd_core::{
     Admission, Claim, CopyTopic, EndpointStanding, Outcome, Reason, RetryPolicy, Settlement,
     Transition,
 };
-use outboxd_store::delivery::Notes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
@@ -58,7 +57,7 @@ impl Attempts {
         let first = if suspect_permit.is_some() { Some(suspects.remove(0)) } else { None };
         if !suspects.is_empty() {
             let releases: Vec<Settlement> = suspects.iter().map(suspect_release).collect();
-            if self.store.release(&releases, &Notes::new()).await.is_err() {
+            if self.store.release(&releases).await.is_err() {
                 // This relay may still hold the other suspects, so the first must not start either.
                 let all_suspects =
                     releases.into_iter().chain(first.iter().map(suspect_release)).collect();
@@ -101,7 +100,7 @@ impl Attempts {
             };
             self.results.submit(PendingResult {
                 settlement,
-                note: None,
+
                 resources,
                 urgency: Urgency::IMMEDIATE,
                 siblings: None,

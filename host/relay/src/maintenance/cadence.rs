@@ -34,7 +34,6 @@ pub struct Cadence {
     pub end: CancellationToken,
     activity: Option<watch::Receiver<()>>,
     /// The list of problems to which the task adds its failures.
-    #[doc(hidden)]
     pub reports: Reports,
 }
 
@@ -62,7 +61,6 @@ impl Cadence {
 
     /// Returns an [`Outage`] that logs the task's failures, and lists them as a problem of this
     /// `kind`. `doing` starts the log lines, for example "purging".
-    #[doc(hidden)]
     pub fn outage(&self, kind: &'static str, doing: &str) -> Outage {
         Outage::reported(self.reports.add(kind), doing)
     }

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_store::{OutboxAdmin, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -68,7 +68,10 @@ fn next_pause(completed: u64, took: Duration, last_pause: Duration) -> Duration 
 }
 
 /// Completes the cancellations that can be completed now, and returns how many.
-pub async fn complete(store: &dyn OutboxAdmin, end: &CancellationToken) -> Result<u64, StoreError> {
+pub async fn complete(
+    store: &dyn OutboxAdmin,
+    end: &CancellationToken,
+) -> Result<u64, OutboxError> {
     let mut total = 0;
     while !end.is_cancelled() {
         match store.complete_cancellations(BATCH).await? {

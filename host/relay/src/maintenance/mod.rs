@@ -3,7 +3,6 @@
 mod cadence;
 pub mod cancellations;
 pub mod purge;
-#[doc(hidden)]
 pub mod purge_topics;
 pub mod release_held;
 pub mod repaired_endpoints;

@@ -89,7 +89,8 @@ pub(super) fn state_name(state: Finished) -> &'static str {
 #[cfg(test)]
 mod tests {
     use outboxd_core::{Lane, Order, Settlement, Transition};
-    use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxStore as _};
+    use outboxd_store::Shortcuts as _;
+    use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter};
     use tokio::time::sleep;
     use tokio_util::sync::CancellationToken;
 
@@ -106,10 +107,14 @@ mod tests {
             ..MemoryMessage::default()
         });
         let lanes = [Lane::new("a", 1, Order::None)];
-        let claim =
-            store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.unwrap().claims.remove(0);
+        let claim = store
+            .claim_oldest(&lanes, Duration::from_secs(30), u32::MAX)
+            .await
+            .unwrap()
+            .claims
+            .remove(0);
         let transition = Transition::Delivered;
-        store.settle(&[Settlement::of(&claim, transition)]).await.unwrap();
+        store.settle_only(&[Settlement::of(&claim, transition)]).await.unwrap();
         store
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use outboxd_core::MessageId;
 use outboxd_core::retention::{Periods, TopicRetention};
-use outboxd_store::{Finished, FinishedMessage, OutboxAdmin, StoreError};
+use outboxd_store::{Finished, FinishedMessage, OutboxAdmin, OutboxError};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -66,7 +66,7 @@ impl Purger {
     }
 
     /// Purges the messages whose age has reached one of the periods after `since`.
-    async fn purge_expired_since(&self, since: Instant) -> Result<(), StoreError> {
+    async fn purge_expired_since(&self, since: Instant) -> Result<(), OutboxError> {
         for state in STATES {
             for period in self.periods(state).distinct() {
                 // With a period of 1 h and a last pass 1 min ago, this reads the ages from 60 to 61
@@ -103,7 +103,7 @@ impl Purger {
     }
 
     /// Checks every finished message that is older than the shortest period.
-    async fn sweep(&self) -> Result<(), StoreError> {
+    async fn sweep(&self) -> Result<(), OutboxError> {
         for state in STATES {
             if let Some(shortest) = self.periods(state).distinct().pop_first() {
                 self.purge(state, shortest..=Duration::MAX).await?;
@@ -118,8 +118,8 @@ impl Purger {
         &self,
         state: Finished,
         mut ages: RangeInclusive<Duration>,
-    ) -> Result<(), StoreError> {
-        let store = self.store.contents()?;
+    ) -> Result<(), OutboxError> {
+        let store = &self.store;
         let mut cursor = None;
         let mut purged = 0;
         loop {

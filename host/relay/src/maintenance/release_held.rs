@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use outboxd_base::handler::Handlers;
 use outboxd_core::Order;
-use outboxd_store::{OutboxAdmin, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
@@ -46,7 +46,7 @@ pub async fn unorder(
     store: &dyn OutboxAdmin,
     handlers: &dyn Handlers,
     end: &CancellationToken,
-) -> Result<u64, StoreError> {
+) -> Result<u64, OutboxError> {
     let mut total = 0;
     let is_unordered =
         |topic: &String| handlers.route(topic).is_some_and(|route| route.order == Order::None);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use outboxd_base::handler::Handlers;
 use outboxd_core::CopyTopic;
-use outboxd_store::{OutboxAdmin, StoreError};
+use outboxd_store::{OutboxAdmin, OutboxError};
 
 use super::cadence::Cadence;
 
@@ -60,7 +60,7 @@ pub async fn resume_until(
 async fn resume(
     store: &dyn OutboxAdmin,
     resume_counts: &mut ResumeCounts,
-) -> Result<bool, StoreError> {
+) -> Result<bool, OutboxError> {
     // Despite its name, this also lists topics that are only limited by key. Endpoints' copies are,
     // with the endpoint's ID as their key.
     let mut topics = store.ordered_topics().await?;

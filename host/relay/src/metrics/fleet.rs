@@ -202,9 +202,9 @@ mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
     use outboxd_base::handler::Route;
     use outboxd_core::{Lane, Order, Reason, Settlement, Transition};
+    use outboxd_store::Shortcuts as _;
     use outboxd_store::{
-        MemoryMessage, MemoryStore, NewEndpoint, OutboxEndpoints as _, OutboxStore as _,
-        new_endpoint_secret,
+        MemoryMessage, MemoryStore, NewEndpoint, OutboxEndpoints as _, new_endpoint_secret,
     };
     use tokio::time::Instant;
 
@@ -260,14 +260,14 @@ mod tests {
             ..MemoryMessage::default()
         });
         let claim = store
-            .claim(&[Lane::new(TOPIC, 1, Order::None)], hour, u32::MAX)
+            .claim_oldest(&[Lane::new(TOPIC, 1, Order::None)], hour, u32::MAX)
             .await
             .unwrap()
             .claims
             .remove(0);
         let retry =
             Transition::Pending { after: hour, reason: Reason::Retry, error: "later".into() };
-        store.settle(&[Settlement::of(&claim, retry)]).await.unwrap();
+        store.settle_only(&[Settlement::of(&claim, retry)]).await.unwrap();
         let fleet = FleetMetrics::default();
         let mut sums = Sums::default();
         let snapshot = Arc::<ArcSwap<Snapshot>>::default();

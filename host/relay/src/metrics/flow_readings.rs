@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use outboxd_base::handler::{Handlers, adapt};
 use outboxd_core::{CopyTopic, Order};
-use outboxd_store::{EndpointState, OutboxAdmin, OutboxStore, Period, StoreError, TopicStats};
+use outboxd_store::delivery::DeliveryStore;
+use outboxd_store::{EndpointState, OutboxAdmin, OutboxError, Period, TopicStats};
 use tokio::time::Instant;
 
 use super::flow::{Backlog, Failed, SHARE_EVERY, STOPPED_AFTER, Stop, TRACKED_FROM};
@@ -16,7 +17,7 @@ const READ_EVERY: Duration = Duration::from_secs(15);
 
 pub(super) struct FlowReader {
     pub store: Arc<dyn OutboxAdmin>,
-    pub outbox: Arc<dyn OutboxStore>,
+    pub outbox: Arc<dyn DeliveryStore>,
     pub handlers: Arc<dyn Handlers>,
     pub waits: Arc<LatestWaits>,
     pub next_read: Instant,
@@ -39,7 +40,7 @@ impl Clock {
 }
 
 impl FlowReader {
-    pub async fn read(&mut self, topics: &[TopicStats]) -> Result<(), StoreError> {
+    pub async fn read(&mut self, topics: &[TopicStats]) -> Result<(), OutboxError> {
         if Instant::now() < self.next_read {
             // This count may differ from the one that was read.
             self.needs_rereading |= topics.iter().any(|stats| stats.last_error.is_some());
@@ -64,7 +65,7 @@ impl FlowReader {
     }
 
     /// Returns the age of the oldest message that waits for nothing but its turn.
-    async fn lag(&self, stats: &TopicStats) -> Result<Duration, StoreError> {
+    async fn lag(&self, stats: &TopicStats) -> Result<Duration, OutboxError> {
         let ages = self.waits.lock().ages(&stats.topic);
         let route = adapt(self.handlers.clone()).route(&stats.topic);
         let mut due = Duration::from_millis(stats.oldest_due_ms.unwrap_or(0));
@@ -88,7 +89,7 @@ impl FlowReader {
         Ok(held.get(skipped).map_or(due, |held| due.max(*held)))
     }
 
-    async fn read_stops(&mut self, topics: &[&TopicStats]) -> Result<(), StoreError> {
+    async fn read_stops(&mut self, topics: &[&TopicStats]) -> Result<(), OutboxError> {
         let mut failed = HashMap::new();
         let mut clock = None;
         let was_quiet = std::mem::take(&mut self.quiet);
@@ -129,7 +130,7 @@ impl FlowReader {
         &self,
         topic: &str,
         latest_clock: &mut Option<Clock>,
-    ) -> Result<Vec<Failed>, StoreError> {
+    ) -> Result<Vec<Failed>, OutboxError> {
         let messages = self.store.failed_messages(topic).await?;
         let Some(first) = messages.first() else { return Ok(Vec::new()) };
         let clock = *latest_clock.insert(Clock(first.now_ms, Instant::now()));

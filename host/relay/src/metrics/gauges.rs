@@ -17,7 +17,8 @@ use metrics::{Label, gauge};
 use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
 use outboxd_core::TOPIC_LABELS_MAX;
-use outboxd_store::{DueTopic, Listening, OutboxAdmin, OutboxStore, SnapshotHolder, TopicStats};
+use outboxd_store::delivery::DeliveryStore;
+use outboxd_store::{DueTopic, Listening, OutboxAdmin, SnapshotHolder, TopicStats};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
@@ -86,7 +87,6 @@ impl Snapshot {
 
     /// Returns the oldest open transaction, if it was read recently. An idle outbox is not polled,
     /// so an older reading may show a transaction that has ended long ago.
-    #[doc(hidden)]
     pub fn current_holder(&self) -> Option<&SnapshotHolder> {
         if self.has_responded_recently() { self.holder.as_ref() } else { None }
     }
@@ -99,7 +99,7 @@ impl Snapshot {
 /// Like [`count_until`], for a caller that doesn't need the [`LatestWaits`].
 pub async fn watch_until(
     store: Arc<dyn OutboxAdmin>,
-    outbox: Arc<dyn OutboxStore>,
+    outbox: Arc<dyn DeliveryStore>,
     handlers: Arc<dyn Handlers>,
     latest: Arc<ArcSwap<Snapshot>>,
     gauges: Gauges,
@@ -113,7 +113,7 @@ pub async fn watch_until(
 /// counts the messages. If it is too early for another count, it reads only the lag.
 pub async fn count_until(
     store: Arc<dyn OutboxAdmin>,
-    outbox: Arc<dyn OutboxStore>,
+    outbox: Arc<dyn DeliveryStore>,
     handlers: Arc<dyn Handlers>,
     latest: Arc<ArcSwap<Snapshot>>,
     waits: Arc<LatestWaits>,
@@ -196,7 +196,7 @@ fn delay_after_count(took: Duration) -> Duration {
 /// The state of [`count_until`].
 struct Poller {
     store: Arc<dyn OutboxAdmin>,
-    outbox: Arc<dyn OutboxStore>,
+    outbox: Arc<dyn DeliveryStore>,
     handlers: Arc<dyn Handlers>,
     latest: Arc<ArcSwap<Snapshot>>,
     waits: Arc<LatestWaits>,

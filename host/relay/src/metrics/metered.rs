@@ -12,7 +12,7 @@ use outboxd_core::{
     one_line,
 };
 use outboxd_store::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use outboxd_store::{ClaimTerms, Due, OutboxError, SleeperPage};
 
@@ -39,8 +39,7 @@ const STORED_ERROR_BYTES_MAX: usize = 1024;
 
 impl Metered {
     /// Wraps a store. Its results are also counted in `recent`, for the admin UI.
-    #[doc(hidden)]
-    pub fn around(inner: Arc<dyn DeliveryStore>, recent: Arc<Recent>) -> Self {
+    pub fn new(inner: Arc<dyn DeliveryStore>, recent: Arc<Recent>) -> Self {
         Metered { inner, topics: Arc::default(), outbox: None, recent }
     }
 
@@ -82,7 +81,7 @@ impl Metered {
     ///
     /// A message that was only *routed*, which means copied for its subscribers or endpoints, has
     /// the result `delivered` too.
-    fn record_results(&self, settlements: &[Settlement], notes: &Notes, statuses: &[LeaseStatus]) {
+    fn record_results(&self, settlements: &[Settlement], statuses: &[LeaseStatus]) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut topics: HashMap<&Arc<str>, TopicResults> = HashMap::new();
         for (settlement, status) in settlements.iter().zip(statuses) {
@@ -108,9 +107,7 @@ impl Metered {
             }
             self.count_pause(settlement, &totals.label);
             // A call that was held back has sent nothing, so it has not failed.
-            let is_held_back =
-                notes.get(&settlement.id).is_some_and(|note| note.carryover.held_back);
-            if !is_held_back {
+            if !settlement.carryover.held_back {
                 self.record_if_failed(settlement, &totals.label, now);
             }
         }
@@ -228,7 +225,7 @@ impl DeliveryStore for Metered {
         self.inner.cancelled(ids).await
     }
 
-    fn endpoints(&self) -> Option<&dyn outboxd_store::OutboxEndpoints> {
+    fn endpoints(&self) -> &dyn outboxd_store::OutboxEndpoints {
         self.inner.endpoints()
     }
 
@@ -254,10 +251,6 @@ impl DeliveryStore for Metered {
         self.inner.watches()
     }
 
-    fn can_wake(&self) -> bool {
-        self.inner.can_wake()
-    }
-
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, OutboxError> {
         let claimed = self.inner.claim(lanes, terms).await;
         self.recent
@@ -269,12 +262,11 @@ impl DeliveryStore for Metered {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
-        let settled = self.inner.settle(settlements, notes, successors).await;
+        let settled = self.inner.settle(settlements, successors).await;
         self.recent.writes.note(Statement::Settle, settled).inspect(|settled| {
-            self.record_results(settlements, notes, &settled.statuses);
+            self.record_results(settlements, &settled.statuses);
             self.record_claims(&settled.successors);
         })
     }
@@ -283,15 +275,11 @@ impl DeliveryStore for Metered {
         self.inner.release_successors(successors).await
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         self.inner
-            .release(released, notes)
+            .release(released)
             .await
-            .inspect(|statuses| self.record_results(released, notes, statuses))
+            .inspect(|statuses| self.record_results(released, statuses))
     }
 
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, OutboxError> {
@@ -323,10 +311,11 @@ impl DeliveryStore for Metered {
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
     use outboxd_core::{Claim, KeyPause, Order};
+    use outboxd_store::Shortcuts as _;
+    use outboxd_store::delivery::DeliveryStore as _;
     use outboxd_store::{MemoryMessage, MemoryStore};
 
     use outboxd_core::{KeyPauseCause, Lane, Reason, Settlement, Transition};
-    use outboxd_store::OutboxStore;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -358,7 +347,7 @@ mod tests {
         let store = Metered::new(memory.clone(), Arc::default());
         let claim = async || {
             let lanes = [Lane::new("a", 1, Order::None)];
-            store.claim(&lanes, LEASE, u32::MAX).await.unwrap().claims.remove(0)
+            store.claim_oldest(&lanes, LEASE, u32::MAX).await.unwrap().claims.remove(0)
         };
         claim().await;
         memory.advance(LEASE);
@@ -388,11 +377,15 @@ mod tests {
             ..MemoryMessage::default()
         });
         let lanes = [Lane::new("one-more", 1, Order::None)];
-        let claim =
-            store.claim(&lanes, Duration::from_secs(30), u32::MAX).await.unwrap().claims.remove(0);
+        let claim = store
+            .claim_oldest(&lanes, Duration::from_secs(30), u32::MAX)
+            .await
+            .unwrap()
+            .claims
+            .remove(0);
 
         let transition = Transition::Dead { reason: Reason::Cancelled, error: "gone".into() };
-        store.settle(&[settlement(&claim, transition)]).await.unwrap();
+        store.settle_only(&[settlement(&claim, transition)]).await.unwrap();
 
         assert_eq!(recent.failures()[0].topic, "one-more");
     }
@@ -430,12 +423,12 @@ mod tests {
         });
         let store = Metered::new(memory.clone(), Arc::default());
         let lanes = [Lane::new("a", 1, Order::None)];
-        let stale = store.claim(&lanes, LEASE, u32::MAX).await.unwrap().claims.remove(0);
+        let stale = store.claim_oldest(&lanes, LEASE, u32::MAX).await.unwrap().claims.remove(0);
         memory.advance(LEASE);
-        let fresh = store.claim(&lanes, LEASE, u32::MAX).await.unwrap().claims.remove(0);
+        let fresh = store.claim_oldest(&lanes, LEASE, u32::MAX).await.unwrap().claims.remove(0);
         let failed = Transition::Dead { reason: Reason::Cancelled, error: "late".into() };
         for (claim, transition) in [(stale, failed), (fresh, Transition::Delivered)] {
-            store.settle(&[settlement(&claim, transition)]).await.unwrap();
+            store.settle_only(&[settlement(&claim, transition)]).await.unwrap();
         }
     }
 
@@ -469,7 +462,7 @@ mod tests {
                 ..MemoryMessage::default()
             });
             let claim = store
-                .claim(&lanes, Duration::from_secs(30), u32::MAX)
+                .claim_oldest(&lanes, Duration::from_secs(30), u32::MAX)
                 .await
                 .unwrap()
                 .claims
@@ -484,7 +477,7 @@ mod tests {
             KeyPauseCause::Failures,
             KeyPauseCause::Rate,
         ] {
-            store.settle(&[claim(cause).await]).await.unwrap();
+            store.settle_only(&[claim(cause).await]).await.unwrap();
         }
         let transition = Transition::Released {
             after: Duration::ZERO,

@@ -30,14 +30,12 @@ pub use fleet::{Figures, FleetMetrics};
 pub use flow::SHARE_EVERY;
 pub use gauges::{Gauges, Snapshot, count_until, export_database_up, tell_unrouted, watch_until};
 pub use handlers::MeteredHandlers;
-#[doc(hidden)]
 pub use limits::export_limits_until;
 pub use metered::Metered;
 pub use outboxd_core::TOPIC_LABELS_MAX as TOPICS_MAX;
 pub use recent::{Failure, Recent};
 pub use rollups::Tallying;
 pub use waits::LatestWaits;
-#[doc(hidden)]
 pub use waits::TopicProgress;
 pub use writes::Writes;
 
@@ -63,7 +61,6 @@ pub async fn upkeep_until(metrics: PrometheusHandle, end: CancellationToken) {
 
 /// Renders the metrics that `record` records, with a temporary recorder. This is for series that
 /// have to disappear again, since the process's recorder cannot drop one.
-#[doc(hidden)]
 pub fn render_once(record: impl FnOnce()) -> String {
     let recorder = PrometheusBuilder::new().build_recorder();
     metrics::with_local_recorder(&recorder, || {

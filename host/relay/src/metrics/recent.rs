@@ -25,10 +25,8 @@ pub struct Recent {
     /// Whether the database accepts the delivery loop's statements.
     pub writes: Writes,
     /// What stops delivery: the outbox belongs to another environment, or a part of it is missing.
-    #[doc(hidden)]
     pub stop_reasons: StopReasons,
     /// The current failures of the outbox's tasks.
-    #[doc(hidden)]
     pub reports: Reports,
     /// Tells the background tasks that the outbox may have changed, so they can skip idle ones.
     pub activity: Activity,
@@ -61,7 +59,6 @@ pub struct Failure {
 
 impl Recent {
     /// Returns why the relay delivers nothing although the database responds.
-    #[doc(hidden)]
     pub fn why_stopped(&self) -> Option<String> {
         let StopReasons { environment, schema } = &self.stop_reasons;
         let reason = environment.borrow().clone().or_else(|| schema.borrow().clone());
@@ -92,7 +89,6 @@ impl Recent {
     }
 
     /// Removes the latest failures of these messages.
-    #[doc(hidden)]
     pub fn forget_failures(&self, ids: &[String]) {
         self.state.lock().failures.retain(|failure| !ids.contains(&failure.id));
     }

@@ -103,7 +103,7 @@ impl Tallying {
             return None;
         }
         self.own.lock().add(now_ms(), &tallies);
-        let written = self.query(store.add_tallies_typed(&tallies)).await;
+        let written = self.query(store.add_tallies(&tallies)).await;
         let is_schema_too_old = written.as_ref().is_err_and(OutboxError::is_missing_object);
         if is_schema_too_old { None } else { Some(written) }
     }
@@ -143,11 +143,10 @@ impl Tallying {
     /// Returns this outbox's rollups from the database, if it has them. "Fleet" here means all the
     /// relays that write them.
     pub async fn of_fleet(&self, store: &dyn OutboxAdmin, period: Period) -> Option<Tallies> {
-        self.query(store.tallies_typed(period)).await.ok()
+        self.query(store.tallies(period)).await.ok()
     }
 
     /// Renames causes in this relay's own rollups, to remove what they quote of erased messages.
-    #[doc(hidden)]
     pub fn rename_causes(&self, rename: impl Fn(&str) -> Option<String>) {
         self.own.lock().rename_causes(rename);
     }

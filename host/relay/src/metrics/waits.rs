@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use metrics::{Label, gauge};
 use outboxd_core::CopyTopic;
-use outboxd_store::{EndpointCounts, OutboxAdmin, StoreError, TopicStats, TopicWaits};
+use outboxd_store::{EndpointCounts, OutboxAdmin, OutboxError, TopicStats, TopicWaits};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
@@ -40,7 +40,6 @@ pub struct TopicProgress {
 }
 
 impl LatestWaits {
-    #[doc(hidden)]
     pub fn progress(&self, topic: &str) -> TopicProgress {
         let ages = self.lock().ages(topic);
         let has_failed =
@@ -56,7 +55,6 @@ impl LatestWaits {
     }
 
     /// Returns up to ten customers whose endpoints fail, the latest first.
-    #[doc(hidden)]
     pub fn failing_tenants(&self) -> Vec<String> {
         self.lock().failing_tenants.clone()
     }
@@ -95,7 +93,7 @@ impl Waits {
         &mut self,
         store: &dyn OutboxAdmin,
         counts: &[TopicStats],
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         let may_wait = |stats: &TopicStats| {
             let may_be_held_back = stats.oldest_due_ms > Some(HELD_BACK_MS_MIN)
                 || (stats.pending > 0 && CopyTopic::is_for_endpoints(&stats.topic));

@@ -7,7 +7,7 @@ use outboxd_admin::problems::{self, TopicFacts};
 use outboxd_core::DatabaseKind;
 use outboxd_relay::metrics::TopicProgress;
 use outboxd_store::{
-    Feature, Finding, Notify, OutboxAdmin, Store, StoreError, StoreOptions, Verdict,
+    Feature, Finding, Notify, OutboxAdmin, OutboxError, Store, StoreOptions, Verdict,
 };
 
 use super::manifests::PluginFolder;
@@ -23,7 +23,7 @@ pub async fn examine(
     folder: &PluginFolder,
     features: &[Feature],
     snapshot_max: Duration,
-) -> Result<Vec<Finding>, StoreError> {
+) -> Result<Vec<Finding>, OutboxError> {
     let mut findings = outboxd_store::examine_for(&options, snapshot_max, features).await?;
     let has_failed_check = |check: &str| {
         findings.iter().any(|finding| finding.check == check && finding.verdict == Verdict::Fail)
@@ -60,13 +60,13 @@ pub async fn examine(
         Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
     let admin = &*store.admin;
     // The check of the schema also fails if the role may not read it. Nothing is missing then.
-    let is_incomplete = lacks_tables
-        && admin.schema_typed().await.err().is_none_or(|error| error.is_missing_object());
+    let is_incomplete =
+        lacks_tables && admin.schema().await.err().is_none_or(|error| error.is_missing_object());
     // A check that can't run is reported as unknown, unless that only repeats the failed check of
     // the schema.
-    let mut add = |check, found: Result<Vec<Finding>, StoreError>| match found {
+    let mut add = |check, found: Result<Vec<Finding>, OutboxError>| match found {
         Ok(found) => findings.extend(found),
-        Err(StoreError::Broken(_)) if is_incomplete => {}
+        Err(error) if error.is_broken() && is_incomplete => {}
         Err(error) => findings.push(Finding::unknown(check, &error)),
     };
     add(
@@ -94,7 +94,7 @@ pub async fn examine(
 async fn check_insert_privilege(
     store: &Store,
     key: Option<&str>,
-) -> Result<Option<Finding>, StoreError> {
+) -> Result<Option<Finding>, OutboxError> {
     const CHECK: &str = "follow-ups";
     let Some(key) = key else { return Ok(None) };
     Ok(Some(match store.outbox.missing_insert().await? {
@@ -111,7 +111,7 @@ async fn check_insert_privilege(
 async fn check_messages(
     store: &dyn OutboxAdmin,
     folder: &PluginFolder,
-) -> Result<Vec<Finding>, StoreError> {
+) -> Result<Vec<Finding>, OutboxError> {
     const CHECK: &str = "messages";
     let topics = store.bounded_stats().await?;
     let waits = store.waits().await?;
@@ -156,7 +156,7 @@ async fn check_messages(
 async fn check_stamp(
     store: &dyn OutboxAdmin,
     own: Option<&str>,
-) -> Result<Option<Finding>, StoreError> {
+) -> Result<Option<Finding>, OutboxError> {
     let needs_stamp = own.is_some_and(|name| !environment::allows_capture(name));
     Ok(match environment::Owner::read(store, own).await? {
         environment::Owner::Other(stamp) => Some(other_environment(&stamp, own)),

@@ -16,7 +16,7 @@ use outboxd_base::schedule::Schedule;
 use outboxd_core::endpoint_rules::TEST_TOPIC;
 use outboxd_files::manifest::{ManifestExtras, inserting_key};
 use outboxd_plugin::{Flaw, Manifest, ManifestFile, ManifestRules};
-use outboxd_store::{Feature, Finding, OutboxAdmin, StoreError, TopicStats, Verdict};
+use outboxd_store::{Feature, Finding, OutboxAdmin, OutboxError, TopicStats, Verdict};
 
 use crate::config::{Config, LimitConfig, OutboxConfig};
 
@@ -194,7 +194,7 @@ impl PluginFolder {
         &self,
         store: &dyn OutboxAdmin,
         topics: &[TopicStats],
-    ) -> Result<Vec<Finding>, StoreError> {
+    ) -> Result<Vec<Finding>, OutboxError> {
         let lacks_component = |file: &ManifestFile| {
             !outboxd_plugin::is_plugin(&file.path) && !outboxd_files::has_code(&file.path)
         };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outboxd_admin::operations::across::{Across, Named, Unavailable};
-use outboxd_store::{Finding, StoreError, Verdict, citus};
+use outboxd_store::{Finding, OutboxError, Verdict, citus};
 
 use super::database;
 use super::manifests::PluginFolder;
@@ -35,7 +35,7 @@ pub async fn examine(
     let mut across = outbox::keep_writable(config, listed).await;
     let examine = |outbox: OutboxConfig| async move {
         let options = outbox_options(config, &outbox)
-            .map_err(|error| StoreError::Broken(error.to_string()))?;
+            .map_err(|error| OutboxError::broken(error.to_string()))?;
         database::examine(options, config, folder, &folder.features(&outbox, limits), snapshot_max)
             .await
     };

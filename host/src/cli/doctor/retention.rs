@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::DecimalBytes;
 use outboxd_admin::operations::format::counted;
 use outboxd_base::times::span;
-use outboxd_store::{Finding, Kept, OutboxAdmin, Period, StoreError};
+use outboxd_store::{Finding, Kept, OutboxAdmin, OutboxError, Period};
 
 const CHECK: &str = "retention";
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -15,7 +15,7 @@ const PURGED_WITHIN: Duration = Duration::from_secs(3600);
 pub async fn examine(
     store: &dyn OutboxAdmin,
     retention: Option<Duration>,
-) -> Result<Finding, StoreError> {
+) -> Result<Finding, OutboxError> {
     let delivered = store.kept().await?;
     // The rollups are the counts for the admin UI's charts. Schema 4 has none, and a role may lack
     // the privilege to read them. The size is then not projected.

@@ -1,7 +1,7 @@
 //! Checks that the outbox can record the ticks of the plugins' schedules.
 
 use outboxd_base::times::moment;
-use outboxd_store::{Finding, OutboxAdmin, StoreError, TableName};
+use outboxd_store::{Finding, OutboxAdmin, OutboxError, TableName};
 
 use super::manifests::PluginFolder;
 
@@ -10,7 +10,7 @@ pub async fn examine(
     store: &dyn OutboxAdmin,
     outbox: &TableName,
     folder: &PluginFolder,
-) -> Result<Option<Finding>, StoreError> {
+) -> Result<Option<Finding>, OutboxError> {
     const CHECK: &str = "schedules";
     let mut schedules = folder.plugins.iter().flat_map(|manifest| &manifest.schedules).peekable();
     if schedules.peek().is_none() {
@@ -18,10 +18,14 @@ pub async fn examine(
     }
     let table = outbox.derived("schedules");
     let stored = match store.schedules().await {
-        Err(StoreError::Broken(why)) => {
+        Err(why) if why.is_broken() => {
             let advice =
                 "run \"outboxd migrate\", and the statements that \"outboxd privileges\" prints";
-            return Ok(Some(Finding::fail(CHECK, format!("none can run: {why}"), advice)));
+            return Ok(Some(Finding::fail(
+                CHECK,
+                format!("none can run: {}", why.reason()),
+                advice,
+            )));
         }
         stored => stored?,
     };

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use crate::{
-    Changed, Finished, HistoryEntry, Listed, RecipientSearch, Scanned, Search, StoreError,
+    Changed, Finished, HistoryEntry, Listed, OutboxError, RecipientSearch, Scanned, Search,
 };
 
 /// The operations behind searches by payload field and by recipient, payload repairs, retention
@@ -22,20 +22,22 @@ pub trait OutboxContents: Send + Sync {
     fn payload_bytes_max(&self) -> u64;
 
     /// Loads payloads as they are stored, except those that are too large to deliver.
-    async fn payloads(&self, ids: &[MessageId])
-    -> Result<BTreeMap<MessageId, Vec<u8>>, StoreError>;
+    async fn payloads(
+        &self,
+        ids: &[MessageId],
+    ) -> Result<BTreeMap<MessageId, Vec<u8>>, OutboxError>;
 
     /// Loads the dedup keys of those messages that have one, in no order.
-    async fn dedup_keys(&self, ids: &[MessageId]) -> Result<Vec<String>, StoreError>;
+    async fn dedup_keys(&self, ids: &[MessageId]) -> Result<Vec<String>, OutboxError>;
 
     /// Returns those of the messages that only `run --capture` has delivered, in no order.
-    async fn captured(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError>;
+    async fn captured(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError>;
 
     /// Loads histories, oldest attempt first.
     async fn histories(
         &self,
         ids: &[MessageId],
-    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError>;
+    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, OutboxError>;
 
     /// Examines the first `window` messages in the scope of `search`, and returns at most `limit`
     /// that also match `recipients`, the filter on plugins and endpoints. Call
@@ -46,7 +48,7 @@ pub trait OutboxContents: Send + Sync {
         recipients: &RecipientSearch,
         window: u32,
         limit: u32,
-    ) -> Result<Scanned, StoreError>;
+    ) -> Result<Scanned, OutboxError>;
 
     /// Like `scan_recipients`, but also loads the matches, so that they can be grouped by cause.
     /// Call [`RecipientSearch::scan_failures`] instead.
@@ -56,7 +58,7 @@ pub trait OutboxContents: Send + Sync {
         recipients: &RecipientSearch,
         window: u32,
         limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), StoreError>;
+    ) -> Result<(Scanned, Vec<Listed>), OutboxError>;
 
     /// Finds the copies of `originals`. It examines only the first `window` messages whose IDs are
     /// in the range `among`.
@@ -65,10 +67,10 @@ pub trait OutboxContents: Send + Sync {
         originals: &[MessageId],
         among: RangeInclusive<Uuid>,
         window: u32,
-    ) -> Result<Vec<MessageId>, StoreError>;
+    ) -> Result<Vec<MessageId>, OutboxError>;
 
     /// Replaces a dead letter's stored payload and redrives it, in one transaction.
-    async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, StoreError>;
+    async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, OutboxError>;
 
     /// Reads a page of the delivered or dead messages of all topics, oldest first. `ages` limits
     /// how long ago they finished, and `after` is the last message of the previous page.
@@ -78,7 +80,7 @@ pub trait OutboxContents: Send + Sync {
         ages: RangeInclusive<Duration>,
         after: Option<&FinishedMessage>,
         limit: u32,
-    ) -> Result<Vec<FinishedMessage>, StoreError>;
+    ) -> Result<Vec<FinishedMessage>, OutboxError>;
 
     /// Deletes the given messages if they are in `state`, finished more than `older_than` ago, and
     /// don't block their key. Returns how many it deleted.
@@ -87,12 +89,12 @@ pub trait OutboxContents: Send + Sync {
         ids: &[MessageId],
         state: Finished,
         older_than: Duration,
-    ) -> Result<u64, StoreError>;
+    ) -> Result<u64, OutboxError>;
 
     /// Lists the causes of failures that occur in the rollups, which are the counts for the charts.
-    async fn rollup_causes(&self) -> Result<Vec<String>, StoreError>;
+    async fn rollup_causes(&self) -> Result<Vec<String>, OutboxError>;
 
-    async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), StoreError>;
+    async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), OutboxError>;
 }
 
 /// A history entry, with the fields that the released [`HistoryEntry`] lacks.

@@ -3,10 +3,8 @@
 //! This module has the traits and their types. `database/` implements them for the three databases,
 //! and `memory/` for tests.
 //!
-//! These items are released, so their names stay, although some use older words: to *stamp* an
-//! outbox is to mark it with its environment, *spaced* means rate-limited, *resting* means paused,
-//! and *told* means formatted for display. A method that was added later has a default for external
-//! stores.
+//! To *stamp* an outbox is to mark it with its environment. No method has a default, or a wrapper
+//! could turn a feature off by leaving it out.
 
 pub(crate) mod contents;
 pub(crate) mod delivered_summary;
@@ -24,13 +22,16 @@ pub(crate) mod whole_words;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::{
+    OutboxContents, OutboxDeploys, OutboxEndpoints, OutboxLimits, OutboxReplay, OutboxSchedules,
+};
 use async_trait::async_trait;
 use outboxd_core::{MessageId, State, binary};
 pub use selection::{Operation, Selection};
 use serde::Serialize;
 
 use crate::from_row::from_row;
-use crate::{OutboxError, OutboxRecords, Schema, StoreError};
+use crate::{OutboxError, OutboxRecords, Schema};
 
 /// The largest payload that [`OutboxAdmin::show`] loads. Bytes.
 pub(crate) const PAYLOAD_SHOWN_BYTES_MAX: i64 = 64 << 10;
@@ -38,7 +39,15 @@ pub(crate) const PAYLOAD_SHOWN_BYTES_MAX: i64 = 64 << 10;
 /// The operations that operators perform on the outbox, such as inspecting, redriving, purging and
 /// pausing.
 #[async_trait]
-pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEndpoints {
+pub trait OutboxAdmin:
+    OutboxRecords
+    + OutboxContents
+    + OutboxReplay
+    + OutboxSchedules
+    + OutboxEndpoints
+    + OutboxDeploys
+    + OutboxLimits
+{
     /// Lists the messages that match, newest first. To get the next page, pass the ID of the last
     /// message as `after`.
     async fn list(
@@ -46,66 +55,45 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         filter: &MessageFilter,
         after: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<MessageSummary>, StoreError>;
+    ) -> Result<Vec<MessageSummary>, OutboxError>;
 
     /// Loads one message with its payload, headers and history. Returns `None` if it doesn't exist.
-    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError>;
+    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, OutboxError>;
 
     /// Returns the message counts of every topic that has a message or is paused, sorted by name.
     /// The cost grows with the number of undelivered messages, not of delivered ones.
-    async fn stats(&self) -> Result<Vec<TopicStats>, StoreError>;
+    async fn stats(&self) -> Result<Vec<TopicStats>, OutboxError>;
 
     /// Like [`OutboxAdmin::stats`], but its cost is bounded. See [`TopicStats::is_estimate`]. If
     /// the outbox has more than 100,000 dead or 200,000 undelivered messages, smaller counts may be
     /// estimates too.
-    async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
-        self.stats().await
-    }
+    async fn bounded_stats(&self) -> Result<Vec<TopicStats>, OutboxError>;
 
     /// Returns whether an index finds delivered messages by key. [`crate::index_keys`] adds it.
-    async fn finds_keys(&self) -> Result<bool, StoreError> {
-        Ok(true)
-    }
+    async fn finds_keys(&self) -> Result<bool, OutboxError>;
 
     /// Returns how long each topic's failed and held messages have been waiting, in no order. It
     /// costs less than [`OutboxAdmin::stats`].
-    async fn waits(&self) -> Result<Vec<crate::TopicWaits>, StoreError> {
-        Ok(Vec::new())
-    }
+    async fn waits(&self) -> Result<Vec<crate::TopicWaits>, OutboxError>;
 
     /// Returns a sample of a topic's failed messages that wait, block a key or have just died.
-    #[doc(hidden)]
-    async fn failed_messages(&self, _topic: &str) -> Result<Vec<crate::FailedMessage>, StoreError> {
-        Ok(Vec::new())
-    }
+    async fn failed_messages(&self, topic: &str) -> Result<Vec<crate::FailedMessage>, OutboxError>;
 
     /// Returns the ages of a topic's two oldest messages that are held for different keys. It
     /// leaves out keys that are blocked, paused, failing or wait for a delay.
-    #[doc(hidden)]
-    async fn oldest_held(&self, _topic: &str) -> Result<Vec<Duration>, StoreError> {
-        Ok(Vec::new())
-    }
+    async fn oldest_held(&self, topic: &str) -> Result<Vec<Duration>, OutboxError>;
 
     /// Reads the head and the pause of one key.
-    async fn key_wait(&self, _topic: &str, _key: &str) -> Result<crate::KeyWait, StoreError> {
-        Ok(crate::KeyWait::default())
-    }
+    async fn key_wait(&self, topic: &str, key: &str) -> Result<crate::KeyWait, OutboxError>;
 
     /// Counts the enabled endpoints. One is newly failing if its failures started `within` this
     /// time. It reads all endpoints, and needs schema 7.
-    async fn endpoint_counts(
-        &self,
-        _within: Duration,
-    ) -> Result<crate::EndpointCounts, StoreError> {
-        Ok(crate::EndpointCounts::default())
-    }
+    async fn endpoint_counts(&self, within: Duration)
+    -> Result<crate::EndpointCounts, OutboxError>;
 
     /// Returns up to ten tenants that have a failing endpoint, the latest first. It reads all
     /// endpoints, and needs schema 7.
-    #[doc(hidden)]
-    async fn failing_tenants(&self) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
+    async fn failing_tenants(&self) -> Result<Vec<String>, OutboxError>;
 
     /// Makes at most `limit` of the selected dead letters pending again, in the order in which they
     /// were dead-lettered, and returns how many.
@@ -120,7 +108,7 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         limit: u32,
         first_after: Duration,
         spacing: Duration,
-    ) -> Result<u64, StoreError>;
+    ) -> Result<u64, OutboxError>;
 
     /// Dead-letters at most `limit` of the selected messages with the reason `discarded`, and
     /// returns how many.
@@ -128,11 +116,11 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// A message in flight loses its lease. In an ordered topic, the keys continue without the
     /// discarded messages. A replayed message that has had no attempt yet goes back to the state
     /// `delivered` instead.
-    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError>;
+    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, OutboxError>;
 
     /// Makes at most `limit` of the selected pending messages due now, and returns how many. An
     /// overdue message counts, and keeps its place in the queue.
-    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError>;
+    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, OutboxError>;
 
     /// Deletes at most `limit` messages of `state` that finished more than `older_than` ago, except
     /// those that block their key. Returns how many.
@@ -141,145 +129,88 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         state: Finished,
         older_than: Duration,
         limit: u32,
-    ) -> Result<u64, StoreError>;
+    ) -> Result<u64, OutboxError>;
 
     /// Deletes those of the messages that are delivered or dead, and returns how many. Discard a
     /// dead letter first, since it may block its key.
-    async fn erase(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
-        Err(StoreError::Broken("this store cannot erase messages".into()))
-    }
+    async fn erase(&self, ids: &[MessageId]) -> Result<u64, OutboxError>;
 
     /// Returns the environments that the outbox is marked as belonging to. There is at most one,
     /// except while [`OutboxAdmin::stamp`] changes it.
-    async fn environments(&self) -> Result<Vec<String>, StoreError> {
-        Ok(Vec::new())
-    }
-
-    /// Like `environments`, with the error's cause.
-    #[doc(hidden)]
-    async fn environments_typed(&self) -> Result<Vec<String>, OutboxError> {
-        self.environments().await.map_err(OutboxError::from)
-    }
+    async fn environments(&self) -> Result<Vec<String>, OutboxError>;
 
     /// Marks the outbox as belonging to an environment, replacing any earlier one. `None` removes
     /// the marker.
-    async fn stamp(&self, _environment: Option<&str>) -> Result<(), StoreError> {
-        Err(StoreError::Broken("this store cannot be stamped".into()))
-    }
-
-    /// Returns the operations that replay delivered messages.
-    fn replays(&self) -> Result<&dyn crate::OutboxReplay, StoreError> {
-        Err(StoreError::Broken("this store cannot replay messages".into()))
-    }
-
-    #[doc(hidden)]
-    fn deploys(&self) -> Result<&dyn crate::OutboxDeploys, StoreError> {
-        Err(StoreError::Broken("this store keeps nothing about plugins".into()))
-    }
-
-    #[doc(hidden)]
-    fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
-        Err(StoreError::Broken("this store keeps no shared limits".into()))
-    }
+    async fn stamp(&self, environment: Option<&str>) -> Result<(), OutboxError>;
 
     /// Returns `None` for a store that has no failovers or restores, and so needs no stable IDs.
-    #[doc(hidden)]
-    fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds> {
-        None
-    }
-
-    #[doc(hidden)]
-    fn contents(&self) -> Result<&dyn crate::OutboxContents, StoreError> {
-        Err(StoreError::Broken(
-            "this store cannot read or change the contents of its messages".into(),
-        ))
-    }
+    fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds>;
 
     /// Returns the age and size of the delivered messages that are still stored, or `None` if there
     /// are none. It reads a bounded number of rows.
-    async fn kept(&self) -> Result<Option<crate::Kept>, StoreError> {
-        Ok(None)
-    }
+    async fn kept(&self) -> Result<Option<crate::Kept>, OutboxError>;
 
     /// Stops all relays from claiming `topic` until it is resumed. Returns whether that changed
     /// anything.
-    async fn pause(&self, topic: &str) -> Result<Changed, StoreError>;
+    async fn pause(&self, topic: &str) -> Result<Changed, OutboxError>;
 
     /// Resumes a paused topic. Returns whether that changed anything.
-    async fn resume(&self, topic: &str) -> Result<Changed, StoreError>;
+    async fn resume(&self, topic: &str) -> Result<Changed, OutboxError>;
 
     /// Lists the keys with messages in topics that are ordered or limited by key, longest wait
     /// first.
-    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError>;
+    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, OutboxError>;
 
     /// Unblocks a key, so that its next message can start. The dead letter that blocked it stays
     /// dead. Returns whether the key was blocked.
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError>;
+    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError>;
 
     /// Pauses a key, so that none of its messages gets a slot for `time`. If its head is due but
     /// not yet claimed, the head loses its slot.
-    async fn pause_key(&self, _topic: &str, _key: &str, _time: Duration) -> Result<(), StoreError> {
-        Ok(())
-    }
+    async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), OutboxError>;
 
     /// Ends a key's pause, and makes its head due if that is delayed. Returns whether the key was
     /// paused or the head was delayed.
-    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError>;
+    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError>;
 
     /// Lists the topics whose due messages wait only for a per-key rate limit. Paused topics are
     /// left out.
-    async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError>;
+    async fn spaced(&self) -> Result<Vec<SpacedTopic>, OutboxError>;
 
     /// Lists the topics that are, or were, ordered or limited by key. Costs one index probe per
     /// topic.
-    async fn ordered_topics(&self) -> Result<Vec<String>, StoreError>;
+    async fn ordered_topics(&self) -> Result<Vec<String>, OutboxError>;
 
     /// Cleans up a topic that is no longer ordered or limited by key. It makes at most `limit` held
     /// messages pending, and deletes the topic's keys once none is held. Returns how many rows it
     /// changed, so 0 means that the cleanup is complete.
-    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
+    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, OutboxError>;
 
     /// Completes at most `limit` cancellations that producers have recorded, and returns how many.
     /// It deletes cancelled messages whose last attempt has ended, frees their keys, and cancels
     /// their copies for the next call to complete.
-    async fn complete_cancellations(&self, _limit: u32) -> Result<u64, StoreError> {
-        Ok(0)
-    }
+    async fn complete_cancellations(&self, limit: u32) -> Result<u64, OutboxError>;
 
     /// Deletes at most `limit` replace keys whose messages are finished and were due more than
     /// `older_than` ago, and returns how many. Needs schema 6.
     async fn purge_replacements(
         &self,
-        _older_than: Duration,
-        _limit: u32,
-    ) -> Result<u64, StoreError> {
-        Ok(0)
-    }
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, OutboxError>;
 
     /// Reads the schema's version, which may change while a relay runs.
-    async fn schema(&self) -> Result<Schema, StoreError> {
-        Ok(Schema::NEW)
-    }
-
-    /// Like `schema`, with the error's cause.
-    #[doc(hidden)]
-    async fn schema_typed(&self) -> Result<Schema, OutboxError> {
-        self.schema().await.map_err(OutboxError::from)
-    }
+    async fn schema(&self) -> Result<Schema, OutboxError>;
 
     /// Succeeds if the database responds.
-    async fn ping(&self) -> Result<(), StoreError>;
+    async fn ping(&self) -> Result<(), OutboxError>;
 
     /// Finds the holder of the oldest snapshot, which keeps the database from removing dead rows.
     /// Returns `None` if the database has no such snapshot.
-    async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, StoreError> {
-        Ok(None)
-    }
+    async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, OutboxError>;
 
     /// Returns whether notifications reach this process. It doesn't query the database.
-    fn listening(&self) -> Listening {
-        Listening::Never
-    }
+    fn listening(&self) -> Listening;
 }
 
 from_row! {
@@ -465,7 +396,6 @@ pub struct MessageSummary {
 
 impl MessageSummary {
     /// Returns whether the message has a reason for more than having waited inside a relay.
-    #[doc(hidden)]
     pub fn has_failed(&self) -> bool {
         let finished_attempts = self.attempts.saturating_sub((self.state == "processing").into());
         let reason = self.reason.as_deref();
@@ -634,7 +564,6 @@ impl TopicStats {
 
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the counts of any topic, because
     /// of the outbox's size.
-    #[doc(hidden)]
     pub fn are_estimated(all: &[TopicStats]) -> bool {
         TopicStats::are_too_many(all) || TopicStats::are_dead_estimated(all)
     }
@@ -646,7 +575,6 @@ impl TopicStats {
 
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the dead messages of every topic,
     /// and missed those of a small one.
-    #[doc(hidden)]
     pub fn are_dead_estimated(all: &[TopicStats]) -> bool {
         all.iter().map(|stats| stats.dead).sum::<u64>() >= COUNTED_ROWS_MAX.unsigned_abs()
     }

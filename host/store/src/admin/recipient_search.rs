@@ -7,7 +7,7 @@
 
 use outboxd_core::{State, TopicPattern};
 
-use crate::{Listed, OutboxAdmin, Scanned, Search, StoreError};
+use crate::{Listed, OutboxAdmin, OutboxError, Scanned, Search};
 
 /// The filters on recipients. The default adds nothing to a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,21 +35,14 @@ pub enum Copies {
 
 impl RecipientSearch {
     /// Examines `window` rows, and returns at most `limit` that match `search` and these filters.
-    ///
-    /// The filters need the optional trait [`crate::OutboxContents`]. A store without it runs the
-    /// plain search, in which copies don't match by their event. If the search is restricted to
-    /// plugins or endpoints, it fails instead.
     pub async fn scan(
         &self,
         store: &dyn OutboxAdmin,
         search: &Search,
         window: u32,
         limit: u32,
-    ) -> Result<Scanned, StoreError> {
-        match store.contents() {
-            Err(_) if !self.narrows() => store.scan(search, window, limit).await,
-            contents => contents?.scan_recipients(search, self, window, limit).await,
-        }
+    ) -> Result<Scanned, OutboxError> {
+        store.scan_recipients(search, self, window, limit).await
     }
 
     /// The same for [`crate::OutboxRecords::scan_failures`].
@@ -59,11 +52,8 @@ impl RecipientSearch {
         search: &Search,
         window: u32,
         limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), StoreError> {
-        match store.contents() {
-            Err(_) if !self.narrows() => store.scan_failures(search, window, limit).await,
-            contents => contents?.scan_failed_recipients(search, self, window, limit).await,
-        }
+    ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
+        store.scan_failed_recipients(search, self, window, limit).await
     }
 
     /// Whether it restricts the search to certain plugins or endpoints.

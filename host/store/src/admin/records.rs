@@ -4,9 +4,8 @@
 //! reads a *window* of a bounded number of rows, and reports where it stopped.
 //!
 //! Charts come from the rollups in `<table>_tallies`, since delivered messages may be deleted
-//! immediately. The audit log is in `<table>_interventions`. The released names follow these
-//! tables: a [`Tally`] is a rollup, and an [`Intervention`] is an entry of the audit log. The
-//! trait's method names are released too, so rely on their comments for what they do.
+//! immediately. The audit log is in `<table>_interventions`. A [`Tally`] is a rollup,
+//! and an [`Intervention`] is an entry of the audit log.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
@@ -21,37 +20,17 @@ use uuid::Uuid;
 
 use super::needle::Needle;
 use crate::statement::Statement;
-use crate::{
-    HistoryEntry, MessageDetail, MessageSummary, OutboxError, Period, StoreError, Tallies, Tally,
-};
-
-/// The last lines that the handler logged in one attempt.
-#[derive(Clone, Debug, serde::Deserialize)]
-pub struct AttemptLog {
-    at_ms: i64,
-    attempt: u32,
-    log: Option<String>,
-}
-
-impl AttemptLog {
-    /// Returns the lines of `entry`, if it has any.
-    pub fn of<'a>(entry: &HistoryEntry, logs: &'a [AttemptLog]) -> Option<&'a str> {
-        logs.iter()
-            .find(|log| (log.at_ms, log.attempt) == (entry.at_ms, entry.attempt))?
-            .log
-            .as_deref()
-    }
-}
+use crate::{HistoryEntry, MessageDetail, MessageSummary, OutboxError, Period, Tallies, Tally};
 
 /// Searches the outbox, and reads and writes the audit log and the rollups.
 ///
-/// The methods for the audit log and the rollups fail with [`StoreError::Broken`] on schema 4, and
-/// for a role without privileges on their tables.
+/// The methods for the audit log and the rollups fail for a role without privileges on their
+/// tables.
 #[async_trait]
 pub trait OutboxRecords: Send + Sync {
     /// Examines the first `window` messages in the scope of `search`, and returns at most `limit`
     /// that match.
-    async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError>;
+    async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, OutboxError>;
 
     /// Like [`OutboxRecords::scan`], but also loads the matches, in order to group them by cause.
     /// They may be incomplete. Each needs only its ID, topic, state, the start of its error, and
@@ -61,83 +40,40 @@ pub trait OutboxRecords: Send + Sync {
         search: &Search,
         window: u32,
         limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), StoreError> {
-        let scanned = self.scan(search, window, limit).await?;
-        let listed = self.listed(&scanned.ids, Extent::CAUSES).await?;
-        Ok((scanned, listed))
-    }
-
-    /// The released name of [`OutboxRecords::scan`].
-    async fn sift(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
-        self.scan(search, window, limit).await
-    }
-
-    /// The released name of [`OutboxRecords::scan_failures`].
-    async fn sift_failures(
-        &self,
-        search: &Search,
-        window: u32,
-        limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), StoreError> {
-        self.scan_failures(search, window, limit).await
-    }
+    ) -> Result<(Scanned, Vec<Listed>), OutboxError>;
 
     /// Loads the messages with these IDs for a list, newest first. Unknown IDs are skipped.
-    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError>;
+    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, OutboxError>;
 
     /// Reads the status of the messages with these IDs, ordered by ID. Unknown IDs are skipped.
-    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError>;
+    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, OutboxError>;
 
     /// Like [`crate::OutboxAdmin::show`], but loads a payload of any size that a relay would
     /// deliver.
-    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError>;
+    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, OutboxError>;
 
     /// Reads a message's checkpoint without a lease. Schema 4 has none.
-    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError>;
-
-    /// Reads what the handlers of a message's failed attempts have logged. It is not part of
-    /// [`HistoryEntry`], which is released and cannot grow.
-    async fn attempt_logs(&self, _id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
-        Ok(Vec::new())
-    }
+    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, OutboxError>;
 
     /// Undoes a redrive: dead-letters the given messages again if they have had no attempt since,
     /// and returns how many. It skips a message with a key that is due or has its key's slot,
     /// because that dead letter would block the key.
-    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
+    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, OutboxError>;
 
     /// Writes an entry to the audit log, with the database's time. A second call with the same ID
     /// only updates `changed`.
-    async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError>;
+    async fn keep(&self, intervention: &Intervention) -> Result<(), OutboxError>;
 
     /// Lists the latest entries of the audit log, newest first.
-    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError>;
-
-    /// Like `interventions`, with the error's cause.
-    #[doc(hidden)]
-    async fn interventions_typed(&self, limit: u32) -> Result<Vec<Intervention>, OutboxError> {
-        self.interventions(limit).await.map_err(OutboxError::from)
-    }
+    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, OutboxError>;
 
     /// Adds counts to the rollups, in the current time slot of each period. It also deletes the
     /// time slots that are older than their period. No two of `tallies` may have the same topic and
     /// cause.
-    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError>;
-
-    /// Like `add_tallies`, with the error's cause.
-    #[doc(hidden)]
-    async fn add_tallies_typed(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
-        self.add_tallies(tallies).await.map_err(OutboxError::from)
-    }
+    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), OutboxError>;
 
     /// Reads the rollups of a period, summed over all relays.
-    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError>;
-
-    /// Like `tallies`, with the error's cause.
-    #[doc(hidden)]
-    async fn tallies_typed(&self, period: Period) -> Result<Tallies, OutboxError> {
-        self.tallies(period).await.map_err(OutboxError::from)
-    }
+    async fn tallies(&self, period: Period) -> Result<Tallies, OutboxError>;
 }
 
 /// A search for messages.

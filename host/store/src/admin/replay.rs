@@ -7,30 +7,30 @@ use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
 use serde_json::{Value, json};
 
+use crate::OutboxError;
 use crate::from_row::from_row;
 use crate::row::{milliseconds, parse_headers};
 use crate::text::Text;
-use crate::{OutboxError, StoreError};
 
 /// Replays messages. A purge may run at the same time: each row is either replayed or deleted,
 /// never both.
 #[async_trait]
 pub trait OutboxReplay: Send + Sync {
     /// Reads what a replay needs beyond a listing, for those of the messages that exist.
-    async fn replay_facts(&self, ids: &[MessageId]) -> Result<Vec<ReplayFacts>, StoreError>;
+    async fn replay_facts(&self, ids: &[MessageId]) -> Result<Vec<ReplayFacts>, OutboxError>;
 
     /// Returns when the oldest message that is still kept was delivered. Milliseconds since the
     /// epoch.
-    async fn oldest_delivery(&self) -> Result<Option<i64>, StoreError>;
+    async fn oldest_delivery(&self) -> Result<Option<i64>, OutboxError>;
 
     /// Makes the messages pending again that are still in the expected state, and returns how many.
     /// Attempts restart at 0, and an expiry that has passed is removed. A delivered message loses
     /// its checkpoint, so its handler starts over.
-    async fn requeue(&self, messages: &[Requeue]) -> Result<u64, StoreError>;
+    async fn requeue(&self, messages: &[Requeue]) -> Result<u64, OutboxError>;
 
     /// Inserts copies in the given order, and returns how many. It skips a copy whose ID exists or
     /// whose original is gone.
-    async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError>;
+    async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, OutboxError>;
 }
 
 /// What a replay needs to know about a message, beyond its summary.

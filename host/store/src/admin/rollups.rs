@@ -2,7 +2,7 @@
 //!
 //! The outbox table cannot provide these counts, because delivered messages are too many to count,
 //! or already deleted. So relays add up their results in *time slots*: one per minute for the last
-//! hour, and one per half hour for the last day. The released types call a rollup a [`Tally`].
+//! hour, and one per half hour for the last day. A [`Tally`] is one rollup.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,6 @@ pub struct Tally {
 impl Tally {
     /// The `cause` of a rollup whose `delivered` counts messages that were only fanned out.
     /// Released relays don't know it, and add that count to the other deliveries.
-    #[doc(hidden)]
     pub const ROUTED: &str = "routed";
 
     pub fn add(&mut self, other: &Tally) {
@@ -107,7 +106,6 @@ impl TallySheet {
 
     /// Renames each cause for which `rename` returns a new name. Rollups that then have the same
     /// cause are merged.
-    #[doc(hidden)]
     pub fn rename_causes(&mut self, rename: impl Fn(&str) -> Option<String>) {
         for ((period, slot, topic, cause), mut tally) in std::mem::take(&mut self.0) {
             tally.cause = rename(&cause).unwrap_or(cause);

@@ -6,7 +6,7 @@
 use outboxd_core::{MessageId, Reason, State};
 
 use super::records::{OutboxRecords, Search};
-use crate::StoreError;
+use crate::OutboxError;
 
 /// The messages that an operation changes.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ impl Selection {
         &self,
         store: &dyn OutboxRecords,
         operation: Operation,
-    ) -> Result<(Vec<MessageId>, Vec<State>), StoreError> {
+    ) -> Result<(Vec<MessageId>, Vec<State>), OutboxError> {
         const UNLIMITED: u32 = i32::MAX as u32;
         let waiting = || vec![State::Pending, State::Held];
         let (ids, mut states) = match self {

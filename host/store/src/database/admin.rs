@@ -1,8 +1,7 @@
 //! Implements [`OutboxAdmin`] for all databases.
 //!
-//! Most methods run one statement. Several of the trait's released names differ from those of their
-//! statements, which say best what the method does. `query!` binds arguments to a statement, and
-//! `wake_relay_after` wakes the delivery loop after a change that may have made messages due.
+//! Most methods run one statement. `query!` binds arguments to a statement, and `wake_relay_after`
+//! wakes the delivery loop after a change that may have made messages due.
 
 use std::time::Duration;
 
@@ -19,8 +18,8 @@ use crate::text::Text;
 use crate::{
     Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, Kept, KeyFilter, KeyState, KeySummary,
     KeyWait, Listening, MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin,
-    OutboxDeploys as _, OutboxError, OutboxReplay, Schema, Selection, SnapshotHolder, SpacedTopic,
-    StoreError, TopicStats, TopicWaits,
+    OutboxDeploys as _, OutboxError, Schema, Selection, SnapshotHolder, SpacedTopic, TopicStats,
+    TopicWaits,
 };
 
 /// The outbox's environment is stored as a *marker*: a row of the control table without a topic.
@@ -35,19 +34,19 @@ impl<D: Database> OutboxAdmin for D {
         filter: &MessageFilter,
         after: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<MessageSummary>, StoreError> {
+    ) -> Result<Vec<MessageSummary>, OutboxError> {
         Ok(self.list_rows(filter, after, limit).await.map(convert_rows)?)
     }
 
-    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, OutboxError> {
         detail(self, id, PAYLOAD_SHOWN_BYTES_MAX).await
     }
 
-    async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
+    async fn stats(&self) -> Result<Vec<TopicStats>, OutboxError> {
         with_plugin_pauses(self, convert_rows(self.stats_rows(None).await?)).await
     }
 
-    async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
+    async fn bounded_stats(&self) -> Result<Vec<TopicStats>, OutboxError> {
         // Start with a cheap count. Count again with the larger limit only if the first count was
         // cut short and the outbox is not huge.
         let quick: Vec<TopicStats> =
@@ -66,7 +65,7 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     /// Whether the optional index that finds delivered messages by key exists.
-    async fn finds_keys(&self) -> Result<bool, StoreError> {
+    async fn finds_keys(&self) -> Result<bool, OutboxError> {
         Ok(self
             .rows(query!(self.sql().has_key_index))
             .await?
@@ -74,31 +73,31 @@ impl<D: Database> OutboxAdmin for D {
             .any(|(count,): &(i64,)| *count > 0))
     }
 
-    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
+    async fn waits(&self) -> Result<Vec<TopicWaits>, OutboxError> {
         Ok(self.rows(self.waits_query(QUICK_ROWS_MAX).await?).await.map(TopicWaits::from_rows)?)
     }
 
-    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
+    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, OutboxError> {
         Ok(self.rows(query!(self.sql().key_wait, topic, key)).await.map(KeyWait::from_rows)?)
     }
 
-    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
+    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, OutboxError> {
         Ok(self
             .rows(query!(self.sql().endpoint_counts, within))
             .await
             .map(EndpointCounts::from_rows)?)
     }
 
-    async fn failing_tenants(&self) -> Result<Vec<String>, StoreError> {
+    async fn failing_tenants(&self) -> Result<Vec<String>, OutboxError> {
         let rows: Vec<(Text,)> = self.rows(query!(self.sql().failing_tenants)).await?;
         Ok(rows.into_iter().map(|(tenant,)| tenant.0).collect())
     }
 
-    async fn failed_messages(&self, topic: &str) -> Result<Vec<FailedMessage>, StoreError> {
+    async fn failed_messages(&self, topic: &str) -> Result<Vec<FailedMessage>, OutboxError> {
         Ok(FailedMessage::from_rows(self.rows(query!(self.sql().failed_messages, topic)).await?))
     }
 
-    async fn oldest_held(&self, topic: &str) -> Result<Vec<Duration>, StoreError> {
+    async fn oldest_held(&self, topic: &str) -> Result<Vec<Duration>, OutboxError> {
         let rows: Vec<(i64,)> = self.rows(query!(self.sql().oldest_held, topic)).await?;
         Ok(rows.into_iter().map(|(age_ms,)| waits::duration(age_ms)).collect())
     }
@@ -109,7 +108,7 @@ impl<D: Database> OutboxAdmin for D {
         limit: u32,
         first_after: Duration,
         spacing: Duration,
-    ) -> Result<u64, StoreError> {
+    ) -> Result<u64, OutboxError> {
         let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
         let ids = self.first_eligible(ids, Operation::Redrive, limit).await?;
         Ok(self.wake_relay_after(
@@ -118,7 +117,7 @@ impl<D: Database> OutboxAdmin for D {
         )?)
     }
 
-    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
+    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, OutboxError> {
         let (ids, states) = selection.resolve(self, Operation::Discard).await?;
         let discarded = self.wake_relay_after(self.discard_ids(&ids, &states, limit).await)?;
         // Dead rows are old row versions, not dead letters. They tell PostgreSQL's store to vacuum.
@@ -126,7 +125,7 @@ impl<D: Database> OutboxAdmin for D {
         Ok(discarded)
     }
 
-    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
+    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, OutboxError> {
         let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
         let ids = self.first_eligible(ids, Operation::RetryNow, limit).await?;
         Ok(self.wake_relay_after(
@@ -139,7 +138,7 @@ impl<D: Database> OutboxAdmin for D {
         state: Finished,
         older_than: Duration,
         limit: u32,
-    ) -> Result<u64, StoreError> {
+    ) -> Result<u64, OutboxError> {
         // These skip and log the rows that the database refuses to delete.
         let (undeletable, refusals) = self.undeletable();
         let purge = |limit, skip| self.purge_batch(state, older_than, limit, skip);
@@ -148,15 +147,11 @@ impl<D: Database> OutboxAdmin for D {
         Ok(purged)
     }
 
-    async fn erase(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+    async fn erase(&self, ids: &[MessageId]) -> Result<u64, OutboxError> {
         Ok(self.change_messages(query!(self.sql().erase_messages, ids)).await?)
     }
 
-    async fn environments(&self) -> Result<Vec<String>, StoreError> {
-        Ok(self.environments_typed().await?)
-    }
-
-    async fn environments_typed(&self) -> Result<Vec<String>, OutboxError> {
+    async fn environments(&self) -> Result<Vec<String>, OutboxError> {
         let keys: Vec<(Text,)> = self
             .rows_for(Reader::Claim, query!(self.sql().list_markers, ENVIRONMENT_MARKER))
             .await?;
@@ -167,7 +162,7 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     /// Makes `environment` the outbox's only environment. `None` leaves it without one.
-    async fn stamp(&self, environment: Option<&str>) -> Result<(), StoreError> {
+    async fn stamp(&self, environment: Option<&str>) -> Result<(), OutboxError> {
         let key = environment.map(|name| format!("{ENVIRONMENT_MARKER}{name}\""));
         if let Some(key) = &key {
             self.execute(query!(self.sql().add_marker, key)).await?;
@@ -177,44 +172,27 @@ impl<D: Database> OutboxAdmin for D {
         Ok(())
     }
 
-    // The next five methods return optional parts of the store, and every database has them all.
-    fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
-        Ok(self)
-    }
-
     fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds> {
         Some(self)
     }
 
-    fn deploys(&self) -> Result<&dyn crate::OutboxDeploys, StoreError> {
-        Ok(self)
-    }
-
-    fn contents(&self) -> Result<&dyn crate::OutboxContents, StoreError> {
-        Ok(self)
-    }
-
-    fn replays(&self) -> Result<&dyn OutboxReplay, StoreError> {
-        Ok(self)
-    }
-
     /// Reads the age and the size of the delivered messages that are still in the table.
-    async fn kept(&self) -> Result<Option<Kept>, StoreError> {
+    async fn kept(&self) -> Result<Option<Kept>, OutboxError> {
         Ok(self.rows(query!(self.sql().delivered_age_and_size)).await.map(Kept::from_rows)?)
     }
 
-    async fn pause(&self, topic: &str) -> Result<Changed, StoreError> {
+    async fn pause(&self, topic: &str) -> Result<Changed, OutboxError> {
         self.check_topic(topic)?;
         Ok(self.execute(query!(self.sql().pause_topic, topic)).await.map(Changed::from_rows)?)
     }
 
-    async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
+    async fn resume(&self, topic: &str) -> Result<Changed, OutboxError> {
         Ok(self
             .wake_relay_after(self.execute(query!(self.sql().resume_topic, topic)).await)
             .map(Changed::from_rows)?)
     }
 
-    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
+    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, OutboxError> {
         let topic = filter.topic.as_deref();
         let state = filter.state.map(KeyState::as_str);
         Ok(self
@@ -223,42 +201,42 @@ impl<D: Database> OutboxAdmin for D {
             .map(convert_rows)?)
     }
 
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
+    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError> {
         Ok(self
             .wake_relay_after(self.execute(query!(self.sql().skip_key, topic, key)).await)
             .map(Changed::from_rows)?)
     }
 
-    async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), StoreError> {
+    async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), OutboxError> {
         self.execute(query!(self.sql().pause_key, topic, key, time)).await?;
         Ok(())
     }
 
-    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
+    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError> {
         Ok(self
             .wake_relay_after(self.execute(query!(self.sql().resume_key, topic, key)).await)
             .map(Changed::from_rows)?)
     }
 
-    async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
+    async fn spaced(&self) -> Result<Vec<SpacedTopic>, OutboxError> {
         Ok(self
             .rows_for::<RateLimitedRow>(Reader::Maintenance, query!(self.sql().rate_limited_topics))
             .await
             .map(convert_rows)?)
     }
 
-    async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
+    async fn ordered_topics(&self) -> Result<Vec<String>, OutboxError> {
         let topics: Vec<(Text,)> =
             self.rows_for(Reader::Maintenance, query!(self.sql().topics_with_keys)).await?;
         Ok(topics.into_iter().map(|(topic,)| topic.0).collect())
     }
 
     /// Makes the held messages of a topic pending, once it no longer has per-key limits.
-    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
+    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, OutboxError> {
         Ok(self.unhold_topic(topic, limit).await?)
     }
 
-    async fn complete_cancellations(&self, limit: u32) -> Result<u64, StoreError> {
+    async fn complete_cancellations(&self, limit: u32) -> Result<u64, OutboxError> {
         Ok(crate::cancellations::complete(self, limit).await?)
     }
 
@@ -266,26 +244,22 @@ impl<D: Database> OutboxAdmin for D {
         &self,
         older_than: Duration,
         limit: u32,
-    ) -> Result<u64, StoreError> {
+    ) -> Result<u64, OutboxError> {
         Ok(self.purge_replace_keys(older_than, limit).await?)
     }
 
-    async fn schema(&self) -> Result<Schema, StoreError> {
-        Ok(self.schema_typed().await?)
-    }
-
-    async fn schema_typed(&self) -> Result<Schema, OutboxError> {
+    async fn schema(&self) -> Result<Schema, OutboxError> {
         Ok(Schema::of(
             self.rows_for(Reader::Maintenance, query!(self.sql().schema_version)).await?.pop(),
         ))
     }
 
-    async fn ping(&self) -> Result<(), StoreError> {
+    async fn ping(&self) -> Result<(), OutboxError> {
         self.execute(query!(self.sql().ping)).await?;
         Ok(())
     }
 
-    async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, StoreError> {
+    async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, OutboxError> {
         Ok(self.snapshot_holder().await?)
     }
 
@@ -300,7 +274,7 @@ impl<D: Database> OutboxAdmin for D {
 async fn with_plugin_pauses(
     database: &impl Database,
     mut topics: Vec<TopicStats>,
-) -> Result<Vec<TopicStats>, StoreError> {
+) -> Result<Vec<TopicStats>, OutboxError> {
     if topics.iter().any(|stats| stats.live() > 0 && !stats.paused) {
         let pauses = database.plugin_pauses().await?;
         for stats in &mut topics {
@@ -315,7 +289,7 @@ pub(super) async fn detail(
     database: &impl Database,
     id: MessageId,
     bytes_max: i64,
-) -> Result<Option<MessageDetail>, StoreError> {
+) -> Result<Option<MessageDetail>, OutboxError> {
     let mut rows: Vec<DetailRow> =
         database.rows(query!(database.sql().show_message, id, bytes_max)).await?;
     Ok(rows.pop().map(|row| row.detail(bytes_max.unsigned_abs())))

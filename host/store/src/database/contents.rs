@@ -18,8 +18,8 @@ use crate::row::{RowId, parse_headers};
 use crate::statement::Statement;
 use crate::text::Text;
 use crate::{
-    Changed, EntryDetails, Extent, Finished, FinishedMessage, Listed, OutboxContents,
-    OutboxRecords as _, RecipientSearch, Remnant, Scanned, Search, StoreError,
+    Changed, EntryDetails, Extent, Finished, FinishedMessage, Listed, OutboxContents, OutboxError,
+    OutboxRecords as _, RecipientSearch, Remnant, Scanned, Search,
 };
 
 #[async_trait]
@@ -31,18 +31,18 @@ impl<D: Database> OutboxContents for D {
     async fn payloads(
         &self,
         ids: &[MessageId],
-    ) -> Result<BTreeMap<MessageId, Vec<u8>>, StoreError> {
+    ) -> Result<BTreeMap<MessageId, Vec<u8>>, OutboxError> {
         let rows: Vec<(Text, Vec<u8>)> =
             self.rows(query!(self.sql().payloads, ids, self.payload_max())).await?;
         rows.into_iter().map(|(id, payload)| Ok((message_id(id)?, payload))).collect()
     }
 
-    async fn dedup_keys(&self, ids: &[MessageId]) -> Result<Vec<String>, StoreError> {
+    async fn dedup_keys(&self, ids: &[MessageId]) -> Result<Vec<String>, OutboxError> {
         let rows: Vec<(Text,)> = self.rows(query!(self.sql().dedup_keys, ids)).await?;
         Ok(rows.into_iter().map(|(key,)| key.0).collect())
     }
 
-    async fn captured(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+    async fn captured(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, OutboxError> {
         let rows: Vec<(Text,)> = self.rows(query!(self.sql().captured_ids, ids)).await?;
         rows.into_iter().map(|(id,)| message_id(id)).collect()
     }
@@ -50,7 +50,7 @@ impl<D: Database> OutboxContents for D {
     async fn histories(
         &self,
         ids: &[MessageId],
-    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError> {
+    ) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, OutboxError> {
         let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().histories, ids)).await?;
         rows.into_iter().map(|(id, history)| Ok((message_id(id)?, entries(&history.0)))).collect()
     }
@@ -62,7 +62,7 @@ impl<D: Database> OutboxContents for D {
         recipients: &RecipientSearch,
         window: u32,
         limit: u32,
-    ) -> Result<Scanned, StoreError> {
+    ) -> Result<Scanned, OutboxError> {
         Ok(self.scan_window(search, recipients, window, limit).await?)
     }
 
@@ -73,7 +73,7 @@ impl<D: Database> OutboxContents for D {
         recipients: &RecipientSearch,
         window: u32,
         limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), StoreError> {
+    ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
         // A database that can't do both faster in one statement returns `None`.
         if let Some(found) = self.scan_with_failures(search, recipients, window, limit).await? {
             return Ok(found);
@@ -89,7 +89,7 @@ impl<D: Database> OutboxContents for D {
         originals: &[MessageId],
         among: RangeInclusive<Uuid>,
         window: u32,
-    ) -> Result<Vec<MessageId>, StoreError> {
+    ) -> Result<Vec<MessageId>, OutboxError> {
         let originals = Vec::from_iter(originals.iter().map(MessageId::to_string));
         let copies = query!(
             self.sql().find_copies,
@@ -102,7 +102,7 @@ impl<D: Database> OutboxContents for D {
     }
 
     /// Replaces the payload of a dead letter, and redrives it in the same transaction.
-    async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, StoreError> {
+    async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, OutboxError> {
         let set_payload = self.set_payload_statement().await?;
         let limit = 1_u32;
         let spacing = Duration::ZERO;
@@ -121,7 +121,7 @@ impl<D: Database> OutboxContents for D {
         ages: RangeInclusive<Duration>,
         after: Option<&FinishedMessage>,
         limit: u32,
-    ) -> Result<Vec<FinishedMessage>, StoreError> {
+    ) -> Result<Vec<FinishedMessage>, OutboxError> {
         // Pages are sorted by `position`, the time at which a message finished, and then by ID.
         let position = after.map_or(0, |last| last.position);
         let id = after.map_or(MessageId(Uuid::nil()), |last| last.id);
@@ -141,7 +141,7 @@ impl<D: Database> OutboxContents for D {
         ids: &[MessageId],
         state: Finished,
         older_than: Duration,
-    ) -> Result<u64, StoreError> {
+    ) -> Result<u64, OutboxError> {
         let purge = for_state(&self.sql().purge_ids, state);
         // If the database refuses a batch, halve it until the undeletable message is alone.
         let mut batches = vec![ids];
@@ -155,20 +155,20 @@ impl<D: Database> OutboxContents for D {
                     let (_, refusal_log) = self.undeletable();
                     refusal_log.log("a finished message cannot be purged and is skipped", &error);
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(error),
                 Ok(count) => deleted += count,
             }
         }
         Ok(deleted)
     }
 
-    async fn rollup_causes(&self) -> Result<Vec<String>, StoreError> {
+    async fn rollup_causes(&self) -> Result<Vec<String>, OutboxError> {
         let rows: Vec<(Text,)> = self.rows(query!(self.sql().rollup_causes)).await?;
         Ok(rows.into_iter().map(|(cause,)| cause.0).collect())
     }
 
     /// Erases a *remnant*: data that is derived from a message and outlives its row.
-    async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), StoreError> {
+    async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), OutboxError> {
         let sql = self.sql();
         let erase = match remnant {
             Remnant::Cause { name, replacement } => {
@@ -180,7 +180,7 @@ impl<D: Database> OutboxContents for D {
             Remnant::EndpointErrors(ids) => query!(sql.erase_endpoint_errors, ids.to_vec()),
             Remnant::Keys(keys) => query!(sql.erase_keys, keys.to_vec()),
             Remnant::ReplaceKeys(ids) => query!(sql.erase_replace_keys, ids),
-            Remnant::Wal => return Ok(self.truncate_wal().await?),
+            Remnant::Wal => return self.truncate_wal().await,
         };
         self.execute(erase).await?;
         Ok(())
@@ -194,8 +194,8 @@ fn for_state(statement: &Statement, state: Finished) -> Arc<str> {
     statement.with([("finished", state.into())])
 }
 
-fn message_id(id: Text) -> Result<MessageId, StoreError> {
-    Ok(id.0.uuid().map(MessageId)?)
+fn message_id(id: Text) -> Result<MessageId, OutboxError> {
+    id.0.uuid().map(MessageId)
 }
 
 /// Parses a history. It may have been edited by hand, so invalid entries are skipped.
@@ -206,7 +206,7 @@ fn entries(history: &str) -> Vec<EntryDetails> {
 
 fn finished_message(
     row: (Text, i64, i64, Text, Option<Text>),
-) -> Result<FinishedMessage, StoreError> {
+) -> Result<FinishedMessage, OutboxError> {
     let (id, position, age_ms, Text(topic), stored_headers) = row;
     let headers = stored_headers.map(|text| parse_headers(&text.0)).unwrap_or_default();
     let header = |name: &str| {

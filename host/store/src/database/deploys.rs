@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Database, Query, Reader, query};
 use crate::text::Text;
-use crate::{OutboxDeploys, OutboxError, Paused, PluginPause, StoreError};
+use crate::{OutboxDeploys, OutboxError, Paused, PluginPause};
 
 /// The prefix of a [`Proof`], which follows as JSON. The key's length and its closing brace keep
 /// relays from mistaking it for a cancellation.
@@ -97,16 +97,16 @@ fn decode_pause(key: &str) -> Option<PluginPause> {
 
 #[async_trait]
 impl<D: Database> OutboxDeploys for D {
-    async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, StoreError> {
+    async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, OutboxError> {
         // Pauses have two prefixes, so list all markers.
         let keys: Vec<(Text,)> = self.rows(query!(self.sql().list_markers, "")).await?;
         Ok(keys.iter().filter_map(|(key,)| decode_pause(&key.0)).collect())
     }
 
-    async fn add_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError> {
+    async fn add_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError> {
         let key = encode_pause(pause);
         if key.len() > KEY_BYTES_MAX {
-            return Err(StoreError::Refused(format!(
+            return Err(OutboxError::refused(format!(
                 "a topic of plugin {:?} is too long; pause it by its name",
                 pause.plugin
             )));
@@ -115,16 +115,16 @@ impl<D: Database> OutboxDeploys for D {
         Ok(())
     }
 
-    async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError> {
+    async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), OutboxError> {
         self.wake_relay_after(self.execute(delete_marker(self, encode_pause(pause))).await)?;
         Ok(())
     }
 
-    async fn proofs(&self) -> Result<Vec<String>, StoreError> {
+    async fn proofs(&self) -> Result<Vec<String>, OutboxError> {
         Ok(read_markers::<Proof>(self, PROOF).await?.into_iter().map(|proof| proof.id).collect())
     }
 
-    async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError> {
+    async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), OutboxError> {
         let mut earlier = read_markers::<Proof>(self, PROOF).await?;
         earlier.retain(|proof| proof.plugin == plugin);
         if earlier.iter().any(|proof| proof.id == id) {
@@ -144,7 +144,7 @@ impl<D: Database> OutboxDeploys for D {
         Ok(())
     }
 
-    async fn loaded_plugins(&self, environment: &str) -> Result<Vec<String>, StoreError> {
+    async fn loaded_plugins(&self, environment: &str) -> Result<Vec<String>, OutboxError> {
         let markers: Vec<(String, String)> = read_markers(self, LOADED).await?;
         Ok(markers
             .into_iter()
@@ -153,13 +153,13 @@ impl<D: Database> OutboxDeploys for D {
             .collect())
     }
 
-    async fn add_loaded_plugin(&self, environment: &str, plugin: &str) -> Result<(), StoreError> {
+    async fn add_loaded_plugin(&self, environment: &str, plugin: &str) -> Result<(), OutboxError> {
         let key = format!("{LOADED}{}", serde_json::json!([environment, plugin]));
         self.execute(query!(self.sql().add_marker, key)).await?;
         Ok(())
     }
 
-    async fn sightings(&self) -> Result<(i64, Vec<String>), StoreError> {
+    async fn sightings(&self) -> Result<(i64, Vec<String>), OutboxError> {
         let rows: Vec<(i64, Option<Text>)> = self
             .rows_for(Reader::Attempt, query!(self.sql().list_markers_with_time, SIGHTING))
             .await?;
@@ -171,7 +171,7 @@ impl<D: Database> OutboxDeploys for D {
         Ok((*now_ms, records.collect()))
     }
 
-    async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError> {
+    async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), OutboxError> {
         let (add, too_long): (Vec<_>, Vec<_>) =
             add.iter().partition(|record| SIGHTING.len() + record.len() <= KEY_BYTES_MAX);
         for record in add {
@@ -183,7 +183,7 @@ impl<D: Database> OutboxDeploys for D {
         }
         match too_long.first() {
             Some(record) => {
-                Err(StoreError::Refused(format!("this subscription is too long: {record}")))
+                Err(OutboxError::refused(format!("this subscription is too long: {record}")))
             }
             None => Ok(()),
         }
@@ -194,7 +194,7 @@ impl<D: Database> OutboxDeploys for D {
         topic: &str,
         key: &str,
         before: MessageId,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<bool, OutboxError> {
         let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX, before);
         // The row has the size of a sample of the topic's unfinished messages, and how many of
         // those have the key. A sample that has reached its limit may have missed the key.

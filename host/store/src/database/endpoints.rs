@@ -14,12 +14,12 @@ use crate::endpoints::rows::{CopyRow, EndpointRow, RevisionRow};
 use crate::endpoints::stored_text;
 use crate::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget, NewEndpoint,
-    OutboxAdmin, OutboxEndpoints, StoreError,
+    OutboxAdmin, OutboxEndpoints, OutboxError,
 };
 
 #[async_trait]
 impl<D: Database> OutboxEndpoints for D {
-    async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
+    async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, OutboxError> {
         let mut endpoints: Vec<Endpoint> = convert_rows(
             read_for_attempt(self, query!(self.sql().endpoints_of_tenants, without_nul(tenants)))
                 .await?,
@@ -30,7 +30,7 @@ impl<D: Database> OutboxEndpoints for D {
         Ok(endpoints)
     }
 
-    async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
+    async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, OutboxError> {
         let mut targets: Vec<EndpointTarget> = convert_rows(
             read_for_attempt(self, query!(self.sql().endpoints_with_secrets, without_nul(ids)))
                 .await?,
@@ -46,7 +46,7 @@ impl<D: Database> OutboxEndpoints for D {
         id: &str,
         revision: i64,
         error: &str,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         self.execute(query!(
             self.sql().record_endpoint_health,
             replace_nul(id),
@@ -57,7 +57,7 @@ impl<D: Database> OutboxEndpoints for D {
         Ok(())
     }
 
-    async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
+    async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), OutboxError> {
         let no_error = None::<&str>;
         self.execute(query!(
             self.sql().record_endpoint_health,
@@ -75,7 +75,7 @@ impl<D: Database> OutboxEndpoints for D {
         revision: i64,
         reason: &str,
         notification: &Draft,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<bool, OutboxError> {
         let disable = query!(
             self.sql().disable_endpoint,
             replace_nul(id),
@@ -88,14 +88,14 @@ impl<D: Database> OutboxEndpoints for D {
         )?)
     }
 
-    async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, StoreError> {
+    async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, OutboxError> {
         let rows: Vec<RevisionRow> = self
             .rows_for(Reader::Maintenance, query!(self.sql().endpoints_to_resume, topic))
             .await?;
         Ok(rows.into_iter().map(|row| (row.id.0, row.revision)).collect())
     }
 
-    async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError> {
+    async fn missing_endpoint_grant(&self) -> Result<Option<String>, OutboxError> {
         Ok(crate::privileges::missing(self, crate::Feature::Endpoints).await?)
     }
 
@@ -104,7 +104,7 @@ impl<D: Database> OutboxEndpoints for D {
         filter: &EndpointFilter,
         after: Option<&str>,
         limit: u32,
-    ) -> Result<Vec<Endpoint>, StoreError> {
+    ) -> Result<Vec<Endpoint>, OutboxError> {
         let after = after.unwrap_or_default();
         let Some(tenant) = &filter.tenant else {
             let page = query!(
@@ -113,7 +113,7 @@ impl<D: Database> OutboxEndpoints for D {
                 replace_nul(after),
                 limit
             );
-            return Ok(self.rows::<EndpointRow>(page).await.map(convert_rows)?);
+            return self.rows::<EndpointRow>(page).await.map(convert_rows);
         };
         // A tenant has few endpoints, so read them all and make the page here.
         let mut endpoints = self.endpoints_of(std::slice::from_ref(tenant)).await?;
@@ -124,17 +124,17 @@ impl<D: Database> OutboxEndpoints for D {
         Ok(endpoints)
     }
 
-    async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
+    async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, OutboxError> {
         let rows: Vec<EndpointRow> =
             self.rows(query!(self.sql().show_endpoint, replace_nul(id))).await?;
         // Compare again, since MySQL ignores trailing spaces.
         Ok(rows.into_iter().map(Endpoint::from).find(|endpoint| endpoint.id == id))
     }
 
-    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, StoreError> {
+    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, OutboxError> {
         new.check()?;
         if !self.schema().await?.has_endpoints {
-            return Err(StoreError::Refused(rules::NOT_ENABLED.into()));
+            return Err(OutboxError::refused(rules::NOT_ENABLED));
         }
         let id = format!("ep_{}", Uuid::now_v7().simple());
         let taken: Vec<EndpointRow> =
@@ -161,10 +161,14 @@ impl<D: Database> OutboxEndpoints for D {
                 return Ok(id);
             }
         }
-        Err(StoreError::Refused(rules::TOO_MANY.into()))
+        Err(OutboxError::refused(rules::TOO_MANY))
     }
 
-    async fn change_endpoint(&self, id: &str, change: &EndpointChange) -> Result<bool, StoreError> {
+    async fn change_endpoint(
+        &self,
+        id: &str,
+        change: &EndpointChange,
+    ) -> Result<bool, OutboxError> {
         change.check()?;
         let sql = self.sql();
         let write = match change {
@@ -200,7 +204,7 @@ impl<D: Database> OutboxEndpoints for D {
         Ok(has_changed || self.endpoint(id).await?.is_some())
     }
 
-    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError> {
+    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, OutboxError> {
         let Some(endpoint) = self.endpoint(id).await? else { return Ok(None) };
         let message_id = Uuid::now_v7();
         self.wake_relay_after(
@@ -215,7 +219,7 @@ impl<D: Database> OutboxEndpoints for D {
         tenant: &str,
         before: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<EndpointDelivery>, StoreError> {
+    ) -> Result<Vec<EndpointDelivery>, OutboxError> {
         let before = before.map_or(Uuid::max(), |id| id.0).to_string();
         let page = query!(
             self.sql().endpoint_deliveries,
@@ -259,7 +263,7 @@ fn without_nul(texts: &[String]) -> Vec<String> {
 async fn read_for_attempt(
     database: &impl Database,
     query: Query,
-) -> Result<Vec<EndpointRow>, StoreError> {
+) -> Result<Vec<EndpointRow>, OutboxError> {
     let rows = database.rows_for(Reader::Attempt, query).await?;
     if rows.is_empty() {
         database.confirm_no_endpoints().await?;

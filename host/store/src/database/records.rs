@@ -1,8 +1,7 @@
 //! Implements [`OutboxRecords`] for all databases: searches for messages, the audit log, and the
 //! rollups behind the charts.
 //!
-//! The trait keeps its released names. An *intervention* is an entry of the audit log, and a
-//! *tally* is a rollup.
+//! An *intervention* is an entry of the audit log, and a *tally* is a rollup.
 
 use async_trait::async_trait;
 use outboxd_core::{Checkpoint, MessageId};
@@ -11,17 +10,15 @@ use super::admin::{convert_rows, detail};
 use super::{Database, query};
 use crate::admin::record_rows::{self, AuditEntryRow, ListedRow};
 use crate::admin::rollups::ROLLUPS_MAX;
-use crate::text::Text;
 use crate::{
-    AttemptLog, Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxContents as _,
-    OutboxError, OutboxRecords, Period, RecipientSearch, Scanned, Search, StoreError, Tallies,
-    Tally,
+    Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxContents as _, OutboxError,
+    OutboxRecords, Period, RecipientSearch, Scanned, Search, Tallies, Tally,
 };
 
 #[async_trait]
 impl<D: Database> OutboxRecords for D {
     /// Examines `window` messages, and returns the IDs of at most `limit` that match.
-    async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
+    async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, OutboxError> {
         Ok(self.scan_window(search, &RecipientSearch::default(), window, limit).await?)
     }
 
@@ -31,12 +28,12 @@ impl<D: Database> OutboxRecords for D {
         search: &Search,
         window: u32,
         limit: u32,
-    ) -> Result<(Scanned, Vec<Listed>), StoreError> {
+    ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
         self.scan_failed_recipients(search, &RecipientSearch::default(), window, limit).await
     }
 
     /// Loads messages for a list. `extent` says how much of each error and payload to load.
-    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
+    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, OutboxError> {
         let listed = query!(
             self.sql().messages_with_last_attempt,
             ids,
@@ -46,31 +43,21 @@ impl<D: Database> OutboxRecords for D {
         Ok(self.rows::<ListedRow>(listed).await.map(convert_rows)?)
     }
 
-    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
+    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, OutboxError> {
         Ok(self.rows(query!(self.sql().statuses, ids)).await.map(record_rows::statuses)?)
     }
 
     /// Loads a message with its whole payload.
-    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, OutboxError> {
         detail(self, id, self.payload_max()).await
     }
 
-    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
+    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, OutboxError> {
         Ok(record_rows::checkpoint(self.rows(query!(self.sql().show_checkpoint, id)).await)?)
     }
 
-    /// Reads what handlers have logged, which is stored in the message's history.
-    async fn attempt_logs(&self, id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
-        let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().histories, &[id][..])).await?;
-        // An application may have written anything into the column.
-        Ok(rows
-            .first()
-            .and_then(|(_, history)| serde_json::from_str(&history.0).ok())
-            .unwrap_or_default())
-    }
-
     /// Undoes the redrive of these messages.
-    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, OutboxError> {
         Ok(self.change_messages(query!(self.sql().undo_redrive, ids)).await?)
     }
 
@@ -78,35 +65,23 @@ impl<D: Database> OutboxRecords for D {
     async fn keep(
         &self,
         Intervention { id, who, via, action, what, changed, .. }: &Intervention,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         self.execute(query!(self.sql().write_audit_entry, id, who, via, action, what, *changed))
             .await?;
         Ok(())
     }
 
-    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
-        Ok(self.interventions_typed(limit).await?)
-    }
-
-    async fn interventions_typed(&self, limit: u32) -> Result<Vec<Intervention>, OutboxError> {
+    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, OutboxError> {
         self.rows::<AuditEntryRow>(query!(self.sql().list_audit_entries, limit))
             .await
             .map(convert_rows)
     }
 
-    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
-        Ok(self.add_tallies_typed(tallies).await?)
-    }
-
-    async fn add_tallies_typed(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
+    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
         self.write_rollups(tallies).await
     }
 
-    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
-        Ok(self.tallies_typed(period).await?)
-    }
-
-    async fn tallies_typed(&self, period: Period) -> Result<Tallies, OutboxError> {
+    async fn tallies(&self, period: Period) -> Result<Tallies, OutboxError> {
         self.rows(query!(self.sql().read_rollups, period.slot_ms(), period.slots(), ROLLUPS_MAX))
             .await
             .map(record_rows::rollups)

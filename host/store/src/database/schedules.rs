@@ -6,15 +6,15 @@ use uuid::Uuid;
 
 use super::stable_ids::{publish_tick_as, tick_seed};
 use super::{Database, query};
-use crate::{OutboxSchedules, StoreError, StoredSchedules, Tick};
+use crate::{OutboxError, OutboxSchedules, StoredSchedules, Tick};
 
 #[async_trait]
 impl<D: Database> OutboxSchedules for D {
-    async fn schedules(&self) -> Result<StoredSchedules, StoreError> {
+    async fn schedules(&self) -> Result<StoredSchedules, OutboxError> {
         Ok(self.rows(query!(self.sql().list_schedules)).await.map(StoredSchedules::from_rows)?)
     }
 
-    async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError> {
+    async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), OutboxError> {
         // Store the seed first. Any backup that contains the schedule then also contains the seed,
         // and derives the same IDs for its ticks.
         tick_seed(self).await?;
@@ -22,7 +22,7 @@ impl<D: Database> OutboxSchedules for D {
         Ok(())
     }
 
-    async fn publish_tick(&self, tick: &Tick) -> Result<bool, StoreError> {
+    async fn publish_tick(&self, tick: &Tick) -> Result<bool, OutboxError> {
         Ok(publish_tick_as(self, MessageId(Uuid::now_v7()), tick).await?)
     }
 }

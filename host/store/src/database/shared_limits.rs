@@ -5,16 +5,15 @@ use async_trait::async_trait;
 
 use super::{Database, Reader, query};
 use crate::text::Text;
-use crate::{Feature, OutboxError, OutboxLimits, StoreError, StoredLimit, privileges};
+use crate::{Feature, OutboxError, OutboxLimits, StoredLimit, privileges};
 
 #[async_trait]
 impl<D: Database> OutboxLimits for D {
-    async fn read_limit(&self, name: &str) -> Result<StoredLimit, StoreError> {
+    async fn read_limit(&self, name: &str) -> Result<StoredLimit, OutboxError> {
         let rows = self.rows_for(Reader::Attempt, query!(self.sql().read_limit, name)).await;
         let mut rows: Vec<(i64, Option<i64>, Option<Text>)> = with_advice(self, rows).await?;
-        let (now_us, revision, state) = rows
-            .pop()
-            .ok_or_else(|| StoreError::Unavailable("it did not return its time".into()))?;
+        let (now_us, revision, state) =
+            rows.pop().ok_or_else(|| OutboxError::unavailable("it did not return its time"))?;
         Ok(StoredLimit {
             revision: revision.unwrap_or(0),
             state: state.map(Into::into).unwrap_or_default(),
@@ -27,7 +26,7 @@ impl<D: Database> OutboxLimits for D {
         name: &str,
         revision: i64,
         state: &str,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<bool, OutboxError> {
         // `read_limit` returns revision 0 for a limit that has no row yet.
         let write = match revision {
             0 => query!(self.sql().add_limit, name, state),

@@ -19,7 +19,7 @@ use crate::effects::Effects;
 use crate::row::parse_headers;
 use crate::stable_ids::{CopySource, STABLE_IDS_MARKER, id_of_tick};
 use crate::text::Text;
-use crate::{OutboxAdmin, OutboxError, OutboxStableIds, StoreError, Tick};
+use crate::{OutboxAdmin, OutboxError, OutboxStableIds, Tick};
 
 /// The prefix of the marker that stores the outbox's seed: a random string, in JSON, that the IDs
 /// of ticks are derived from.
@@ -27,19 +27,19 @@ const TICK_SEED: &str = "the IDs of ticks are derived from: ";
 
 #[async_trait]
 impl<D: Database> OutboxStableIds for D {
-    async fn copies_have_stable_ids(&self) -> Result<bool, StoreError> {
+    async fn copies_have_stable_ids(&self) -> Result<bool, OutboxError> {
         Ok(!self
             .rows::<(Text,)>(query!(self.sql().list_markers, STABLE_IDS_MARKER))
             .await?
             .is_empty())
     }
 
-    async fn give_copies_stable_ids(&self) -> Result<(), StoreError> {
+    async fn give_copies_stable_ids(&self) -> Result<(), OutboxError> {
         self.execute(query!(self.sql().add_marker, STABLE_IDS_MARKER)).await?;
         Ok(())
     }
 
-    async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, StoreError> {
+    async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, OutboxError> {
         let seed = tick_seed(self).await?;
         // A restored outbox must derive the same IDs, but a clone must not. A clone has the same
         // seed, so the outbox's name, table and environment are hashed too.

@@ -22,10 +22,10 @@ use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::StoreError;
+use crate::OutboxError;
 
 /// The operations on endpoints. They need schema 7. Times are milliseconds since the epoch on the
-/// database's clock, and invalid input is [`StoreError::Refused`].
+/// database's clock, and invalid input is [`crate::ErrorClass::Refused`].
 ///
 /// The relay's writes change nothing unless the endpoint is enabled and still has `revision`, so
 /// the late result of an attempt at an earlier URL, such as a 410 response that would disable it,
@@ -34,10 +34,10 @@ use crate::StoreError;
 pub trait OutboxEndpoints: Send + Sync {
     /// Reads the enabled and disabled endpoints of these tenants, sorted by ID. Costs one index
     /// probe per tenant.
-    async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError>;
+    async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, OutboxError>;
 
     /// Reads endpoints with their secrets, sorted by ID. Those that don't exist are left out.
-    async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError>;
+    async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, OutboxError>;
 
     /// Records the error, and the time unless the endpoint was failing already. It may skip a
     /// locked row.
@@ -46,10 +46,10 @@ pub trait OutboxEndpoints: Send + Sync {
         id: &str,
         revision: i64,
         error: &str,
-    ) -> Result<(), StoreError>;
+    ) -> Result<(), OutboxError>;
 
     /// Clears the endpoint's failures. It may skip a locked row.
-    async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError>;
+    async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), OutboxError>;
 
     /// Disables the endpoint and publishes `notification` in one transaction, ignoring its delay.
     /// Returns true to only one of the relays that try. It is safe to retry.
@@ -59,17 +59,15 @@ pub trait OutboxEndpoints: Send + Sync {
         revision: i64,
         reason: &str,
         notification: &Draft,
-    ) -> Result<bool, StoreError>;
+    ) -> Result<bool, OutboxError>;
 
     /// Lists the ID and revision of each endpoint whose deliveries can resume: its key in `topic`
     /// is waiting because of a failure, but the endpoint has been changed and has not failed since.
-    async fn repaired_endpoints(&self, _topic: &str) -> Result<Vec<(String, i64)>, StoreError> {
-        Ok(Vec::new())
-    }
+    async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, OutboxError>;
 
     /// Returns the `grant` statement that this role needs to use endpoints, or `None` if it has the
     /// privileges.
-    async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError>;
+    async fn missing_endpoint_grant(&self) -> Result<Option<String>, OutboxError>;
 
     /// Lists endpoints by ID, which is the order of their creation. To get the next page, pass the
     /// last ID as `after`.
@@ -78,19 +76,20 @@ pub trait OutboxEndpoints: Send + Sync {
         filter: &EndpointFilter,
         after: Option<&str>,
         limit: u32,
-    ) -> Result<Vec<Endpoint>, StoreError>;
+    ) -> Result<Vec<Endpoint>, OutboxError>;
 
-    async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError>;
+    async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, OutboxError>;
 
     /// Adds an endpoint and returns its ID.
-    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, StoreError>;
+    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, OutboxError>;
 
     /// Returns whether the endpoint existed. Repeating a change has no further effect.
-    async fn change_endpoint(&self, id: &str, change: &EndpointChange) -> Result<bool, StoreError>;
+    async fn change_endpoint(&self, id: &str, change: &EndpointChange)
+    -> Result<bool, OutboxError>;
 
     /// Publishes a test event for this endpoint alone. Returns `None` if the endpoint does not
     /// exist.
-    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError>;
+    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, OutboxError>;
 
     /// Lists an endpoint's copies by ID, newest first. To get the next page, pass the last ID as
     /// `before`. Any producer can use the endpoint's ID as a key, so only copies for `tenant` are
@@ -101,7 +100,7 @@ pub trait OutboxEndpoints: Send + Sync {
         tenant: &str,
         before: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<EndpointDelivery>, StoreError>;
+    ) -> Result<Vec<EndpointDelivery>, OutboxError>;
 }
 
 /// Whether an endpoint receives messages.
@@ -240,18 +239,18 @@ pub fn new_endpoint_secret() -> String {
 }
 
 impl NewEndpoint {
-    pub(crate) fn check(&self) -> Result<(), StoreError> {
+    pub(crate) fn check(&self) -> Result<(), OutboxError> {
         rules::check_tenant(&self.tenant)
             .and_then(|()| rules::check_url(&self.url))
             .and_then(|()| rules::check_topics(&self.topics))
             .and_then(|()| rules::check_headers(&self.headers))
             .and_then(|()| rules::check_secret(&self.secret))
-            .map_err(StoreError::Refused)
+            .map_err(OutboxError::refused)
     }
 }
 
 impl EndpointChange {
-    pub(crate) fn check(&self) -> Result<(), StoreError> {
+    pub(crate) fn check(&self) -> Result<(), OutboxError> {
         let checked = match self {
             EndpointChange::Update { url, topics, headers } => {
                 let url_check = url.as_deref().map_or(Ok(()), rules::check_url);
@@ -266,15 +265,15 @@ impl EndpointChange {
                 Ok(())
             }
         };
-        checked.map_err(StoreError::Refused)
+        checked.map_err(OutboxError::refused)
     }
 }
 
 impl Endpoint {
     /// Returns the endpoint's test event, which is the same message that the SQL routines publish.
-    pub(crate) fn test_event(&self) -> Result<Draft, StoreError> {
+    pub(crate) fn test_event(&self) -> Result<Draft, OutboxError> {
         if self.state == EndpointState::Disabled {
-            return Err(StoreError::Refused(rules::TEST_WHILE_DISABLED.into()));
+            return Err(OutboxError::refused(rules::TEST_WHILE_DISABLED));
         }
         let headers = [(rules::TENANT_HEADER, &self.tenant), (rules::ENDPOINT_HEADER, &self.id)];
         Ok(Draft {

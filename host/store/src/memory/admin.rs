@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::{Kept, Listening, Schema, SnapshotHolder};
 use async_trait::async_trait;
 use outboxd_core::{MessageId, Reason, State};
 
@@ -20,7 +21,7 @@ use crate::text::Text;
 use crate::{
     Changed, EndpointCounts, EndpointFilter, EndpointState, Finished, KeyFilter, KeyState,
     KeySummary, KeyWait, MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin,
-    OutboxEndpoints as _, Selection, SpacedTopic, StoreError, TopicStats, TopicWaits,
+    OutboxEndpoints as _, OutboxError, Selection, SpacedTopic, TopicStats, TopicWaits,
 };
 
 #[async_trait]
@@ -30,7 +31,7 @@ impl OutboxAdmin for MemoryStore {
         filter: &MessageFilter,
         after: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<MessageSummary>, StoreError> {
+    ) -> Result<Vec<MessageSummary>, OutboxError> {
         let table = self.table();
         let matches = |row: &Row| {
             filter.state.is_none_or(|state| row.state == state)
@@ -47,11 +48,11 @@ impl OutboxAdmin for MemoryStore {
             .collect())
     }
 
-    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, OutboxError> {
         Ok(self.table().rows.get(&id).map(|row| detail(id, row, PAYLOAD_SHOWN_BYTES_MAX as u64)))
     }
 
-    async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
+    async fn stats(&self) -> Result<Vec<TopicStats>, OutboxError> {
         let table = self.table();
         let now = table.now();
         // Each topic's stats, with the time and the ID of its latest failure so far.
@@ -102,7 +103,7 @@ impl OutboxAdmin for MemoryStore {
 
     /// Finds the longest time for which a message of each topic has been failing, and has been
     /// held.
-    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
+    async fn waits(&self) -> Result<Vec<TopicWaits>, OutboxError> {
         let table = self.table();
         let now = table.now();
         let mut topics: BTreeMap<&str, [Option<i64>; 3]> = BTreeMap::new();
@@ -128,7 +129,7 @@ impl OutboxAdmin for MemoryStore {
         ))
     }
 
-    async fn failed_messages(&self, topic: &str) -> Result<Vec<FailedMessage>, StoreError> {
+    async fn failed_messages(&self, topic: &str) -> Result<Vec<FailedMessage>, OutboxError> {
         let table = self.table();
         let now = table.now();
         let rows = table.rows.values().filter(|row| row.topic == topic);
@@ -153,7 +154,7 @@ impl OutboxAdmin for MemoryStore {
         Ok(FailedMessage::from_rows(failed.map(columns).collect()))
     }
 
-    async fn oldest_held(&self, topic: &str) -> Result<Vec<Duration>, StoreError> {
+    async fn oldest_held(&self, topic: &str) -> Result<Vec<Duration>, OutboxError> {
         let table = self.table();
         let now = table.now();
         let soon = now + 30_000;
@@ -179,7 +180,7 @@ impl OutboxAdmin for MemoryStore {
     }
 
     /// Finds the message at the head of a key's queue, and why and how long the key is paused.
-    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
+    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, OutboxError> {
         let filter = KeyFilter { topic: Some(topic.into()), state: None };
         let summaries = self.table().key_summaries(&filter, u32::MAX);
         let rows = summaries.into_iter().filter(|summary| summary.key == key).map(|summary| {
@@ -192,7 +193,7 @@ impl OutboxAdmin for MemoryStore {
 
     /// Counts the enabled endpoints by health. Those that began to fail in the last `within` count
     /// as newly failing.
-    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
+    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, OutboxError> {
         let filter = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
         let after = None;
         let no_limit = u32::MAX;
@@ -217,7 +218,7 @@ impl OutboxAdmin for MemoryStore {
         limit: u32,
         first_after: Duration,
         spacing: Duration,
-    ) -> Result<u64, StoreError> {
+    ) -> Result<u64, OutboxError> {
         let (ids, _states) = selection.resolve(self, Operation::Redrive).await?;
         let mut table = self.table();
         let now = table.now();
@@ -248,7 +249,7 @@ impl OutboxAdmin for MemoryStore {
         Ok(count)
     }
 
-    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
+    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, OutboxError> {
         let (ids, eligible_states) = selection.resolve(self, Operation::Discard).await?;
         let mut table = self.table();
         let now = table.now();
@@ -282,7 +283,7 @@ impl OutboxAdmin for MemoryStore {
         Ok(discarded.len() as u64)
     }
 
-    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
+    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, OutboxError> {
         let (ids, _states) = selection.resolve(self, Operation::RetryNow).await?;
         let mut table = self.table();
         let now = table.now();
@@ -300,18 +301,17 @@ impl OutboxAdmin for MemoryStore {
         state: Finished,
         older_than: Duration,
         limit: u32,
-    ) -> Result<u64, StoreError> {
+    ) -> Result<u64, OutboxError> {
         let mut table = self.table();
         let before = table.now() - milliseconds(older_than);
-        let finished_at = |row: &Row| match state {
-            Finished::Delivered => row.delivered_at.filter(|_| row.state == State::Delivered),
-            Finished::Dead => row.dead_at.filter(|_| row.state == State::Dead),
-        };
+
         let mut old: Vec<(i64, MessageId)> = table
             .rows
             .iter()
             .filter(|(id, _)| !table.blocks_its_key(**id))
-            .filter_map(|(id, row)| finished_at(row).filter(|at| *at <= before).map(|at| (at, *id)))
+            .filter_map(|(id, row)| {
+                row.finished_at(state).filter(|at| *at <= before).map(|at| (at, *id))
+            })
             .collect();
         old.sort_unstable();
         old.truncate(limit as usize);
@@ -321,65 +321,57 @@ impl OutboxAdmin for MemoryStore {
         Ok(old.len() as u64)
     }
 
-    fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
-        Ok(self)
-    }
-
-    fn replays(&self) -> Result<&dyn crate::OutboxReplay, StoreError> {
-        Ok(self)
-    }
-
-    async fn pause(&self, topic: &str) -> Result<Changed, StoreError> {
+    async fn pause(&self, topic: &str) -> Result<Changed, OutboxError> {
         let changed = self.table().paused.insert(topic.into());
         Ok(Changed::from_rows(u64::from(changed)))
     }
 
-    async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
+    async fn resume(&self, topic: &str) -> Result<Changed, OutboxError> {
         let changed = self.table().paused.remove(topic);
         self.signal.raise();
         Ok(Changed::from_rows(u64::from(changed)))
     }
 
-    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
+    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, OutboxError> {
         Ok(self.table().key_summaries(filter, limit))
     }
 
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
+    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError> {
         let skipped = self.table().skip_key(topic, key);
         self.signal.raise();
         Ok(Changed::from_rows(u64::from(skipped)))
     }
 
-    async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), StoreError> {
+    async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), OutboxError> {
         self.table().pause_key(topic, key, time);
         Ok(())
     }
 
-    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
+    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, OutboxError> {
         let resumed = self.table().resume_key(topic, key);
         self.signal.raise();
         Ok(Changed::from_rows(u64::from(resumed)))
     }
 
     /// Lists the topics whose due messages wait only for a per-key rate limit.
-    async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
+    async fn spaced(&self) -> Result<Vec<SpacedTopic>, OutboxError> {
         Ok(self.table().rate_limited_topics())
     }
 
-    async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
+    async fn ordered_topics(&self) -> Result<Vec<String>, OutboxError> {
         let topics: BTreeSet<String> =
             self.table().keys.keys().map(|(topic, _)| topic.clone()).collect();
         Ok(topics.into_iter().collect())
     }
 
     /// Makes the held messages of a topic pending, once it no longer has per-key limits.
-    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
+    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, OutboxError> {
         let changed = self.table().unhold_topic(topic, limit);
         self.signal.raise();
         Ok(changed)
     }
 
-    async fn complete_cancellations(&self, limit: u32) -> Result<u64, StoreError> {
+    async fn complete_cancellations(&self, limit: u32) -> Result<u64, OutboxError> {
         Ok(crate::cancellations::complete(self, limit).await?)
     }
 
@@ -387,11 +379,64 @@ impl OutboxAdmin for MemoryStore {
         &self,
         older_than: Duration,
         limit: u32,
-    ) -> Result<u64, StoreError> {
+    ) -> Result<u64, OutboxError> {
         Ok(self.table().purge_replacements(older_than, limit))
     }
 
-    async fn ping(&self) -> Result<(), StoreError> {
+    async fn erase(&self, ids: &[MessageId]) -> Result<u64, OutboxError> {
+        let is_finished = |row: &Row| matches!(row.state, State::Delivered | State::Dead);
+        Ok(self.table().rows.extract_if(.., |id, row| ids.contains(id) && is_finished(row)).count()
+            as u64)
+    }
+
+    async fn environments(&self) -> Result<Vec<String>, OutboxError> {
+        Ok(Vec::from_iter(self.table().environment.clone()))
+    }
+
+    async fn stamp(&self, environment: Option<&str>) -> Result<(), OutboxError> {
+        self.table().environment = environment.map(Into::into);
+        Ok(())
+    }
+
+    async fn bounded_stats(&self) -> Result<Vec<TopicStats>, OutboxError> {
+        self.stats().await
+    }
+
+    async fn failing_tenants(&self) -> Result<Vec<String>, OutboxError> {
+        let filter = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
+        let mut failing = self.list_endpoints(&filter, None, u32::MAX).await?;
+        failing.retain(|endpoint| endpoint.failing_since_ms.is_some());
+        let tenants = BTreeSet::from_iter(failing.into_iter().map(|endpoint| endpoint.tenant));
+        Ok(tenants.into_iter().take(10).collect())
+    }
+
+    // The remaining methods describe a database's files, indexes and sessions.
+
+    async fn finds_keys(&self) -> Result<bool, OutboxError> {
+        Ok(true)
+    }
+
+    async fn kept(&self) -> Result<Option<Kept>, OutboxError> {
+        Ok(None)
+    }
+
+    async fn schema(&self) -> Result<Schema, OutboxError> {
+        Ok(Schema::NEW)
+    }
+
+    fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds> {
+        None
+    }
+
+    async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, OutboxError> {
+        Ok(None)
+    }
+
+    fn listening(&self) -> Listening {
+        Listening::Never
+    }
+
+    async fn ping(&self) -> Result<(), OutboxError> {
         Ok(())
     }
 }

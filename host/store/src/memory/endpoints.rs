@@ -16,7 +16,7 @@ use crate::row::milliseconds;
 use crate::text::Text;
 use crate::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget,
-    NewEndpoint, OutboxEndpoints, StoreError,
+    NewEndpoint, OutboxEndpoints, OutboxError,
 };
 
 pub(super) struct StoredEndpoint {
@@ -108,7 +108,7 @@ impl Table {
 
 #[async_trait]
 impl OutboxEndpoints for MemoryStore {
-    async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
+    async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, OutboxError> {
         Ok(self
             .table()
             .targets(|endpoint| tenants.contains(&endpoint.tenant))
@@ -116,7 +116,7 @@ impl OutboxEndpoints for MemoryStore {
             .collect())
     }
 
-    async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
+    async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, OutboxError> {
         Ok(self.table().targets(|endpoint| ids.contains(&endpoint.id)).collect())
     }
 
@@ -125,7 +125,7 @@ impl OutboxEndpoints for MemoryStore {
         id: &str,
         revision: i64,
         error: &str,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         let mut table = self.table();
         let now_ms = table.now();
         if let Some(StoredEndpoint { endpoint, .. }) = table.unchanged_endpoint(id, revision) {
@@ -135,7 +135,7 @@ impl OutboxEndpoints for MemoryStore {
         Ok(())
     }
 
-    async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
+    async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), OutboxError> {
         if let Some(StoredEndpoint { endpoint, .. }) = self.table().unchanged_endpoint(id, revision)
         {
             endpoint.failing_since_ms = None;
@@ -150,7 +150,7 @@ impl OutboxEndpoints for MemoryStore {
         revision: i64,
         reason: &str,
         notification: &Draft,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<bool, OutboxError> {
         let mut table = self.table();
         let now_ms = table.now();
         let Some(stored) = table.unchanged_endpoint(id, revision) else { return Ok(false) };
@@ -161,7 +161,12 @@ impl OutboxEndpoints for MemoryStore {
         Ok(true)
     }
 
-    async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError> {
+    /// Only the databases resume early. Here, such messages wait for their next retry.
+    async fn repaired_endpoints(&self, _: &str) -> Result<Vec<(String, i64)>, OutboxError> {
+        Ok(Vec::new())
+    }
+
+    async fn missing_endpoint_grant(&self) -> Result<Option<String>, OutboxError> {
         Ok(None)
     }
 
@@ -170,7 +175,7 @@ impl OutboxEndpoints for MemoryStore {
         filter: &EndpointFilter,
         after: Option<&str>,
         limit: u32,
-    ) -> Result<Vec<Endpoint>, StoreError> {
+    ) -> Result<Vec<Endpoint>, OutboxError> {
         let is_wanted = |endpoint: &Endpoint| {
             endpoint.id.as_str() > after.unwrap_or_default()
                 && filter.tenant.as_ref().is_none_or(|tenant| *tenant == endpoint.tenant)
@@ -184,18 +189,18 @@ impl OutboxEndpoints for MemoryStore {
             .collect())
     }
 
-    async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
+    async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, OutboxError> {
         let table = self.table();
         Ok(table.endpoints.get(id).map(|stored| stored.target_at(table.now()).endpoint))
     }
 
-    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, StoreError> {
+    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, OutboxError> {
         new.check()?;
         let mut table = self.table();
         if table.targets(|endpoint| endpoint.tenant == new.tenant).count()
             >= rules::ENDPOINTS_PER_TENANT_MAX
         {
-            return Err(StoreError::Refused(rules::TOO_MANY.into()));
+            return Err(OutboxError::refused(rules::TOO_MANY));
         }
         table.id_counter += 1;
         let id = format!("ep_{:032x}", table.id_counter);
@@ -224,7 +229,11 @@ impl OutboxEndpoints for MemoryStore {
         Ok(id)
     }
 
-    async fn change_endpoint(&self, id: &str, change: &EndpointChange) -> Result<bool, StoreError> {
+    async fn change_endpoint(
+        &self,
+        id: &str,
+        change: &EndpointChange,
+    ) -> Result<bool, OutboxError> {
         change.check()?;
         let mut table = self.table();
         if *change == EndpointChange::Delete {
@@ -236,7 +245,7 @@ impl OutboxEndpoints for MemoryStore {
         Ok(true)
     }
 
-    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError> {
+    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, OutboxError> {
         let Some(endpoint) = self.endpoint(id).await? else { return Ok(None) };
         Ok(Some(self.put(message(endpoint.test_event()?))))
     }
@@ -247,7 +256,7 @@ impl OutboxEndpoints for MemoryStore {
         tenant: &str,
         before: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<EndpointDelivery>, StoreError> {
+    ) -> Result<Vec<EndpointDelivery>, OutboxError> {
         let table = self.table();
         // The key of an endpoint's copy is the endpoint's ID.
         let copies = table.rows.iter().rev().filter(|(copy_id, row)| {

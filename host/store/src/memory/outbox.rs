@@ -21,7 +21,7 @@ use super::{MemoryStore, Row, Table, is_live};
 use crate::change::Change;
 use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_by_key_limits};
 use crate::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use crate::effects::Effects;
 use crate::key_slots::{ArrangeMode, lanes_with_freed_slots};
@@ -77,8 +77,8 @@ impl DeliveryStore for MemoryStore {
             .collect())
     }
 
-    fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
-        Some(self)
+    fn endpoints(&self) -> &dyn crate::OutboxEndpoints {
+        self
     }
 
     /// This store has no roles, so the privilege to insert is never missing.
@@ -96,10 +96,6 @@ impl DeliveryStore for MemoryStore {
     /// This store doesn't poll in the background, so the relay has to.
     fn watches(&self) -> bool {
         false
-    }
-
-    fn can_wake(&self) -> bool {
-        true
     }
 
     async fn live_topics(&self, _: Scan) -> Result<Vec<(i64, String)>, OutboxError> {
@@ -154,11 +150,10 @@ impl DeliveryStore for MemoryStore {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
-        let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
-        let effects = Effects::of(settlements, notes);
+        let changes = Change::for_settle(settlements, self.on_delivered)?;
+        let effects = Effects::of(settlements);
         let publishes = effects.publishes();
         let settled = self.apply(settlements, changes, effects, successors, |row| row.lapses = 0);
         // Wake the relay if it may now have something to claim.
@@ -168,12 +163,8 @@ impl DeliveryStore for MemoryStore {
         Ok(settled)
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
-        let changes = Change::for_release(released, notes)?;
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
+        let changes = Change::for_release(released)?;
         let refund = |row: &mut Row| row.attempts = row.attempts.saturating_sub(1);
         Ok(self.apply(released, changes, Effects::default(), None, refund).statuses)
     }

@@ -1,11 +1,12 @@
 //! Implements searches, the audit log and rollups for the memory store.
 //!
-//! The trait keeps its released names. An *intervention* is an entry of the audit log, and a
-//! *tally* is a rollup.
+//! An *intervention* is an entry of the audit log, and a *tally* is a rollup.
 
 use std::collections::BTreeSet;
 
+use crate::{OutboxContents as _, RecipientSearch};
 use async_trait::async_trait;
+use outboxd_core::CopyTopic;
 use outboxd_core::{Checkpoint, MessageId, State};
 
 use super::admin::{detail, is_discarded, summary};
@@ -13,8 +14,8 @@ use super::{MemoryStore, Row};
 use crate::admin::needle::Needle;
 use crate::admin::record_rows::read_scan;
 use crate::{
-    Extent, HistoryEntry, Intervention, Listed, MessageDetail, MessageStatus, OutboxRecords,
-    Period, Scanned, Search, StoreError, Tallies, Tally,
+    Extent, HistoryEntry, Intervention, Listed, MessageDetail, MessageStatus, OutboxError,
+    OutboxRecords, Period, Scanned, Search, Tallies, Tally,
 };
 
 /// A message that is due within this time may be about to become the head of its key.
@@ -25,37 +26,22 @@ const ID_END_BYTES_MIN: usize = 8;
 
 #[async_trait]
 impl OutboxRecords for MemoryStore {
-    /// Examines the first `window` messages in the search's *scope*, which is the part that a
-    /// database reads through an index. Returns at most `limit` of them that match the whole
-    /// search.
-    async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
-        let table = self.table();
-        let is_in_scope = |(id, row): &(&MessageId, &Row)| {
-            let time = row.delivered_at.or(row.dead_at).unwrap_or(row.created_at);
-            let has_state_and_time = search.takes(row.state) && search.time_ms.contains(&time);
-            // A search is *wide* if it includes delivered messages and has no time range. A
-            // database then reads by ID alone, and so meets messages of every state.
-            search.ids.contains(&id.0) && (search.is_wide() || has_state_and_time)
-        };
-        let mut scope: Vec<_> = table.rows.iter().filter(is_in_scope).collect();
-        if !search.oldest_first {
-            scope.reverse();
-        }
-        let now = table.now();
-        let rows = scope
-            .into_iter()
-            .zip(1..)
-            .map(|((id, row), position)| (id.0, position, matches(search, *id, row, now)));
-        // Besides the matches, `read_scan` needs the rows from the window's end onwards. They tell
-        // it where the scan has stopped, and whether it can continue.
-        let rows =
-            rows.filter(|(_, position, is_match)| *is_match || *position >= i64::from(window));
-        Ok(read_scan(rows, window, limit))
+    async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, OutboxError> {
+        Ok(self.scan_window(search, &RecipientSearch::default(), window, limit))
+    }
+
+    async fn scan_failures(
+        &self,
+        search: &Search,
+        window: u32,
+        limit: u32,
+    ) -> Result<(Scanned, Vec<Listed>), OutboxError> {
+        self.scan_failed_recipients(search, &RecipientSearch::default(), window, limit).await
     }
 
     /// Loads messages for a list, newest first. `extent` says how much of each error and payload to
     /// load.
-    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
+    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, OutboxError> {
         let table = self.table();
         let listed = ids.iter().filter_map(|id| {
             let row = table.rows.get(id)?;
@@ -79,7 +65,7 @@ impl OutboxRecords for MemoryStore {
         Ok(listed)
     }
 
-    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
+    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, OutboxError> {
         let table = self.table();
         let now = table.now();
         let heads: Vec<MessageId> = table.keys.values().filter_map(|key| key.head).collect();
@@ -101,16 +87,16 @@ impl OutboxRecords for MemoryStore {
     }
 
     /// Loads a message with its whole payload.
-    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, OutboxError> {
         Ok(self.table().rows.get(&id).map(|row| detail(id, row, self.payload_max)))
     }
 
-    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
+    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, OutboxError> {
         Ok(self.table().rows.get(&id).and_then(|row| row.checkpoint.clone()))
     }
 
     /// Undoes a redrive: dead-letters the messages again, unless they have had an attempt since.
-    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, OutboxError> {
         let table = &mut *self.table();
         let now = table.now();
         let mut count = 0;
@@ -133,7 +119,7 @@ impl OutboxRecords for MemoryStore {
     }
 
     /// Writes an entry to the audit log, or updates the count of an entry that exists.
-    async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError> {
+    async fn keep(&self, intervention: &Intervention) -> Result<(), OutboxError> {
         let mut table = self.table();
         let at_ms = table.now();
         match table.audit_log.iter_mut().find(|entry| entry.id == intervention.id) {
@@ -143,25 +129,66 @@ impl OutboxRecords for MemoryStore {
         Ok(())
     }
 
-    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
+    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, OutboxError> {
         Ok(self.table().audit_log.iter().rev().take(limit as usize).cloned().collect())
     }
 
-    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), OutboxError> {
         let mut table = self.table();
         let now = table.now();
         table.rollups.add(now, tallies);
         Ok(())
     }
 
-    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
+    async fn tallies(&self, period: Period) -> Result<Tallies, OutboxError> {
         let table = self.table();
         Ok(table.rollups.read(table.now(), period))
     }
 }
 
-fn matches(search: &Search, id: MessageId, row: &Row, now: i64) -> bool {
-    fn matches_list(list: &[impl AsRef<str>], value: Option<&String>) -> bool {
+impl MemoryStore {
+    /// Examines the first `window` messages in the search's *scope*, which is the part that a
+    /// database reads through an index. Returns at most `limit` of them that match the whole
+    /// search.
+    pub(super) fn scan_window(
+        &self,
+        search: &Search,
+        recipients: &RecipientSearch,
+        window: u32,
+        limit: u32,
+    ) -> Scanned {
+        let table = self.table();
+        let is_in_scope = |(id, row): &(&MessageId, &Row)| {
+            let time = row.delivered_at.or(row.dead_at).unwrap_or(row.created_at);
+            let has_state_and_time = search.takes(row.state) && search.time_ms.contains(&time);
+            // A search is *wide* if it includes delivered messages and has no time range. A
+            // database then reads by ID alone, and so meets messages of every state.
+            search.ids.contains(&id.0) && (search.is_wide() || has_state_and_time)
+        };
+        let mut scope: Vec<_> = table.rows.iter().filter(is_in_scope).collect();
+        if !search.oldest_first {
+            scope.reverse();
+        }
+        let now = table.now();
+        let rows = scope.into_iter().zip(1..).map(|((id, row), position)| {
+            (id.0, position, matches(search, recipients, *id, row, now))
+        });
+        // Besides the matches, `read_scan` needs the rows from the window's end onwards. They tell
+        // it where the scan has stopped, and whether it can continue.
+        let rows =
+            rows.filter(|(_, position, is_match)| *is_match || *position >= i64::from(window));
+        read_scan(rows, window, limit)
+    }
+}
+
+fn matches(
+    search: &Search,
+    recipients: &RecipientSearch,
+    id: MessageId,
+    row: &Row,
+    now: i64,
+) -> bool {
+    fn matches_list(list: &[impl AsRef<str>], value: Option<&str>) -> bool {
         list.is_empty()
             || value.is_some_and(|value| list.iter().any(|listed| listed.as_ref() == value))
     }
@@ -181,10 +208,26 @@ fn matches(search: &Search, id: MessageId, row: &Row, now: i64) -> bool {
     let has_failed = (row.state == State::Dead || row.reason.is_some())
         && !is_discarded(row)
         && !row.has_only_waited();
+    let event = row
+        .lineage()
+        .original()
+        .map(|event| (event.topic, event.key))
+        .filter(|_| recipients.states_of_copies().contains(&row.state.as_str()));
+    let (event_topic, event_key) = event.unzip();
     search.takes(row.state)
-        && matches_list(&search.topics, Some(&row.topic))
-        && matches_list(&search.keys, row.key.as_ref())
-        && matches_list(&search.reason_names(), row.reason.as_ref())
+        && [Some(&*row.topic), event_topic]
+            .into_iter()
+            .any(|topic| matches_list(&search.topics, topic))
+        && [row.key.as_deref(), event_key.flatten()]
+            .into_iter()
+            .any(|key| matches_list(&search.keys, key))
+        && (recipients.topics.is_empty()
+            || recipients.topics.iter().any(|pattern| pattern.matches(&row.topic)))
+        && matches_list(
+            &recipients.endpoints,
+            row.key.as_deref().filter(|_| CopyTopic::is_for_endpoints(&row.topic)),
+        )
+        && matches_list(&search.reason_names(), row.reason.as_deref())
         && search.headers.iter().all(|(name, value)| row.headers.get(name) == Some(value))
         && search.id_end.as_ref().is_none_or(|end| id.to_string().ends_with(end))
         && (!search.failed || has_failed)

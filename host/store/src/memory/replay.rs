@@ -6,11 +6,11 @@ use outboxd_core::{MessageId, State};
 use super::{MemoryMessage, MemoryStore};
 use crate::cancellations::Kind;
 use crate::row::milliseconds;
-use crate::{NewCopy, OutboxReplay, ReplayFacts, Requeue, StoreError};
+use crate::{NewCopy, OutboxError, OutboxReplay, ReplayFacts, Requeue};
 
 #[async_trait]
 impl OutboxReplay for MemoryStore {
-    async fn replay_facts(&self, ids: &[MessageId]) -> Result<Vec<ReplayFacts>, StoreError> {
+    async fn replay_facts(&self, ids: &[MessageId]) -> Result<Vec<ReplayFacts>, OutboxError> {
         let table = self.table();
         let facts = |id: &MessageId| {
             let row = table.rows.get(id)?;
@@ -32,11 +32,11 @@ impl OutboxReplay for MemoryStore {
         Ok(ids.iter().filter_map(facts).collect())
     }
 
-    async fn oldest_delivery(&self) -> Result<Option<i64>, StoreError> {
+    async fn oldest_delivery(&self) -> Result<Option<i64>, OutboxError> {
         Ok(self.table().rows.values().filter_map(|row| row.delivered_at).min())
     }
 
-    async fn requeue(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
+    async fn requeue(&self, messages: &[Requeue]) -> Result<u64, OutboxError> {
         let mut table = self.table();
         let now = table.now();
         let mut count = 0;
@@ -67,7 +67,7 @@ impl OutboxReplay for MemoryStore {
         Ok(count)
     }
 
-    async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
+    async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, OutboxError> {
         let mut table = self.table();
         let now = table.now();
         let mut count = 0;

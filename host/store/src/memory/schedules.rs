@@ -4,11 +4,11 @@ use async_trait::async_trait;
 use outboxd_core::Draft;
 
 use super::{MemoryMessage, MemoryStore};
-use crate::{OutboxSchedules, StoreError, StoredSchedule, StoredSchedules, Tick};
+use crate::{OutboxError, OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
 
 #[async_trait]
 impl OutboxSchedules for MemoryStore {
-    async fn schedules(&self) -> Result<StoredSchedules, StoreError> {
+    async fn schedules(&self) -> Result<StoredSchedules, OutboxError> {
         let table = self.table();
         Ok(StoredSchedules {
             now_ms: table.now(),
@@ -16,7 +16,7 @@ impl OutboxSchedules for MemoryStore {
         })
     }
 
-    async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError> {
+    async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), OutboxError> {
         let mut table = self.table();
         let stored = table.schedules.get(name);
         if stored.is_none_or(|stored| stored.timetable != timetable) {
@@ -33,7 +33,7 @@ impl OutboxSchedules for MemoryStore {
         Ok(())
     }
 
-    async fn publish_tick(&self, tick: &Tick) -> Result<bool, StoreError> {
+    async fn publish_tick(&self, tick: &Tick) -> Result<bool, OutboxError> {
         let mut table = self.table();
         match table.schedules.get_mut(&tick.schedule) {
             Some(stored) if stored.last_tick_ms < Some(tick.at_ms) => {

@@ -24,7 +24,7 @@ use crate::change::{Change, DELETED};
 use crate::claiming::claim;
 use crate::database::cancellations;
 use crate::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
@@ -71,8 +71,8 @@ impl DeliveryStore for MySql {
         cancellations::cancelled(self, ids).await
     }
 
-    fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
-        Some(self)
+    fn endpoints(&self) -> &dyn crate::OutboxEndpoints {
+        self
     }
 
     async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
@@ -105,10 +105,6 @@ impl DeliveryStore for MySql {
         self.member.is_some()
     }
 
-    fn can_wake(&self) -> bool {
-        true
-    }
-
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, OutboxError> {
         self.poll(&polling::prepare_scan(&self.claim_state, self, scan).await).await
     }
@@ -125,13 +121,12 @@ impl DeliveryStore for MySql {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
-        let effects = Effects::of(settlements, notes);
+        let effects = Effects::of(settlements);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
-        let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
+        let changes = Change::for_settle(settlements, self.on_delivered)?;
         let settled = match self.write_changes(settlements, changes, &effects, successors).await {
             // If the database rejects deleting a message, retry and keep it as delivered.
             Err(error)
@@ -139,7 +134,7 @@ impl DeliveryStore for MySql {
                     && self.on_delivered == OnDelivered::Delete
                     && successors.is_none() =>
             {
-                let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
+                let changes = Change::for_settle(settlements, OnDelivered::Keep)?;
                 let settled = self.write_changes(settlements, changes, &effects, None).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
                 settled
@@ -154,18 +149,9 @@ impl DeliveryStore for MySql {
         Ok(settled)
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
         Ok(self
-            .write_changes(
-                released,
-                Change::for_release(released, notes)?,
-                &Effects::default(),
-                None,
-            )
+            .write_changes(released, Change::for_release(released)?, &Effects::default(), None)
             .await?
             .statuses)
     }

@@ -29,7 +29,7 @@ use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_
 use crate::database::cancellations;
 use crate::database::{Database, query};
 use crate::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::key_slots::{ArrangeMode, window_size};
@@ -91,8 +91,8 @@ impl DeliveryStore for Postgres {
         cancellations::cancelled(self, ids).await
     }
 
-    fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
-        Some(self)
+    fn endpoints(&self) -> &dyn crate::OutboxEndpoints {
+        self
     }
 
     async fn missing_insert(&self) -> Result<Option<String>, OutboxError> {
@@ -126,10 +126,6 @@ impl DeliveryStore for Postgres {
         self.member.is_some()
     }
 
-    fn can_wake(&self) -> bool {
-        true
-    }
-
     /// Lists the unpaused topics that have a pending or processing message, due or not.
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, OutboxError> {
         self.poll(&polling::prepare_scan(&self.claim_state, self, scan).await).await
@@ -152,19 +148,18 @@ impl DeliveryStore for Postgres {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
         // Effects are the messages to publish and the checkpoints to delete with these results.
         // A binary follow-up is rejected unless the outbox has enabled that feature.
-        let effects = Effects::of(settlements, notes);
+        let effects = Effects::of(settlements);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
         let written =
             if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
                 self.settle_by_deleting(settlements, &effects, successors).await
             } else {
-                let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
+                let changes = Change::for_settle(settlements, self.on_delivered)?;
                 self.settle_any(settlements, changes, &effects, successors).await
             };
         // If the table rejects a result, retry with changes that any table accepts. A settle that
@@ -173,7 +168,7 @@ impl DeliveryStore for Postgres {
             Err(error) if error.is_refused() && successors.is_none() => {
                 let changes = self
                     .simplify_changes(
-                        Change::for_settle(settlements, OnDelivered::Keep, notes)?,
+                        Change::for_settle(settlements, OnDelivered::Keep)?,
                         error.message(),
                     )
                     .await?;
@@ -197,12 +192,8 @@ impl DeliveryStore for Postgres {
         Ok(settled)
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
-        let changes = Change::for_release(released, notes)?;
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
+        let changes = Change::for_release(released)?;
         let updates_keys = changes.iter().any(Change::updates_key);
         let write = async |changes| {
             if updates_keys {
@@ -216,9 +207,8 @@ impl DeliveryStore for Postgres {
         };
         let rows = match write(changes).await {
             Err(error) if error.is_refused() => {
-                let simplified = self
-                    .simplify_changes(Change::for_release(released, notes)?, error.message())
-                    .await?;
+                let simplified =
+                    self.simplify_changes(Change::for_release(released)?, error.message()).await?;
                 write(simplified).await?
             }
             written => written?,

@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use super::Statements;
 use super::driver::{APPLICATION_NAME, connector};
 use crate::error::with_timeout;
-use crate::{StoreError, StoreOptions, connect};
+use crate::{OutboxError, StoreOptions, connect};
 
 /// Adds an environment to the name of this process's connections. Call it before the first one is
 /// opened.
@@ -26,11 +26,11 @@ pub fn name_connections(environment: &str) {
 pub async fn foreign_relay(
     options: &StoreOptions,
     has_siblings: bool,
-) -> Result<Option<String>, StoreError> {
+) -> Result<Option<String>, OutboxError> {
     if connect::kind(&options.url)? != DatabaseKind::Postgres {
         return Ok(None);
     }
-    Ok(with_timeout(options.client_timeout(), async {
+    with_timeout(options.client_timeout(), async {
         let mut connection = connector(options)?.open().await?.connection;
         // Behind a pooler, only a transaction stays on one server connection.
         let mut transaction = connection.begin().await?;
@@ -42,5 +42,5 @@ pub async fn foreign_relay(
         connection.close().await.ok();
         Ok(address)
     })
-    .await?)
+    .await
 }

@@ -39,9 +39,7 @@ use self::poll::Member;
 use self::pool::ServerPool;
 use crate::connections::DatabaseConnection;
 use crate::connector::{Driver, server_name};
-use crate::{
-    Migrated, OutboxError, Store, StoreError, StoreOptions, connect, mysql, postgres, sqlite,
-};
+use crate::{Migrated, OutboxError, Store, StoreOptions, connect, mysql, postgres, sqlite};
 
 /// The smallest budget. It has one connection for settles, a spare one, and two for other
 /// statements, so that one stuck outbox doesn't stop the rest.
@@ -147,12 +145,10 @@ pub(crate) trait SharedDatabase: Send + Sync {
         prepare: Prepare,
     ) -> Result<Option<Migrated>, OutboxError> {
         let _slot = self.reserve_slot(Class::Admin).await;
-        match crate::check_version_typed(options).await {
+        match crate::check_version(options).await {
             checked if prepare == Prepare::Check => checked.map(Some),
             // The version is current, so this at most installs MySQL's missing procedures.
-            Ok(version) if version.from == version.to => {
-                crate::migrate_typed(options).await.map(Some)
-            }
+            Ok(version) if version.from == version.to => crate::migrate(options).await.map(Some),
             // Queueing this outbox for a migration would only hold up the migrations of others.
             Err(error) if error.is_temporary() => Err(error),
             // The schema is old, missing or incomplete.
@@ -209,7 +205,7 @@ impl Servers {
     }
 
     /// Like [`Store::connect`], it opens no connection yet.
-    pub async fn connect(&self, options: &StoreOptions) -> Result<Store, StoreError> {
+    pub async fn connect(&self, options: &StoreOptions) -> Result<Store, OutboxError> {
         let (store, _member) = self.add_outbox(&self.entry(options)?, options).await?;
         Ok(store)
     }
@@ -221,9 +217,9 @@ impl Servers {
         &self,
         options: &StoreOptions,
         limit: Duration,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), OutboxError> {
         let entry = self.entry(options)?;
-        Ok(entry.database.responds(limit).await?)
+        entry.database.responds(limit).await
     }
 
     /// Connects, and reads the table's identity from the server. Fails if the same table is already
@@ -232,12 +228,12 @@ impl Servers {
         &self,
         name: &str,
         options: &StoreOptions,
-    ) -> Result<Store, StoreError> {
+    ) -> Result<Store, OutboxError> {
         let entry = self.entry(options)?;
         entry.database.responds(options.client_timeout()).await?;
         // Only a few outboxes per server are opened at a time.
         let _permit = entry.database.budget().opens.acquire().await;
-        Ok(self.add_named_outbox(name, &entry, options).await?)
+        self.add_named_outbox(name, &entry, options).await
     }
 
     /// Like [`Servers::connect_as`], and then checks or migrates the schema. Any number of calls
@@ -247,7 +243,7 @@ impl Servers {
         name: &str,
         options: &StoreOptions,
         prepare: Prepare,
-    ) -> Result<(Store, Migrated), StoreError> {
+    ) -> Result<(Store, Migrated), OutboxError> {
         let entry = self.entry(options)?;
         entry.database.responds(options.client_timeout()).await?;
         let permit = entry.database.budget().opens.acquire().await;
@@ -261,7 +257,7 @@ impl Servers {
         &self,
         options: &StoreOptions,
         prepare: Prepare,
-    ) -> Result<Migrated, StoreError> {
+    ) -> Result<Migrated, OutboxError> {
         let entry = self.entry(options)?;
         let mut permit = entry.database.budget().opens.acquire().await;
         // Each try uses a short lock timeout, and goes to the back of the queue if that expires.
@@ -281,7 +277,7 @@ impl Servers {
                     if error.is_temporary()
                         && tried_at.elapsed() >= OPEN_LOCK_TIMEOUT
                         && started.elapsed() < configured_timeout => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(error),
             }
             drop(permit);
             permit = entry.database.budget().opens.acquire().await;
@@ -290,7 +286,7 @@ impl Servers {
         drop(permit);
         let _permit = entry.database.budget().migrations.acquire().await;
         let _slot = entry.database.reserve_slot(Class::Migrate).await;
-        Ok(crate::migrate_typed(options).await?)
+        crate::migrate(options).await
     }
 
     /// Creates the store of an outbox, and adds it to its database's shared poll.

@@ -63,7 +63,6 @@ mod tests {
     use outboxd_core::machine::Shortage;
 
     use super::*;
-    use crate::StoreError;
 
     #[tokio::test]
     async fn only_a_file_that_a_migration_could_create_gets_that_advice() {
@@ -119,9 +118,8 @@ mod tests {
 
         let error = opened.unwrap_err();
         assert_eq!(error.cause(), ErrorCause::Shortage(Shortage::OpenFiles), "{error}");
-        let released = StoreError::from(error);
-        assert!(matches!(released, StoreError::Unavailable(_)));
-        let text = released.to_string();
+        assert!(error.is_unavailable());
+        let text = error.to_string();
         assert!(text.contains("open files") && text.contains("LimitNOFILE"), "{text}");
         assert!(!text.contains("database") && !text.contains("migrate"), "{text}");
         open(&connect).await.unwrap();

@@ -25,7 +25,7 @@ use crate::claiming::{ClaimOperations, ClaimState, ClaimedMessage, claim, split_
 use crate::database::cancellations;
 use crate::database::{Database, query};
 use crate::delivery::{
-    Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
+    Claimed, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage, WakeCause,
 };
 use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
@@ -88,8 +88,8 @@ impl DeliveryStore for Sqlite {
         cancellations::cancelled(self, ids).await
     }
 
-    fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
-        Some(self)
+    fn endpoints(&self) -> &dyn crate::OutboxEndpoints {
+        self
     }
 
     /// SQLite has no privileges, so the one to insert is never missing.
@@ -115,11 +115,6 @@ impl DeliveryStore for Sqlite {
     /// Returns whether the store polls in the background, which only the shared poll does.
     fn watches(&self) -> bool {
         self.member.is_some()
-    }
-
-    /// Returns whether [`Self::wake`] is supported.
-    fn can_wake(&self) -> bool {
-        true
     }
 
     /// Lists the unpaused topics that have a pending or processing message, each with the
@@ -159,13 +154,12 @@ impl DeliveryStore for Sqlite {
     async fn settle(
         &self,
         settlements: &[Settlement],
-        notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
         // Effects are the messages to publish and the checkpoints to delete with these results.
         // A binary follow-up is rejected unless the outbox has enabled that feature.
         let freed_lanes = lanes_with_freed_slots(settlements);
-        let effects = Effects::of(settlements, notes);
+        let effects = Effects::of(settlements);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
         let deletes_all =
@@ -182,7 +176,7 @@ impl DeliveryStore for Sqlite {
             }
         }
         let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
-        let changes = Change::for_settle(settlements, self.on_delivered, notes)?;
+        let changes = Change::for_settle(settlements, self.on_delivered)?;
         let (held, successor_rows) = match self
             .write_changes(&changes, statements.clone(), &freed_lanes, &effects, successors)
             .await
@@ -190,7 +184,7 @@ impl DeliveryStore for Sqlite {
             // If the database rejects deleting a message, retry and keep it as delivered. A settle
             // that claims successors just fails, since the relay then repeats it without them.
             Err(error) if error.is_refused() && successors.is_none() => {
-                let changes = Change::for_settle(settlements, OnDelivered::Keep, notes)?;
+                let changes = Change::for_settle(settlements, OnDelivered::Keep)?;
                 let written =
                     self.write_changes(&changes, statements, &freed_lanes, &effects, None).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
@@ -211,12 +205,8 @@ impl DeliveryStore for Sqlite {
         Ok(settled)
     }
 
-    async fn release(
-        &self,
-        released: &[Settlement],
-        notes: &Notes,
-    ) -> Result<Vec<LeaseStatus>, OutboxError> {
-        let changes = Change::for_release(released, notes)?;
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, OutboxError> {
+        let changes = Change::for_release(released)?;
         // A release passes on no key slots, has no effects, and claims no successors.
         let (held, _) = self
             .write_changes(&changes, vec![self.sql.release.clone()], &[], &Effects::default(), None)

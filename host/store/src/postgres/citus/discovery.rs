@@ -10,7 +10,7 @@ use crate::error::with_timeout;
 use crate::from_row::from_row;
 use crate::postgres::connector;
 use crate::statement::Names;
-use crate::{ErrorCause, OutboxError, StoreError, StoreOptions};
+use crate::{ErrorCause, OutboxError, StoreOptions};
 
 /// The ID of a shard of the outbox table, and the IDs of the matching shards of the outbox's other
 /// tables.
@@ -82,7 +82,7 @@ from_row! {
 }
 
 /// Lists the outbox's shards, on a new connection. `options` must lead to the coordinator.
-pub async fn shards(options: &StoreOptions) -> Result<Shards, StoreError> {
+pub async fn shards(options: &StoreOptions) -> Result<Shards, OutboxError> {
     let rows: Vec<ShardRow> = with_timeout(options.client_timeout(), async {
         let mut connection = connector(options)?.open().await?.connection;
         // Behind a pooler, only a transaction stays on one server connection.
@@ -101,7 +101,7 @@ pub async fn shards(options: &StoreOptions) -> Result<Shards, StoreError> {
     if rows.is_empty() {
         let table = &options.table;
         let message = format!("there is no distributed table {table}");
-        return Err(OutboxError::new(ErrorCause::MissingObject, message).into());
+        return Err(OutboxError::new(ErrorCause::MissingObject, message));
     }
     Ok(classify(&rows))
 }

@@ -11,7 +11,7 @@ use super::statements::{names, names_with_colocation};
 use crate::doctor::Finding;
 use crate::error::with_timeout;
 use crate::postgres::{connector, session};
-use crate::{OutboxError, StoreError, StoreOptions};
+use crate::{OutboxError, StoreOptions};
 
 const CHECK: &str = "citus";
 
@@ -19,7 +19,7 @@ const CHECK: &str = "citus";
 pub async fn examine_cluster(
     options: &StoreOptions,
     colocate_with: &TableName,
-) -> Result<Finding, StoreError> {
+) -> Result<Finding, OutboxError> {
     const CHECK: &str = "co-location";
     let table = &options.table;
     let names = names_with_colocation(&options.table, colocate_with);

@@ -11,7 +11,7 @@ use crate::postgres::migrate::{read_schema_version, require_supported_server, ta
 use crate::postgres::{LOCK_TIMEOUT, connector, with_lock_timeout};
 use crate::schema::{VERSION, plan};
 use crate::statement::Names;
-use crate::{Migrated, OutboxError, Printed, StoreError, StoreOptions};
+use crate::{Migrated, OutboxError, Printed, StoreOptions};
 
 const MIGRATION: &str = include_str!("../../../../../migrations/citus/0007_outbox.sql");
 
@@ -28,8 +28,8 @@ const _: () = assert!(VERSION == 8, "a new schema version needs a migration for 
 pub async fn migrate(
     options: &StoreOptions,
     colocate_with: &TableName,
-) -> Result<Migrated, StoreError> {
-    Ok(within_a_minute(async {
+) -> Result<Migrated, OutboxError> {
+    within_a_minute(async {
         let mut connection = connector(options)?.open().await?.connection;
         require_supported_server(connection.server_version_num())?;
         let migrated = apply(&mut connection, &options.table, colocate_with).await;
@@ -37,7 +37,7 @@ pub async fn migrate(
         let _ = connection.close().await;
         migrated
     })
-    .await?)
+    .await
 }
 
 async fn apply(

@@ -1,0 +1,42 @@
+//! Shorter forms of a claim and a settle, for tests that don't care about the details.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::failure::Pick;
+use outboxd_core::{Claim, Lane, LeaseStatus, Settlement};
+
+use crate::delivery::DeliveryStore;
+use crate::{ClaimTerms, OutboxError};
+
+/// The result of a claim, without the messages' earlier attempts.
+#[derive(Debug)]
+pub struct Claims {
+    pub claims: Vec<Claim>,
+    pub more: bool,
+}
+
+#[async_trait]
+pub trait Shortcuts: DeliveryStore {
+    async fn claim_oldest(
+        &self,
+        lanes: &[Lane],
+        lease: Duration,
+        lapses_max: u32,
+    ) -> Result<Claims, OutboxError> {
+        let claimed =
+            self.claim(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?;
+        let claims = claimed.claims.into_iter().map(|(claim, _)| claim).collect();
+        Ok(Claims { claims, more: claimed.more })
+    }
+
+    /// Settles without claiming successors.
+    async fn settle_only(
+        &self,
+        settlements: &[Settlement],
+    ) -> Result<Vec<LeaseStatus>, OutboxError> {
+        Ok(self.settle(settlements, None).await?.statuses)
+    }
+}
+
+impl<S: DeliveryStore + ?Sized> Shortcuts for S {}

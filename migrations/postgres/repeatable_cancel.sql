@@ -15,6 +15,7 @@ declare
     originals text[];
     series text[];
     seen uuid[] := '{}';
+    busy uuid[];
     counts record;
 begin
     perform {require_features}('cancel');
@@ -51,7 +52,22 @@ begin
         if ids is null then
             return;
         end if;
-        select * into counts from {withdraw}(topics, ids);
+        -- A later try already holds locks, so it could deadlock if it waited for more. It records a message that another
+        -- transaction has locked, as it does one in flight.
+        busy := array(
+            select w.id
+            from {table} as w
+            where try > 1 and w.id = any (ids) and w.state in ('pending', 'held')
+                and w.id not in (select l.id from {table} as l where l.id = any (ids) and l.state in ('pending', 'held') for update skip locked)
+        );
+        insert into {control} (topic, key)
+        select n.topic, n.id from unnest(topics, ids) as n (topic, id) where n.id = any (busy) order by n.id
+        on conflict do nothing;
+        select * into counts from {withdraw}(
+            array(select n.topic from unnest(topics, ids) as n (topic, id) where n.id <> all (busy)),
+            array(select n.id from unnest(ids) as n (id) where n.id <> all (busy))
+        );
+        in_flight := in_flight + cardinality(busy);
         select cancelled + counts.cancelled, attempted + counts.attempted, in_flight + counts.in_flight into cancelled, attempted, in_flight;
         -- A follow-up's key has at most 255 bytes.
         insert into {control} (topic, key)

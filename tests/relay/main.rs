@@ -78,6 +78,7 @@ mod shutdown;
 mod simulated_responses;
 mod source_plugins;
 mod stable_ids;
+mod stored_data;
 mod wake;
 mod webhook;
 

@@ -113,14 +113,6 @@ pub async fn ticks(url: &str) -> Result<(i64, i64), sqlx::Error> {
     Ok(query_rows!(url, sqlx::query_as::<_, (i64, i64)>(TICKS))?[0])
 }
 
-pub async fn schema_version(url: &str) -> i64 {
-    let version = match url.starts_with("mysql") {
-        true => "select cast(max(version) as signed) from outbox_versions",
-        false => "select cast(max(version) as bigint) from outbox_versions",
-    };
-    query_rows!(url, sqlx::query_scalar::<_, i64>(version)).expect("a version")[0]
-}
-
 /// The state of one message, or "away" while the database is down.
 pub async fn state(url: &str, id: Uuid) -> String {
     const STATE: &str = "select state from outbox where id::text = $1";

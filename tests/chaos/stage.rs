@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use outboxd_test_support::process::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM, Starter, send_signal};
-use outboxd_test_support::{guests, wait_for};
+use outboxd_test_support::{binary, guests, wait_for};
 use tempfile::TempDir;
 
 use crate::faults::{FaultKind, FaultLog};
@@ -85,21 +85,8 @@ impl Pids {
     }
 }
 
-/// A build of outboxd, with its plugin `webhook`.
-pub struct Build {
-    pub program: PathBuf,
-    pub webhook: PathBuf,
-}
-
-impl Build {
-    pub fn current() -> Build {
-        Build { program: outboxd_test_support::binary(), webhook: guests::plugin("webhook") }
-    }
-}
-
 /// The folder, the database and the target of one run.
 pub struct Stage {
-    build: Build,
     dir: TempDir,
     database: String,
     lease_expiry_limit: LeaseExpiryLimit,
@@ -117,22 +104,11 @@ impl Stage {
         lease_expiry_limit: LeaseExpiryLimit,
         response_time_max: Duration,
     ) -> Stage {
-        Stage::of(Build::current(), database, lease_expiry_limit, response_time_max)
-    }
-
-    /// Makes a stage whose schema and relays are those of `build`.
-    pub fn of(
-        build: Build,
-        database: Option<String>,
-        lease_expiry_limit: LeaseExpiryLimit,
-        response_time_max: Duration,
-    ) -> Stage {
         let dir = TempDir::new().expect("a temporary folder");
         let database = database
             .unwrap_or_else(|| format!("sqlite:{}", dir.path().join("outbox.db").display()));
         let sink = Sink::start(&dir.path().join("deliveries.csv"), response_time_max);
         let stage = Stage {
-            build,
             dir,
             database,
             lease_expiry_limit,
@@ -143,11 +119,7 @@ impl Stage {
             relays: AtomicU32::new(0),
         };
         stalls::watch(stage.path(), &stage.faults);
-        let migrated = stage
-            .command(&stage.build.program, stage.path())
-            .arg("migrate")
-            .status()
-            .expect("outboxd starts");
+        let migrated = stage.command(stage.path()).arg("migrate").status().expect("outboxd starts");
         assert!(migrated.success(), "outboxd migrate fails");
         stage
     }
@@ -171,7 +143,7 @@ impl Stage {
         let folder = self.path().join(format!("relay-{number}"));
         fs::create_dir_all(folder.join("plugins")).expect("a folder");
         for name in ["webhook", "ordered"] {
-            fs::copy(&self.build.webhook, folder.join(format!("plugins/{name}.wasm")))
+            fs::copy(guests::plugin("webhook"), folder.join(format!("plugins/{name}.wasm")))
                 .expect("the plugin");
         }
         let lease_expiry_limit = match self.lease_expiry_limit {
@@ -193,7 +165,6 @@ impl Stage {
         Relay {
             stage: self,
             number,
-            program: self.build.program.clone(),
             folder,
             child: None,
             incarnation: 0,
@@ -207,8 +178,8 @@ impl Stage {
         self.relay_via(&self.database)
     }
 
-    fn command(&self, program: &Path, folder: &Path) -> Command {
-        let mut command = Command::new(program);
+    fn command(&self, folder: &Path) -> Command {
+        let mut command = Command::new(binary());
         // Services run without backtraces, and writing one needs memory.
         command
             .current_dir(folder)
@@ -269,7 +240,6 @@ impl Drop for Stage {
 pub struct Relay<'s> {
     stage: &'s Stage,
     pub number: u32,
-    program: PathBuf,
     folder: PathBuf,
     child: Option<Child>,
     incarnation: u32,
@@ -298,7 +268,7 @@ impl Relay<'_> {
             .open(self.folder.join("log"))
             .expect("a log file");
         self.log_start = log.metadata().expect("the log's size").len() as usize;
-        let mut command = self.stage.command(&self.program, &self.folder);
+        let mut command = self.stage.command(&self.folder);
         // The incarnation is in the environment and not in the manifest, because a relay may start
         // with the last good version of a plugin, which has the previous process's manifest.
         command
@@ -363,16 +333,6 @@ impl Relay<'_> {
     fn has_started(&self) -> bool {
         let log = fs::read(self.folder.join("log")).expect("the log");
         String::from_utf8_lossy(&log[self.log_start..]).contains("delivering from")
-    }
-
-    /// Chooses the binary, and its setting `migrate`, for the processes that start from now on.
-    pub fn install(&mut self, program: &Path, migrate: &str) {
-        self.program = program.into();
-        let path = self.folder.join("outboxd.toml");
-        let config = fs::read_to_string(&path).expect("the configuration");
-        let others: Vec<_> = config.lines().filter(|line| !line.starts_with("migrate")).collect();
-        fs::write(path, format!("migrate = {migrate:?}\n{}", others.join("\n")))
-            .expect("the configuration");
     }
 
     /// Sets a variable for the processes that are started from now on.

@@ -51,7 +51,7 @@ $outboxd_body$;
 -- `outboxd migrate --index-keys` instead.
 do $outboxd_body$
 begin
-    if not exists (select from {table}) and exists (select from {versions} where version = 1 and applied_at = now()) then
+    if not exists (select from {table}) and not exists (select from {versions} where applied_at <> now()) then
         create index if not exists {key_index} on {table} (key, id) where key is not null and state = 'delivered';
     end if;
 end

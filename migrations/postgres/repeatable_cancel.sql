@@ -18,7 +18,6 @@ declare
     busy uuid[];
     counts record;
 begin
-    perform {require_features}('cancel');
     if old_topic is null or old_key is null then
         raise exception 'cancel needs a topic and a key; cancel a message without a key by its ID' using errcode = 'null_value_not_allowed';
     end if;
@@ -108,7 +107,6 @@ declare
     topics text[];
     ids uuid[];
 begin
-    perform {require_features}('cancel');
     if old_id is null then
         raise exception 'cancel needs a message ID' using errcode = 'null_value_not_allowed';
     end if;
@@ -170,7 +168,6 @@ declare
     new_id uuid;
     superseded uuid[];
 begin
-    perform {require_features}('replace');
     if coalesce(new_topic, '') = '' or coalesce(new_replace_key, '') = '' then
         raise exception 'replace needs a topic and a replace key' using errcode = 'invalid_parameter_value';
     elsif new_dedup_key is not null then

@@ -1,18 +1,3 @@
--- Internal. Fails unless endpoints are enabled. Applications cannot read the versions themselves.
-create or replace function {require_endpoints}() returns void
-language plpgsql stable
-security definer
-set search_path = pg_catalog, pg_temp
-as $outboxd_body$
-begin
-    -- An outbox whose tables were emptied has no older relays.
-    if (select max(works_with) from {versions}) < 7 then
-        raise exception 'endpoints are not enabled: stop all older relays, then run "outboxd migrate --enable-features"'
-            using errcode = 'object_not_in_prerequisite_state';
-    end if;
-end
-$outboxd_body$;
-
 -- Internal. Applies host/core/src/endpoint_rules.rs to the arguments that are not null.
 create or replace function {endpoint_check}(url text, topics text[], headers jsonb, secret text) returns void
 language plpgsql stable
@@ -72,7 +57,6 @@ as $outboxd_body$
 declare
     old_state text;
 begin
-    perform {require_endpoints}();
     select e.state into old_state from {endpoints} as e where e.id = $2 and e.tenant = $1 for no key update;
     if not found then
         raise exception 'endpoint not found: the tenant has none with this ID' using errcode = 'no_data_found';
@@ -103,7 +87,6 @@ declare
     new_secret alias for $6;
     free_slot integer;
 begin
-    perform {require_endpoints}();
     if (octet_length(new_tenant) between 1 and 255 and new_tenant collate "C" !~ '[[:cntrl:]]') is not true then
         raise exception 'invalid endpoint tenant: use 1 to 255 bytes without control characters' using errcode = 'invalid_parameter_value';
     end if;
@@ -269,18 +252,5 @@ select * from {endpoint_copies}() where {require_own}({endpoint_copies_literal},
 
 -- Reading it still needs the privilege to read the outbox.
 grant select on {endpoint_deliveries} to public;
-
--- Building an index blocks producers, which a new outbox does not have yet. An upgraded one gets it from
--- `outboxd migrate --enable-features`, which builds it concurrently. The ID is text here and in the view: ordered by the UUID, the
--- planner would search the whole primary key for an endpoint that it takes to be busy.
-do $outboxd_body$
-begin
-    if to_regclass({endpoint_index_literal}) is null and exists (
-        select from {versions} where works_with >= 7 and (applied_at = now() or not exists (select from {table}))
-    ) then
-        create index {endpoint_index} on {table} (key, (id::text)) where topic like '%/@endpoints';
-    end if;
-end
-$outboxd_body$;
 
 comment on view {endpoint_deliveries} is 'outboxd revision 6';

@@ -63,18 +63,11 @@ $outboxd_body$;
 -- Producers that may publish need it, whatever the default privileges are.
 grant execute on function {require_own}(text, regproc) to public;
 
--- Fails until the features that older relays would mishandle are enabled. Producers cannot read the versions themselves.
+-- Does nothing. Applications' clients may call it before they publish a binary payload.
 create or replace function {require_features}(feature text) returns void
 language plpgsql stable
-security definer
-set search_path = pg_catalog, pg_temp
 as $outboxd_body$
 begin
-    -- An outbox whose tables were emptied has no older relays.
-    if (select max(works_with) from {versions}) < 6 then
-        raise exception '% is not enabled: stop all older relays, then run "outboxd migrate --enable-features"', feature
-            using errcode = 'object_not_in_prerequisite_state';
-    end if;
 end
 $outboxd_body$;
 
@@ -188,7 +181,6 @@ declare
     stored text;
     message_id uuid;
 begin
-    perform {require_features}('publishing binary payloads');
     if (content_type collate "C" ~ '^[A-Za-z0-9!#$&^_.+-]+/[A-Za-z0-9!#$&^_.+-]+(;[ -z|~]*|)$' and length(content_type) <= 255) is not true then
         raise exception 'the content type % is invalid; use a media type such as application/x-protobuf', coalesce(to_json(left(content_type, 100)), 'null')
             using errcode = 'invalid_parameter_value';

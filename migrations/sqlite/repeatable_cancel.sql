@@ -5,8 +5,6 @@ drop trigger if exists {cancel_trigger};
 create trigger {cancel_trigger} after insert on {cancel_unqualified}
 begin
     delete from {cancel_unqualified};
-    select raise(abort, 'cancel is not enabled: stop all older relays, then run "outboxd migrate --enable-features"')
-    where (select max(works_with) from {versions_unqualified}) < 6;
     select raise(abort, 'cancel needs a topic and a key, or a message ID alone')
     where (new.topic is null) <> (new.key is null) or (new.topic is null) = (new.id is null);
     delete from {cancelled_unqualified};
@@ -101,8 +99,6 @@ drop trigger if exists {replace_trigger};
 create trigger {replace_trigger} after insert on {replace_unqualified}
 begin
     delete from {replace_unqualified};
-    select raise(abort, 'replace is not enabled: stop all older relays, then run "outboxd migrate --enable-features"')
-    where (select max(works_with) from {versions_unqualified}) < 6;
     select raise(abort, 'replace needs a topic and a replace key') where coalesce(new.topic, '') = '' or coalesce(new.replace_key, '') = '';
     select raise(abort, 'a replace key cannot be combined with a dedup key; use one of them') where new.dedup_key is not null;
     select raise(abort, 'max_wait is negative') where new.max_wait_ms < 0;

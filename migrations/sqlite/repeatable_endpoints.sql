@@ -28,8 +28,6 @@ create table if not exists {endpoint_call} (
 create trigger {endpoint_call_trigger} after insert on {endpoint_call_unqualified}
 begin /* outboxd revision 6 */
     delete from {endpoint_call_unqualified};
-    select raise(abort, 'endpoints are not enabled: stop all older relays, then run "outboxd migrate --enable-features"')
-    where (select max(works_with) from {versions_unqualified}) < 7;
     select raise(abort, 'invalid endpoint action: use add, update, rotate, disable, enable, delete or test')
     where (new.action in ('add', 'update', 'rotate', 'disable', 'enable', 'delete', 'test')) is not 1;
     select raise(abort, 'endpoint not found: the tenant has none with this ID')

@@ -5,8 +5,6 @@ drop trigger if exists {publish_binary_trigger};
 create trigger {publish_binary_trigger} after insert on {publish_binary_unqualified}
 begin
     delete from {publish_binary_unqualified};
-    select raise(abort, 'publishing binary payloads is not enabled: stop all older relays, then run "outboxd migrate --enable-features"')
-    where (select max(works_with) from {versions_unqualified}) < 6;
     select raise(abort, 'the content type is invalid; use a media type such as application/x-protobuf')
     from (select substr(new.content_type, 1, instr(new.content_type || ';', ';') - 1) as essence)
     where (

@@ -70,7 +70,7 @@ forward! {
     OutboxSchedules {
         schedules() -> StoredSchedules;
         register_schedule(name: &str, timetable: &str) -> ();
-        publish_tick(tick: &Tick) -> bool;
+        publish_tick(outbox: &str, tick: &Tick) -> bool;
     }
 }
 
@@ -82,7 +82,6 @@ forward! {
         record_endpoint_success(id: &str, revision: i64) -> ();
         disable_failing_endpoint(id: &str, revision: i64, reason: &str, notification: &Draft) -> bool;
         repaired_endpoints(topic: &str) -> Vec<(String, i64)>;
-        missing_endpoint_grant() -> Option<String>;
         list_endpoints(filter: &EndpointFilter, after: Option<&str>, limit: u32) -> Vec<Endpoint>;
         endpoint(id: &str) -> Option<Endpoint>;
         add_endpoint(new: &NewEndpoint) -> String;
@@ -162,10 +161,9 @@ forward! {
         unorder(topic: &str, limit: u32) -> u64;
         complete_cancellations(limit: u32) -> u64;
         purge_replacements(older_than: Duration, limit: u32) -> u64;
-        schema() -> Schema;
+        schema_error() -> Option<OutboxError>;
         ping() -> ();
         oldest_snapshot() -> Option<SnapshotHolder>;
     }
     fn listening(&self) -> Listening { self.memory.listening() }
-    fn stable_ids(&self) -> Option<&dyn OutboxStableIds> { self.memory.stable_ids() }
 }

@@ -569,6 +569,8 @@ fn doctor_sees_a_listening_relay_and_names_the_privileges_that_a_role_lacks() {
         "grant select on outbox_versions to relay_lacking",
     );
     execute(&stage.database, missing["advice"].as_str().unwrap().strip_prefix("run: ").unwrap());
+    assert_says(&lacking("privileges"), "ok", "all the privileges", "");
+    execute(&stage.database, "revoke delete on outbox_replacements from relay_lacking");
     assert_says(&lacking("privileges"), "warn", "purging replace keys", "outbox_replacements");
 }
 

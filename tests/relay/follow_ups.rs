@@ -1,11 +1,11 @@
 //! Messages from a handler, subscribers and checkpoints.
 
 mod chaos;
+mod grants;
 mod guides;
 mod manifest_changes;
 mod plugin_commands;
 mod subscribers;
-mod upgrade;
 
 use outboxd_test_support::guests;
 use outboxd_test_support::receiver::{Answer, Receiver};

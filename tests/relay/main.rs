@@ -71,6 +71,7 @@ mod replay;
 mod restores;
 mod rounds;
 mod schedules;
+mod schema_upgrade;
 mod secret_leaks;
 mod service;
 mod shared_limits;

@@ -42,7 +42,7 @@ async fn adopted(column: &str) -> (TestStore, StoreOptions, Store) {
         notify: Notify::PollOnly,
         ..store.options.clone()
     };
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 8 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 9 });
     let by_hand = Store::connect(&options).await.unwrap();
     (store, options, by_hand)
 }
@@ -382,9 +382,9 @@ async fn a_grelmicro_outbox_is_adopted_and_its_producer_keeps_working() {
         ..store.options.clone()
     };
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 8 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 9 });
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 8, to: 8 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 9, to: 9 });
     grelmicro(&tool, &database, "create").await;
     let after = r#"[{"topic": "t", "payload": {"n": 3}}, {"topic": "other", "payload": {}, "dedup_key": "d"},
         {"topic": "t", "payload": {"n": 4}, "delay": 3600}]"#;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use outboxd_client::{NewMessage, standalone};
 use outboxd_core::binary::{self, CONTENT_TYPE_HEADER};
 use outboxd_core::{Claim, Draft, FollowUp, OnDead, Order, Payload, Settlement, Transition};
 use outboxd_store::Shortcuts as _;
-use outboxd_store::{Extent, Search, Selection, enable_features};
+use outboxd_store::{Extent, Search, Selection};
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, lane, on_every_database, on_every_store,
@@ -30,7 +29,6 @@ mod tables {
 
     on_every_database! {
         plain_sql_publishes_any_bytes_and_names_a_mistake
-        nothing_binary_is_published_until_the_features_are_enabled
     }
 
     /// Calls the database's routine in a transaction. `payload` is an expression, and
@@ -94,42 +92,6 @@ mod tables {
                 assert!(matches!(store.claim_one().await.message.payload, Payload::TooLarge { .. }))
             }
         }
-    }
-
-    async fn nothing_binary_is_published_until_the_features_are_enabled(store: TestStore) {
-        crate::features::upgrade(&store).await;
-        store.publish_one(draft(TOPIC)).await;
-        let settled = [Settlement {
-            follow_ups: vec![image()],
-            ..settlement(&store.claim_one().await, Transition::Delivered)
-        }];
-        let url = &store.options.url;
-        let table = store.options.table.to_string();
-        let by_client = || {
-            standalone::publish(url, &table, 9, vec![NewMessage::binary(TOPIC, b"\0", PROTOBUF)])
-        };
-
-        assert!(
-            in_sql(&store, &literal(&store, b"\0"), "'a/b'")
-                .await
-                .unwrap_err()
-                .contains(binary::NOT_ENABLED)
-        );
-        assert_eq!(by_client().await.unwrap_err().to_string(), binary::NOT_ENABLED);
-        let refused = store.outbox.settle_only(&settled).await;
-        assert!(
-            refused
-                .as_ref()
-                .is_err_and(|error| error.is_refused() && error.reason() == binary::NOT_ENABLED),
-            "{refused:?}"
-        );
-        assert_eq!(store.claim(9).await, []);
-
-        enable_features(&store.options).await.unwrap();
-
-        in_sql(&store, &literal(&store, b"\0"), "'a/b'").await.unwrap();
-        by_client().await.unwrap();
-        store.outbox.settle_only(&settled).await.unwrap();
     }
 }
 

@@ -305,7 +305,7 @@ impl Run {
                 };
                 let tick =
                     outboxd_store::Tick { schedule, at_ms: *at_ms, message, expires_at_ms: None };
-                format!("{:?}", admin.publish_tick(&tick).await.expect("tick"))
+                format!("{:?}", admin.publish_tick("", &tick).await.expect("tick"))
             }
             Operation::Inspect { state, topic, limit } => {
                 self.inspect(*state, *topic, *limit).await

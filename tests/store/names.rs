@@ -30,7 +30,7 @@ async fn assert_round_trip(options: &StoreOptions, payload: &str) {
     let name = &options.table;
     assert_eq!(
         migrate(options).await.unwrap_or_else(|error| panic!("{name}: {error}")),
-        Migrated { from: 0, to: 8 }
+        Migrated { from: 0, to: 9 }
     );
     let store = Store::connect(options).await.unwrap();
     let message = outboxd_client::NewMessage::from_json("t", payload).dedup_key("d");

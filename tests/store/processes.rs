@@ -226,7 +226,7 @@ async fn a_terminated_migration_on_postgres_leaves_nothing_behind() {
     assert!(migrating.await.unwrap().as_ref().is_err_and(|error| error.is_unavailable()));
     lock.rollback().await.unwrap();
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 8 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 0, to: 9 });
 }
 
 #[tokio::test]

@@ -39,11 +39,11 @@ async fn count(store: &TestStore) -> usize {
 async fn registering_keeps_the_last_tick_and_restarts_only_a_changed_timetable(store: TestStore) {
     let empty = store.admin.schedules().await.unwrap();
     assert!(empty.schedules.is_empty() && empty.now_ms > 1_700_000_000_000);
-    assert!(!store.admin.publish_tick(&tick(1000)).await.unwrap(), "it is not registered");
+    assert!(!store.admin.publish_tick("", &tick(1000)).await.unwrap(), "it is not registered");
     for name in [NAME, "Report", "report"] {
         store.admin.register_schedule(name, "@daily (UTC)").await.unwrap();
     }
-    assert!(store.admin.publish_tick(&tick(1000)).await.unwrap());
+    assert!(store.admin.publish_tick("", &tick(1000)).await.unwrap());
     let before = store.admin.schedules().await.unwrap();
     let since_ms = before.get(NAME).unwrap().since_ms;
     assert!((empty.now_ms..=before.now_ms).contains(&since_ms));
@@ -70,7 +70,7 @@ async fn a_tick_is_an_ordinary_message(store: TestStore) {
     let mut tick = Tick { expires_at_ms: Some(4_000_000_000_123), ..tick(1000) };
     tick.message.headers.insert("outboxd-schedule".into(), NAME.into());
 
-    store.admin.publish_tick(&tick).await.unwrap();
+    store.admin.publish_tick("", &tick).await.unwrap();
 
     let shown = store.show(store.claim_one().await.message.id).await;
     assert_eq!((shown.summary.key, shown.payload), (tick.message.key, Some(tick.message.payload)));
@@ -84,7 +84,7 @@ async fn only_one_of_several_racing_relays_publishes_a_tick(store: TestStore) {
     registered.into_iter().for_each(Result::unwrap);
 
     for tick in (1..=10).map(tick) {
-        let published = join_all((0..4).map(|_| store.admin.publish_tick(&tick))).await;
+        let published = join_all((0..4).map(|_| store.admin.publish_tick("", &tick))).await;
         assert_eq!(
             published.into_iter().map(Result::unwrap).filter(|published| *published).count(),
             1
@@ -92,7 +92,7 @@ async fn only_one_of_several_racing_relays_publishes_a_tick(store: TestStore) {
     }
 
     assert!(
-        !store.admin.publish_tick(&tick(5)).await.unwrap(),
+        !store.admin.publish_tick("", &tick(5)).await.unwrap(),
         "an earlier tick is never published"
     );
     assert_eq!(count(&store).await, 10);
@@ -101,9 +101,9 @@ async fn only_one_of_several_racing_relays_publishes_a_tick(store: TestStore) {
 async fn a_tick_is_not_published_again_after_its_message_was_deleted(store: TestStore) {
     let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
     store.admin.register_schedule(NAME, "@daily (UTC)").await.unwrap();
-    store.admin.publish_tick(&tick(1000)).await.unwrap();
+    store.admin.publish_tick("", &tick(1000)).await.unwrap();
     store.settle_one(&store.claim_one().await, Transition::Delivered).await;
 
-    assert!(!store.another_relay().await.admin.publish_tick(&tick(1000)).await.unwrap());
+    assert!(!store.another_relay().await.admin.publish_tick("", &tick(1000)).await.unwrap());
     assert_eq!(count(&store).await, 0);
 }

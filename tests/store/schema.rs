@@ -7,6 +7,7 @@ use sqlx::Connection as _;
 
 use crate::backend::{TestStore, on_every_database};
 use crate::limits_race::wait_until_one_waits_for_a_lock;
+use crate::upgrade::{set_version, upgrade};
 
 on_every_database! {
     a_second_migration_has_nothing_to_do
@@ -19,8 +20,8 @@ on_every_database! {
 }
 
 async fn a_second_migration_has_nothing_to_do(store: TestStore) {
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 8, to: 8 });
-    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 8, to: 8 });
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 9, to: 9 });
+    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 9, to: 9 });
 }
 
 async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
@@ -41,8 +42,8 @@ async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
     }
 
     from.sort_unstable();
-    assert_eq!(from, [0, 8, 8, 8, 8, 8, 8, 8, 8, 8]);
-    assert_eq!(check_version(&options).await.unwrap().from, 8);
+    assert_eq!(from, [0, 9, 9, 9, 9, 9, 9, 9, 9, 9]);
+    assert_eq!(check_version(&options).await.unwrap().from, 9);
 }
 
 async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: TestStore) {
@@ -57,15 +58,18 @@ async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: Tes
     ] {
         let text = error.to_string();
         assert!(error.is_broken(), "{text}");
-        assert!(text.contains("version 42") && text.contains("supports schema 8:"), "{text}");
+        assert!(text.contains("version 42") && text.contains("supports schema 9:"), "{text}");
     }
 }
 
 async fn a_newer_schema_that_works_with_this_binary_is_accepted(store: TestStore) {
-    store.execute("insert into outbox_versions (version, works_with) values (9, 1)").await.unwrap();
+    store
+        .execute("insert into outbox_versions (version, works_with) values (10, 9)")
+        .await
+        .unwrap();
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 9, to: 9 });
-    assert_eq!(check_version(&store.options).await.unwrap().from, 9);
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 10, to: 10 });
+    assert_eq!(check_version(&store.options).await.unwrap().from, 10);
 }
 
 async fn invalid_rows_are_rejected_on_insert(store: TestStore) {
@@ -144,10 +148,10 @@ async fn back_to_version_2(store: &TestStore) {
         "alter table outbox_keys drop column turns",
         "alter table outbox_keys drop column failures",
         "alter table outbox_keys drop column cause",
-        "delete from outbox_versions where version > 2",
     ] {
         store.execute(undo).await.unwrap();
     }
+    set_version(store, 2).await;
 }
 
 #[tokio::test]
@@ -162,7 +166,7 @@ async fn assert_works_after_upgrade_from_2(store: TestStore) {
     let before = store.claim_by_key(9, crate::keys::BLOCK).await;
     back_to_version_2(&store).await;
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 2, to: 8 });
+    assert_eq!(upgrade(&store.options).await, Migrated { from: 2, to: 9 });
 
     store.settle_one(&before[0], outboxd_core::Transition::Delivered).await;
     let claims = store.claim_by_key(9, outboxd_core::Order::Limited { per_key: 2 }).await;
@@ -187,13 +191,13 @@ async fn a_migration_does_not_deadlock_with_relays_that_hold_locks() {
         sqlx::query("set local deadlock_timeout = '1min'").execute(&mut *relay).await.unwrap();
         sqlx::query(first).execute(&mut *relay).await.unwrap();
         let options = store.options.clone();
-        let migrating = tokio::spawn(async move { migrate(&options).await });
+        let migrating = tokio::spawn(async move { upgrade(&options).await });
         wait_until_one_waits_for_a_lock(&mut store.postgres_connection().await).await;
 
         sqlx::query(then).execute(&mut *relay).await.expect("the migration lets go");
 
         relay.commit().await.unwrap();
-        assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 2, to: 8 });
+        assert_eq!(migrating.await.expect("it goes on"), Migrated { from: 2, to: 9 });
         back_to_version_2(&store).await;
     }
 }
@@ -224,7 +228,7 @@ async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
 
     assert!(!migrating.is_finished());
     reader.commit().await.unwrap();
-    assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 0, to: 8 });
+    assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 0, to: 9 });
 }
 
 /// An index on `head` would be written every time that a key moves to its next message.
@@ -237,7 +241,7 @@ async fn no_index_of_the_keys_table_uses_the_head_column() {
     let mut connection = store.postgres_connection().await;
     assert_eq!(sqlx::query_scalar::<_, i64>(count).fetch_one(&mut connection).await.unwrap(), 1);
 
-    migrate(&store.options).await.unwrap();
+    upgrade(&store.options).await;
 
     assert_eq!(sqlx::query_scalar::<_, i64>(count).fetch_one(&mut connection).await.unwrap(), 0);
 }
@@ -253,7 +257,7 @@ async fn a_migration_reuses_an_index_that_was_created_beforehand() {
     let mut connection = store.postgres_connection().await;
     let before: i64 = sqlx::query_scalar(made).fetch_one(&mut connection).await.unwrap();
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 2, to: 8 });
+    assert_eq!(upgrade(&store.options).await, Migrated { from: 2, to: 9 });
 
     let after: i64 = sqlx::query_scalar(made).fetch_one(&mut connection).await.unwrap();
     assert_eq!(after, before);
@@ -272,7 +276,7 @@ async fn the_printed_migrations_create_the_table() {
         .await
         .unwrap();
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 8, to: 8 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 9, to: 9 });
     let store = TestStore::sqlite().await;
     let table = outboxd_store::TableName::parse("printed").unwrap();
     let options = StoreOptions { table, ..store.options.clone() };
@@ -281,7 +285,7 @@ async fn the_printed_migrations_create_the_table() {
         .execute(&mut store.sqlite_connection().await)
         .await
         .unwrap();
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 8, to: 8 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 9, to: 9 });
 }
 
 #[tokio::test]
@@ -295,14 +299,14 @@ async fn a_table_of_version_1_is_ordered_by_id_and_its_relays_may_use_the_new_ta
             "alter table outbox drop column seq;
              drop sequence outbox_seq;
              drop table outbox_keys;
-             delete from outbox_versions where version > 1;
+             update outbox_versions set version = 1, works_with = 1;
              create role relay_of_version_1;
              grant select, insert, update, delete on outbox_control to relay_of_version_1",
         )
         .await
         .unwrap();
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 1, to: 8 });
+    assert_eq!(upgrade(&store.options).await, Migrated { from: 1, to: 9 });
 
     let new = store.publish_one(keyed()).await;
     for id in [old[0], old[1], new] {

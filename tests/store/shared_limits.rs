@@ -1,10 +1,10 @@
 //! The rows through which relays share a limit.
 
 use futures::future::join_all;
-use outboxd_store::migrate;
+use outboxd_store::migrate_explicitly;
 
 use crate::backend::{TestStore, on_every_database, on_every_store};
-use crate::features::back_to_version_7;
+use crate::upgrade::back_to_version_7;
 
 on_every_store! { only_one_of_several_racing_relays_writes_a_revision }
 
@@ -50,7 +50,7 @@ mod tables {
             error.contains("outbox_limits") && error.ends_with("run \"outboxd migrate\""),
             "{error}"
         );
-        migrate(&store.options).await.unwrap();
+        migrate_explicitly(&store.options).await.unwrap();
         assert!(limits.write_limit("mail", 0, "").await.unwrap());
     }
 
@@ -58,7 +58,7 @@ mod tables {
         back_to_version_7(&store).await;
         store.execute("create table outbox_limits (id integer primary key)").await.unwrap();
 
-        let error = migrate(&store.options).await.unwrap_err().to_string();
+        let error = migrate_explicitly(&store.options).await.unwrap_err().to_string();
 
         assert!(
             error.contains("outbox_limits") && error.contains("outboxd did not create it"),
@@ -79,7 +79,7 @@ async fn the_upgrade_grants_the_table_to_relays_and_not_to_browsers() {
         .unwrap();
     store.execute("alter default privileges grant all on tables to anon").await.unwrap();
 
-    migrate(&store.options).await.unwrap();
+    migrate_explicitly(&store.options).await.unwrap();
 
     for (role, expected) in [("relay", 1), ("anon", 0)] {
         let may_update =

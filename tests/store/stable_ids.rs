@@ -5,19 +5,18 @@ use std::time::Duration;
 
 use outboxd_core::{Draft, FollowUp, Lineage, Message, MessageId, Settlement, Transition};
 use outboxd_store::Shortcuts as _;
-use outboxd_store::{NewCopy, Tick, enable_features, migrate};
+use outboxd_store::{NewCopy, Tick};
 
 use crate::backend::{
     LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, on_every_database, settlement, write,
 };
-use crate::features::back_to_version_7;
 
 const CRM: &str = "crm/orders";
 
 on_every_database! {
     a_copys_id_depends_on_its_original_its_time_and_its_subscriber
     a_copy_is_cancelled_by_its_stable_id
-    an_upgraded_outbox_needs_the_command_and_its_waiting_copies_keep_their_ids
+    a_copy_that_was_stored_without_a_stable_id_keeps_the_id_of_its_row
     a_ticks_id_depends_on_its_outbox_its_schedule_and_its_time
 }
 
@@ -87,21 +86,18 @@ async fn a_copy_is_cancelled_by_its_stable_id(store: TestStore) {
     assert_eq!(store.cancel_id(claim_copy(&store, CRM).await.shown_id()).await.unwrap(), [0, 0, 1]);
 }
 
-async fn an_upgraded_outbox_needs_the_command_and_its_waiting_copies_keep_their_ids(
-    store: TestStore,
-) {
-    back_to_version_7(&store).await;
-    migrate(&store.options).await.unwrap();
+async fn a_copy_that_was_stored_without_a_stable_id_keeps_the_id_of_its_row(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     fan_out(&store, CRM).await;
-
-    enable_features(&store.options).await.unwrap();
+    let remove_header = match store.is_postgres() {
+        true => "update outbox set headers = headers - 'outboxd-stable-id'",
+        false => r#"update outbox set headers = json_remove(headers, '$."outboxd-stable-id"')"#,
+    };
+    store.execute(remove_header).await.unwrap();
 
     let waiting = claim_copy(&store, CRM).await;
+
     assert_eq!(waiting.shown_id(), waiting.id);
-    store.publish_one(draft(TOPIC)).await;
-    fan_out(&store, CRM).await;
-    assert!(claim_copy(&store, CRM).await.shown_id().may_be_stable());
 }
 
 async fn a_ticks_id_depends_on_its_outbox_its_schedule_and_its_time(store: TestStore) {
@@ -113,9 +109,7 @@ async fn a_ticks_id_depends_on_its_outbox_its_schedule_and_its_time(store: TestS
         // The second time, the message exists although its schedule has forgotten it.
         for _ in 0..2 {
             store.admin.register_schedule(schedule, "@daily").await.unwrap();
-            assert!(
-                store.admin.stable_ids().unwrap().publish_tick_of(outbox, &tick).await.unwrap()
-            );
+            assert!(store.admin.publish_tick(outbox, &tick).await.unwrap());
             store.execute("delete from outbox_schedules").await.unwrap();
         }
         let ids = [lost_copy(&store, CRM).await, store.claim_one().await.message.id];

@@ -100,11 +100,11 @@ pub struct Admin {
 
 impl Admin {
     /// Rejects a request that could change the outbox, if the outbox belongs to another
-    /// environment. For example, a relay that is configured for staging must not change
-    /// production's outbox.
+    /// environment or schema version. For example, a relay that is configured for staging must not
+    /// change production's outbox.
     fn check_environment(&self, method: &Method) -> Result<(), RequestError> {
-        let environment_mismatch = self.recent.stop_reasons.environment.borrow().clone();
-        match environment_mismatch {
+        let mismatch = self.recent.stop_reasons.mismatch.borrow().clone();
+        match mismatch {
             Some(why) if !method.is_safe() => Err(OutboxError::unavailable(why).into()),
             _ => Ok(()),
         }

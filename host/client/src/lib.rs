@@ -40,7 +40,6 @@ mod cancel;
 mod citus;
 pub mod endpoints;
 mod error;
-mod features;
 mod insert;
 mod missing_table;
 mod mysql;

@@ -121,10 +121,6 @@ impl NewMessage {
         self
     }
 
-    pub(crate) fn is_binary(&self) -> bool {
-        self.binary.is_some()
-    }
-
     pub(crate) fn delay_ms(&self) -> i64 {
         milliseconds(self.delay)
     }

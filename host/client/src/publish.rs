@@ -5,7 +5,6 @@ use uuid::Uuid;
 
 use crate::cancel::statements::Cancels;
 use crate::endpoints::statements::CallsEndpoints;
-use crate::features::{ChecksFeatures, require_features};
 use crate::insert::{Inserts, Row};
 use crate::missing_table::with_advice;
 use crate::replace::statements::Replaces;
@@ -21,14 +20,11 @@ const TRIES_MAX: usize = 10;
 /// The databases that can hold an outbox: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB)
 /// and [`sqlx::Sqlite`].
 pub trait OutboxDatabase:
-    Database + sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints
+    Database + sealed::Sealed + Inserts + Cancels + Replaces + CallsEndpoints
 {
 }
 
-impl<DB: sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints>
-    OutboxDatabase for DB
-{
-}
+impl<DB: sealed::Sealed + Inserts + Cancels + Replaces + CallsEndpoints> OutboxDatabase for DB {}
 
 pub(crate) mod sealed {
     pub trait Sealed {}
@@ -65,12 +61,9 @@ pub async fn publish_all<DB: OutboxDatabase>(
         message.check(outbox.payload_max)?;
     }
     // Reject a tenant on a database that would ignore it, and messages beyond the database's own
-    // limits. Binary payloads must have been enabled, because older relays cannot decode them.
+    // limits.
     crate::citus::check::<DB>(messages)?;
     DB::check(transaction, messages).await?;
-    if messages.iter().any(NewMessage::is_binary) {
-        require_features(transaction, outbox).await?;
-    }
     let mut published = Vec::with_capacity(messages.len());
     for batch in messages.chunks(BATCH_MAX) {
         // The client generates the IDs, not the database. That lets it tell which rows were

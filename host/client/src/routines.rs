@@ -43,8 +43,8 @@ impl Outbox {
     }
 }
 
-/// If the error says that a routine is missing, as on an outbox with an older schema, replaces it
-/// with one that says how to upgrade. `routine` is the start of the routine's suffix.
+/// If the error says that a routine is missing, replaces it with one that says how to create it.
+/// `routine` is the start of the routine's suffix.
 pub(crate) fn with_advice(error: PublishError, outbox: &Outbox, routine: &str) -> PublishError {
     let name = outbox.table.derived(routine);
     let is_missing = |message: &str| {
@@ -55,9 +55,7 @@ pub(crate) fn with_advice(error: PublishError, outbox: &Outbox, routine: &str) -
     };
     match &error {
         PublishError::Database(sqlx::Error::Database(cause)) if is_missing(cause.message()) => {
-            PublishError::Invalid(format!(
-                "{name} does not exist: stop all older relays, then run \"outboxd migrate --enable-features\""
-            ))
+            PublishError::Invalid(format!("{name} does not exist: run \"outboxd migrate\""))
         }
         _ => error,
     }

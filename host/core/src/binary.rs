@@ -6,8 +6,7 @@
 //! therefore doesn't need to know about binary payloads.
 //!
 //! This takes a third more space than a separate column, but needs no `ALTER` and no change to the
-//! plugin interface. Older relays would deliver the encoded string, so every way to publish a
-//! binary payload first checks that the features of schema 6 are enabled.
+//! plugin interface.
 
 use std::fmt::Write as _;
 
@@ -18,9 +17,6 @@ use crate::one_line;
 
 /// The header that marks a binary payload and holds its content type.
 pub const CONTENT_TYPE_HEADER: &str = "outboxd-content-type";
-
-/// The error for publishing a binary payload while older relays may still use the outbox.
-pub const NOT_ENABLED: &str = "publishing binary payloads is not enabled: stop all older relays, then run \"outboxd migrate --enable-features\"";
 
 /// The longest content type, which is AMQP's limit. Bytes.
 const CONTENT_TYPE_BYTES_MAX: usize = 255;

@@ -46,7 +46,6 @@ pub const RESERVED_HEADERS: [&str; 13] = [
     "idempotency-key",
 ];
 
-pub const NOT_ENABLED: &str = "endpoints are not enabled: stop all older relays, then run \"outboxd migrate --enable-features\"";
 pub const TOO_MANY: &str =
     "the tenant already has 100 endpoints, which is the limit; delete one first";
 pub const TEST_WHILE_DISABLED: &str =

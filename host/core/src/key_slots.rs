@@ -8,7 +8,7 @@
 //!
 //! In `<table>_keys`, an ordered key stores its head in `head`, and `turns` is empty. A limited key
 //! stores the messages that have its slots in `turns`, and uses `head` only as a mark (see
-//! [`Key::head`]). Older relays read and write the same format.
+//! [`Key::head`]).
 //!
 //! After [`KEY_FAILURES_MAX`] target failures in a row, the key's *circuit breaker* is open. The
 //! key then has only one slot, for a *probe*: a message that tests whether the target is back.

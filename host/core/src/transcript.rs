@@ -1,6 +1,6 @@
 //! The record of an attempt: everything that its plugin sent, and what came back.
 //!
-//! It is stored inside the attempt's entry of the message's history, where older relays ignore it.
+//! It is stored inside the attempt's entry of the message's history.
 //! Every delivered message has one, so it has to be small, and fields with their default value are
 //! left out. All strings are already redacted.
 //!

@@ -58,21 +58,17 @@ impl CachedErrors {
         let mut outage = cadence.outage("erasures", "looking for erased messages");
         // A relay that is stopping checks one last time, because writing its last counts for the
         // charts may store an erased error again. But if its reason to stop is that the outbox
-        // belongs to another environment, it must not change anything there.
-        let may_change_outbox = || self.recent.stop_reasons.environment.borrow().is_none();
+        // has another environment or schema, it must not change anything there.
+        let may_change_outbox = || self.recent.stop_reasons.mismatch.borrow().is_none();
         while is_running || may_change_outbox() {
             let entries = store.interventions(AUDIT_ENTRIES_MAX).await;
-            // Schema 4 has no audit log, so a missing table is not reported as a problem.
-            let lacks_audit_log = entries.as_ref().is_err_and(OutboxError::is_missing_object);
             let checked = match entries {
                 Ok(entries) => {
                     self.check_audit_log(&*store, entries, since_ms, &mut seen_erasures).await
                 }
                 Err(error) => Err(error),
             };
-            if !lacks_audit_log {
-                outage.track(&checked);
-            }
+            outage.track(&checked);
             if !is_running {
                 // That was the last check.
                 return;

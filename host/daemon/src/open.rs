@@ -1,10 +1,8 @@
-//! Opens the outbox for a relay, and migrates it first if the configuration allows that.
-
-use std::fmt::Display;
+//! Opens the outbox for a relay, and creates it first if the configuration allows that.
 
 use outboxd_base::outage::Outage;
 use outboxd_base::problems::Reports;
-use outboxd_store::{Migrated, Notify, OutboxError, Store, StoreOptions};
+use outboxd_store::{Notify, OutboxError, Store, StoreOptions};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -13,7 +11,7 @@ use crate::environment::EnvironmentGuard;
 use outboxd_config::database_name::canonical_name;
 use outboxd_config::{Config, MigrateMode};
 
-/// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
+/// Opens the outbox for a relay. A missing one is created first, unless `migrate` is "off".
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, OutboxError> {
     if config.environment.is_some() {
         // An outbox can be stamped with its environment, such as `production`. Check that first, so
@@ -28,10 +26,10 @@ pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, Outb
     Ok(store)
 }
 
-/// Migrates the outbox, or only checks its version if `migrate` is "off".
+/// Checks the outbox's version, and creates a missing outbox unless `migrate` is "off".
 pub async fn prepare_schema(config: &Config, options: &StoreOptions) -> Result<(), OutboxError> {
     let migrated = match config.migrate {
-        MigrateMode::Auto => migrate_if_possible(options).await?,
+        MigrateMode::Auto => outboxd_store::migrate(options).await?,
         MigrateMode::Off => outboxd_store::check_version(options).await?,
     };
     let was_created = migrated.from == 0;
@@ -45,34 +43,7 @@ pub async fn prepare_schema(config: &Config, options: &StoreOptions) -> Result<(
     Ok(())
 }
 
-/// Migrates the outbox. If that fails for lack of privileges or because the table stays locked, the
-/// relay still starts, provided that the schema is new enough to deliver.
-async fn migrate_if_possible(options: &StoreOptions) -> Result<Migrated, OutboxError> {
-    match outboxd_store::migrate(options).await {
-        Err(error) if error.is_broken() || error.is_locked() => {
-            match outboxd_store::check_version(options).await {
-                // `from` is the schema's version and `to` is the latest. The check has passed, so
-                // this older schema can deliver.
-                Ok(found) if found.from < found.to => {
-                    warn_about_old_schema(options, &found, &error);
-                    Ok(found)
-                }
-                _ => Err(error),
-            }
-        }
-        migrated => migrated,
-    }
-}
-
-pub fn warn_about_old_schema(options: &StoreOptions, found: &Migrated, error: &dyn Display) {
-    let table = &options.table;
-    let version = found.from;
-    warn!(
-        "table {table} stays at version {version}, without the features of later versions: {error}; let its owner run \"outboxd migrate\""
-    );
-}
-
-/// Opens the outbox for a relay, and waits as long as the database is unavailable or another tool
+/// Opens the outbox for a relay, and waits as long as the database is unavailable or someone else
 /// has yet to migrate it. Returns `None` if `shutdown` comes first.
 pub async fn open_when_reachable(
     config: &Config,
@@ -95,6 +66,7 @@ pub async fn open_when_reachable(
                 return Ok(Some(store));
             }
             Err(error) if error.is_temporary() => (&mut database_outage, error),
+            Err(error) if error.needs_upgrade() => (&mut schema_outage, error),
             Err(error) if config.migrate == MigrateMode::Off && error.needs_migration() => {
                 (&mut schema_outage, error)
             }

@@ -2,7 +2,7 @@
 //!
 //! An outbox's database can store the name of its *environment*, such as `production`. While that
 //! is not the relay's environment, the delivery loop and all tasks that write to the outbox are
-//! stopped (see `environment.rs`).
+//! stopped (see `environment.rs`). They also stop while its schema has another version.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,9 +29,9 @@ use super::tasks::Tasks;
 use crate::erasures::CachedErrors;
 use crate::retention::LiveRetention;
 
-/// How often the outbox's environment is checked in the background. The delivery loop also checks
-/// it before it claims.
-const ENVIRONMENT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the outbox's schema version and environment are checked in the background. The
+/// delivery loop also checks them before it claims.
+const MATCH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often a relay records its subscribers in the database while it makes no copies.
 const SUBSCRIBERS_SYNC_INTERVAL: Duration = Duration::from_secs(10);
@@ -111,20 +111,21 @@ impl OpenOutbox {
         }
     }
 
-    /// Builds the delivery loop, which checks the outbox's environment and the pauses of plugins
-    /// before it claims. `label` can add labels to its metrics.
+    /// Builds the delivery loop, which checks the outbox's schema version, its environment and the
+    /// pauses of plugins before it claims. `label` can add labels to its metrics.
     pub fn relay(&self, label: impl FnOnce(Metered) -> Metered) -> Relay {
         let store = Arc::new(label(Metered::new(self.store.outbox.clone(), self.recent.clone())));
-        let guard = self.guard.clone();
-        let recent = self.recent.clone();
-        let relay =
-            self.dispatcher.relay(store, self.name.clone()).reporting_to(recent.reports.clone());
+        let check = self.match_check();
+        let relay = self
+            .dispatcher
+            .relay(store, self.name.clone())
+            .reporting_to(self.recent.reports.clone());
         let pauses = Arc::new(PluginPauses::new(self.store.admin.clone(), self.dispatcher.clone()));
         relay.guarded_by(move || {
-            let environment_check = check_environment(guard.clone(), recent.clone());
+            let check = check.clone();
             let pauses = pauses.clone();
             async move {
-                environment_check.await?;
+                check.run().await?;
                 pauses.check().await
             }
         })
@@ -185,7 +186,7 @@ impl OpenOutbox {
                 cadence(end),
             )
         });
-        tasks.start(|end| watch_environment(self.guard.clone(), recent.clone(), cadence(end)));
+        tasks.start(|end| self.match_check().repeat(cadence(end)));
 
         // Release the held messages of topics that are no longer ordered.
         let routes = handlers.clone();
@@ -232,8 +233,8 @@ impl OpenOutbox {
         }
     }
 
-    /// Starts a task that writes to the outbox. The task is stopped while the outbox belongs to
-    /// another environment, and started again afterwards.
+    /// Starts a task that writes to the outbox. The task is stopped while the outbox has another
+    /// environment or schema version, and started again afterwards.
     pub fn start_writing_task<F>(
         &self,
         tasks: &Tasks,
@@ -241,8 +242,7 @@ impl OpenOutbox {
     ) where
         F: Future<Output = ()> + Send + 'static,
     {
-        // This is `Some` while the outbox belongs to another environment.
-        let mut stop_reason = self.recent.stop_reasons.environment.subscribe();
+        let mut stop_reason = self.recent.stop_reasons.mismatch.subscribe();
         let store = self.store.admin.clone();
         let cadence = self.cadence_factory();
         tasks.start(|end| async move {
@@ -276,34 +276,55 @@ impl OpenOutbox {
             cadence
         }
     }
+
+    fn match_check(&self) -> MatchCheck {
+        MatchCheck {
+            store: self.store.admin.clone(),
+            guard: self.guard.clone(),
+            recent: self.recent.clone(),
+        }
+    }
 }
 
-/// Fails if the outbox belongs to another environment. It also stores that reason in `recent`,
-/// which stops the tasks that write, or clears it.
-async fn check_environment(
+/// Checks that the outbox has the relay's schema version and environment. A migration or a restore
+/// can change either while the relay runs.
+#[derive(Clone)]
+struct MatchCheck {
+    store: Arc<dyn OutboxAdmin>,
     guard: EnvironmentGuard,
     recent: Arc<Recent>,
-) -> Result<(), OutboxError> {
-    let refusal = guard.environment_error().await?;
-    let why = refusal.as_ref().map(ToString::to_string);
-    if *recent.stop_reasons.environment.borrow() != why {
-        if let Some(why) = &why {
-            warn!("delivery stops: {why}");
-        }
-        recent.stop_reasons.environment.send_replace(why);
-    }
-    refusal.map_or(Ok(()), Err)
 }
 
-/// Repeats [`check_environment`] until the task is stopped. It may skip checks while the outbox is
-/// idle, but not while it belongs to another environment.
-async fn watch_environment(guard: EnvironmentGuard, recent: Arc<Recent>, mut cadence: Cadence) {
-    loop {
-        let is_own_environment = recent.stop_reasons.environment.borrow().is_none();
-        if !cadence.next(ENVIRONMENT_CHECK_INTERVAL, is_own_environment).await {
-            return;
+impl MatchCheck {
+    /// Fails on a mismatch. It also stores that reason in `recent`, which stops the tasks that
+    /// write, or clears it.
+    async fn run(&self) -> Result<(), OutboxError> {
+        // The schema comes first, because the environment's check may write a stamp.
+        let refusal = match self.store.schema_error().await? {
+            None => self.guard.environment_error().await?,
+            refusal => refusal,
+        };
+        let why = refusal.as_ref().map(ToString::to_string);
+        let stop_reason = &self.recent.stop_reasons.mismatch;
+        if *stop_reason.borrow() != why {
+            if let Some(why) = &why {
+                warn!("delivery stops: {why}");
+            }
+            stop_reason.send_replace(why);
         }
-        // Errors are ignored here, because the delivery loop reports an outage.
-        check_environment(guard.clone(), recent.clone()).await.ok();
+        refusal.map_or(Ok(()), Err)
+    }
+
+    /// Repeats the check until the task is stopped. It may skip checks while the outbox is idle,
+    /// but not during a mismatch.
+    async fn repeat(self, mut cadence: Cadence) {
+        loop {
+            let is_match = self.recent.stop_reasons.mismatch.borrow().is_none();
+            if !cadence.next(MATCH_CHECK_INTERVAL, is_match).await {
+                return;
+            }
+            // Errors are ignored here, because the delivery loop reports an outage.
+            self.run().await.ok();
+        }
     }
 }

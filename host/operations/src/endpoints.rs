@@ -64,16 +64,6 @@ pub struct Update {
     pub headers: Option<BTreeMap<String, String>>,
 }
 
-/// Fails unless endpoints are enabled in this outbox. The error names the command that enables
-/// them.
-pub async fn require_enabled(store: &dyn OutboxAdmin) -> Result<(), OperationError> {
-    if store.schema().await?.has_endpoints {
-        Ok(())
-    } else {
-        Err(OperationError::Invalid(rules::NOT_ENABLED.into()))
-    }
-}
-
 pub async fn list(
     store: &dyn OutboxAdmin,
     filter: &EndpointFilter,
@@ -82,7 +72,6 @@ pub async fn list(
 ) -> Result<EndpointPage, OperationError> {
     require_valid(filter.tenant.as_deref().map_or(Ok(()), rules::check_tenant))?;
     require_valid(after.map_or(Ok(()), |after| check_text("after", after)))?;
-    require_enabled(store).await?;
     let mut endpoints = store.list_endpoints(filter, after, limit.saturating_add(1)).await?;
     let next = truncate_to_page(&mut endpoints, limit).map(|last| last.id.clone());
     Ok(EndpointPage { endpoints: endpoints.into_iter().map(redacted).collect(), next })
@@ -140,7 +129,6 @@ pub async fn find(
     tenant: Option<&str>,
 ) -> Result<Endpoint, OperationError> {
     require_valid(check_text("the endpoint ID", id))?;
-    require_enabled(store).await?;
     let endpoint = store
         .endpoint(id)
         .await?
@@ -202,7 +190,6 @@ pub async fn add(
         headers: headers.unwrap_or_default(),
         secret: secret.unwrap_or_else(new_endpoint_secret),
     };
-    require_enabled(store).await?;
     let id = store.add_endpoint(&new).await.map_err(|error| to_operation_error(error.into()))?;
     // The audit entry needs the ID, so it is written after the endpoint. If that fails, the caller
     // must still get the secret.

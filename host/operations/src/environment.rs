@@ -29,7 +29,7 @@ pub async fn has_delivered(store: &dyn OutboxAdmin) -> Result<bool, OutboxError>
     if !store.list(&delivered, None, 1).await?.is_empty() || !store.proofs().await?.is_empty() {
         return Ok(true);
     }
-    // Schema 4 has no rollups, and a role may lack the privilege.
+    // A role may lack the privilege to read the rollups.
     let rollups = store.tallies(Period::Day).await.unwrap_or_default();
     Ok(rollups.rows.iter().any(|(_, rollup)| rollup.delivered > 0))
 }
@@ -143,15 +143,11 @@ pub async fn discard_waiting(
 
 pub async fn has_enabled_endpoints(store: &dyn OutboxAdmin) -> Result<bool, OutboxError> {
     let enabled = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
-    Ok(store.schema().await?.has_endpoints
-        && !store.list_endpoints(&enabled, None, 1).await?.is_empty())
+    Ok(!store.list_endpoints(&enabled, None, 1).await?.is_empty())
 }
 
 /// Disables every enabled endpoint, and returns how many.
 pub async fn disable_endpoints(store: &dyn OutboxAdmin) -> Result<u64, OutboxError> {
-    if !store.schema().await?.has_endpoints {
-        return Ok(0);
-    }
     let enabled = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
     let disable =
         EndpointChange::Disable { reason: "the outbox is a copy from another environment".into() };

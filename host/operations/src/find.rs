@@ -359,11 +359,10 @@ async fn resolve_filter(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filte
     if includes_delivered && !search.keys.is_empty() {
         // Without endpoints, every copy has its event's key, so the index of keys can find it. If
         // the role may not read the endpoints, assume that there are some.
-        filter.recipients.outbox_has_no_endpoints = !store.schema().await?.has_endpoints
-            || store
-                .list_endpoints(&EndpointFilter::default(), None, 1)
-                .await
-                .is_ok_and(|found| found.is_empty());
+        filter.recipients.outbox_has_no_endpoints = store
+            .list_endpoints(&EndpointFilter::default(), None, 1)
+            .await
+            .is_ok_and(|found| found.is_empty());
     }
     // Once an event has been copied, its own row is delivered or deleted. So if a filter has its ID
     // and a state such as `dead`, the operator means its copies, which are searched for instead.

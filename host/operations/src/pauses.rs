@@ -5,7 +5,7 @@
 //!
 //! - One for each of its topic patterns. These also stop topics that first appear later.
 //! - One for each of its known topics that isn't paused yet. Such a topic also gets an ordinary
-//!   pause, which older relays understand. Resuming the plugin lifts only these pauses, so a topic
+//!   pause. Resuming the plugin lifts only these pauses, so a topic
 //!   that was paused before stays paused.
 
 use std::collections::BTreeSet;

@@ -74,7 +74,7 @@ impl Remnants {
             return Ok(Remnants::default());
         }
         let audit_log = match store.interventions(AUDIT_ENTRIES_MAX).await {
-            // An old schema (version 4) has no audit log.
+            // A role may lack the privilege to read the audit log.
             Err(error) if error.is_broken() => Vec::new(),
             entries => entries?,
         };
@@ -130,9 +130,6 @@ impl Remnants {
     pub async fn erase(&self, store: &dyn OutboxAdmin) -> Vec<String> {
         let keys = Vec::from_iter(self.keys.iter().cloned());
         let endpoints = Vec::from_iter(self.endpoints.iter().cloned());
-        // The table of replace keys exists only if the schema has the optional features.
-        let may_have_replace_keys = store.schema().await.map_or(true, |schema| schema.has_features);
-        let replaced = if may_have_replace_keys { &self.replaced[..] } else { &[] };
         let mut rewritten_entries = Vec::new();
         for entry in &self.audit_log {
             if let Some(description) = self.audit_filters.rewrite(&entry.what) {
@@ -141,7 +138,10 @@ impl Remnants {
         }
         let kinds: [(&str, Vec<Remnant>); 5] = [
             ("the keys", keys.chunks(COUNT_MAX).map(Remnant::Keys).collect()),
-            ("the replace keys", replaced.chunks(COUNT_MAX).map(Remnant::ReplaceKeys).collect()),
+            (
+                "the replace keys",
+                self.replaced.chunks(COUNT_MAX).map(Remnant::ReplaceKeys).collect(),
+            ),
             (
                 "the endpoints' errors",
                 endpoints.chunks(COUNT_MAX).map(Remnant::EndpointErrors).collect(),

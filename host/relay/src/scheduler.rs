@@ -276,15 +276,8 @@ impl Scheduler {
             expires.map(|expires| at_ms.saturating_add_unsigned(expires.as_millis() as u64));
         let tick =
             Tick { schedule: name.clone(), at_ms, message: schedule.message(at_ms), expires_at_ms };
-        // With stable IDs, a tick that a failover repeats gets the same message ID.
-        let is_published = match store.stable_ids() {
-            Some(stable_ids) => {
-                stable_ids
-                    .publish_tick_of(self.outbox.as_deref().unwrap_or_default(), &tick)
-                    .await?
-            }
-            None => store.publish_tick(&tick).await?,
-        };
+        let outbox = self.outbox.as_deref().unwrap_or_default();
+        let is_published = store.publish_tick(outbox, &tick).await?;
         if !is_published {
             // Another relay was first.
             return Ok(());

@@ -207,18 +207,38 @@ pub fn note_database(outbox_config: &OutboxConfig) {
 pub async fn open_store(global: &Global, effect: Effect) -> anyhow::Result<Store> {
     let guard = ChangeGuard::new(global)?;
     let (outbox_config, store) = guard.open_one().await?;
+    outbox::require_current_schema(&*store.admin).await?;
     guard.check_owner(&outbox_config, &*store.admin, effect).await?;
     Ok(store)
 }
 
-/// Runs `work` on each selected outbox, after checking its owner.
+/// Runs `work` on each selected outbox, after checking its owner and its schema's version.
 pub async fn for_each_outbox(
     global: &Global,
     effect: Effect,
     work: impl AsyncFn(&dyn OutboxAdmin) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
+    for_each_checked_by(global, effect, outbox::require_current_schema, work).await
+}
+
+/// Like [`for_each_outbox`], for the stamps, which `migrate` checks before it upgrades an outbox.
+pub async fn for_each_outbox_of_any_version(
+    global: &Global,
+    effect: Effect,
+    work: impl AsyncFn(&dyn OutboxAdmin) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    for_each_checked_by(global, effect, async |_| Ok(()), work).await
+}
+
+async fn for_each_checked_by(
+    global: &Global,
+    effect: Effect,
+    check_schema: impl AsyncFn(&dyn OutboxAdmin) -> Result<(), OutboxError>,
+    work: impl AsyncFn(&dyn OutboxAdmin) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let guard = ChangeGuard::new(global)?;
     let check_and_work = async |outbox_config: &OutboxConfig, store: &dyn OutboxAdmin| {
+        check_schema(store).await?;
         guard.check_owner(outbox_config, store, effect).await?;
         work(store).await
     };
@@ -278,6 +298,7 @@ pub async fn for_message_ids(
             output::line(format!("{}:", outbox_config.name));
         }
         let check_and_work = async {
+            outbox::require_current_schema(&*store.admin).await?;
             guard.check_owner(&outbox_config, &*store.admin, effect).await?;
             work(&*store.admin, ids).await
         };

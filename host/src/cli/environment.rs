@@ -62,9 +62,11 @@ pub async fn environment(global: &Global, command: EnvironmentCommand) -> anyhow
     }
     match command {
         EnvironmentCommand::Show => {
-            change::for_each_outbox(global, Effect::None, async |store: &dyn OutboxAdmin| {
-                show(store).await
-            })
+            change::for_each_outbox_of_any_version(
+                global,
+                Effect::None,
+                async |store: &dyn OutboxAdmin| show(store).await,
+            )
             .await
         }
         EnvironmentCommand::Stamp { yes } => {
@@ -73,12 +75,16 @@ pub async fn environment(global: &Global, command: EnvironmentCommand) -> anyhow
                     "no environment is configured; set environment in outboxd.toml, or OUTBOXD_ENVIRONMENT",
                 ));
             };
-            change::for_each_outbox(global, Effect::Destructive, async |store: &dyn OutboxAdmin| {
-                if !yes {
-                    confirm_if_in_use(store, &name).await?;
-                }
-                stamp(store, &name).await
-            })
+            change::for_each_outbox_of_any_version(
+                global,
+                Effect::Destructive,
+                async |store: &dyn OutboxAdmin| {
+                    if !yes {
+                        confirm_if_in_use(store, &name).await?;
+                    }
+                    stamp(store, &name).await
+                },
+            )
             .await
         }
         EnvironmentCommand::Adopt(args) => adopt_all(global, &args).await,

@@ -8,19 +8,17 @@ use anyhow::Context as _;
 use clap::Args;
 use outboxd_admin::operations::across::Unavailable;
 use outboxd_admin::operations::environment::Owner;
-use outboxd_store::{MessagesTable, OutboxError, Printed, Store, StoreOptions, citus};
+use outboxd_store::{MessagesTable, Migrated, OutboxError, Printed, Store, StoreOptions, citus};
 
 use super::change::ChangeGuard;
 use super::options::Global;
+use super::upgrade::Upgrades;
 use super::{outbox, output, settings};
 use crate::config::database_name::without_password;
 use crate::config::{
     Cluster, Config, MigrateMode, OutboxConfig, OutboxSource, Overrides, Purpose, WrongSettings,
 };
 use crate::daemon::outbox_options;
-
-const STABLE_IDS_ENABLED: &str =
-    "new fan-out copies have stable IDs; do not start a relay before 0.4.0 again";
 
 #[derive(Debug, Default, Args)]
 pub struct MigrateArgs {
@@ -39,8 +37,7 @@ pub struct MigrateArgs {
     /// Take over an existing table that outboxd didn't create
     #[arg(long, conflicts_with = "down")]
     pub adopt: bool,
-    /// Enable cancel, replace, binary payloads, endpoints and stable IDs on an upgraded outbox;
-    /// stop all older relays first
+    /// Does nothing, since every feature is always enabled
     #[arg(long, conflicts_with = "print")]
     pub enable_features: bool,
     /// Add the index that finds delivered messages by key to an upgraded outbox
@@ -54,16 +51,27 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
         return print_sql(global, &settings.config, &args).await;
     }
     let guard = &ChangeGuard::with_config(global, settings.config);
+    let upgrades = Upgrades::new(global, &guard.config);
+    let migrated = migrate_all(global, guard, &upgrades, &args).await;
+    upgrades.finish().await;
+    migrated
+}
+
+async fn migrate_all(
+    global: &Global,
+    guard: &ChangeGuard<'_>,
+    upgrades: &Upgrades<'_>,
+    args: &MigrateArgs,
+) -> anyhow::Result<()> {
     let mut config = guard.config.clone();
-    let args = &args;
     if config.outboxes.is_empty() {
-        return migrate_one(guard, &config.single_outbox(), args).await;
+        return migrate_one(guard, upgrades, &config.single_outbox(), args).await;
     }
     // A Citus cluster is migrated through its coordinator, not shard by shard.
     let mut failed = Vec::new();
     for source in &config.outboxes {
         if let OutboxSource::Citus(cluster) = source
-            && let Err(error) = migrate_cluster(&config, cluster, args).await
+            && let Err(error) = migrate_cluster(&config, upgrades, cluster).await
         {
             failed.push(Unavailable { outbox: source.name().into(), error: format!("{error:#}") });
         }
@@ -86,7 +94,7 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     let config = &config;
     let mut outboxes = outbox::keep_writable(config, outbox::list(config).await?).await;
     let work = |outbox: OutboxConfig| async move {
-        migrate_one(guard, &outbox, args)
+        migrate_one(guard, upgrades, &outbox, args)
             .await
             .map_err(|error| OutboxError::broken(format!("{error:#}")))
     };
@@ -142,12 +150,16 @@ fn migration_options(
 
 async fn migrate_cluster(
     config: &Config,
+    upgrades: &Upgrades<'_>,
     cluster: &Cluster,
-    args: &MigrateArgs,
 ) -> anyhow::Result<()> {
     let Cluster { coordinator, colocate_with, .. } = cluster;
     let options = outbox_options(config, coordinator)?;
+    upgrades.check(coordinator).await?;
     let migrated = citus::migrate(&options, colocate_with).await.context("cannot migrate")?;
+    if migrated.is_upgrade() {
+        upgrades.note_upgrade();
+    }
     // Version 0 means that there was no outbox yet.
     let done = match migrated.from {
         0 => format!("was created, co-located with {colocate_with}"),
@@ -158,16 +170,13 @@ async fn migrate_cluster(
     let table = &coordinator.table;
     let database = without_password(&coordinator.database);
     output::line(format!("{name}: table {table} in {database} {done}: version {}", migrated.to));
-    if args.enable_features {
-        outboxd_store::enable_stable_ids(&options).await.context("cannot enable the features")?;
-        output::line(format!("{name}: {STABLE_IDS_ENABLED}"));
-    }
     Ok(())
 }
 
 /// Repairs and migrates one outbox, and prints what was done.
 async fn migrate_one(
     guard: &ChangeGuard<'_>,
+    upgrades: &Upgrades<'_>,
     outbox: &OutboxConfig,
     args: &MigrateArgs,
 ) -> anyhow::Result<()> {
@@ -179,31 +188,34 @@ async fn migrate_one(
     let report = |text: &str| output::line(format!("{prefix}{text}"));
     let table = &outbox.table;
     let database = without_password(&outbox.database);
-    let repair = async || {
-        let damage = outboxd_store::repair(&options).await.context("cannot migrate")?;
-        damage
-            .iter()
-            .for_each(|damage| report(&format!("repaired outbox {table}, where {damage}")));
-        anyhow::Ok(())
-    };
-    repair().await?;
+    upgrades.check(outbox).await?;
+    if let Some(damage) = outboxd_store::repair(&options).await.context("cannot migrate")? {
+        report(&format!("repaired outbox {table}, where {damage}"));
+    }
     let (migrated, procedures) =
         outboxd_store::migrate_explicitly(&options).await.context("cannot migrate")?;
-    let to = migrated.to;
-    let was_created = migrated.from == 0;
-    let was_upgraded = (1..to).contains(&migrated.from);
-    let has_version_changed = migrated.from != to;
-    // After an upgrade, there may be more to repair.
-    if was_upgraded {
-        repair().await?;
-    }
-    report(&match migrated.from {
-        from if from == to => format!("table {table} in {database} is up to date: version {to}"),
-        0 => format!("table {table} in {database} was created: version {to}"),
-        from => {
-            format!("table {table} in {database} was updated from version {from} to version {to}")
+    let Migrated { from, to } = migrated;
+    let was_created = from == 0;
+    let done = if was_created {
+        format!("was created: version {to}")
+    } else if migrated.is_upgrade() {
+        format!("was updated from version {from} to version {to}")
+    } else if procedures.were_replaced {
+        format!("stays at version {to}, and its routines were replaced")
+    } else {
+        format!("is up to date: version {to}")
+    };
+    report(&format!("table {table} in {database} {done}"));
+    if migrated.is_upgrade() {
+        upgrades.note_upgrade();
+        // A repair builds the indexes for which the migration would have blocked producers.
+        let repaired = outboxd_store::repair(&options).await;
+        if let Some(damage) =
+            repaired.context("cannot finish the upgrade; run the command again")?
+        {
+            report(&format!("repaired outbox {table}, where {damage}"));
         }
-    });
+    }
     if !was_created {
         procedures
             .installed
@@ -216,21 +228,6 @@ async fn migrate_one(
     if args.index_keys {
         outboxd_store::index_keys(&options).await.context("cannot build the index")?;
         report("delivered messages are indexed by key");
-    }
-    if args.enable_features {
-        outboxd_store::enable_features(&options).await.context("cannot enable the features")?;
-        report(
-            "cancel, replace, binary payloads and endpoints are enabled; relays before 0.2.0 can no longer start",
-        );
-        report(STABLE_IDS_ENABLED);
-    } else if has_version_changed && !outboxd_store::schema(&options).await?.has_endpoints {
-        report(
-            "to use cancel, replace, binary payloads and endpoints, stop all older relays, then run \"outboxd migrate --enable-features\"",
-        );
-    } else if has_version_changed && !outboxd_store::has_stable_ids(&options).await? {
-        report(
-            "to keep the IDs of fan-out copies after a failover, stop all older relays, then run \"outboxd migrate --enable-features\"",
-        );
     }
     // MySQL procedures that could not be replaced get only a note. Relays don't use them, so they
     // must not fail a deployment.

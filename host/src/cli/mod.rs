@@ -48,6 +48,7 @@ mod stats;
 mod suggest;
 mod topic_routes;
 mod ui;
+mod upgrade;
 mod user;
 
 use std::process::ExitCode;

@@ -103,7 +103,19 @@ pub async fn require_single(global: &Global) -> anyhow::Result<(Config, OutboxCo
 /// unavailable.
 pub async fn connect(global: &Global) -> anyhow::Result<Store> {
     let (config, outbox) = require_single(global).await?;
-    connect_to(global, &config, &outbox).await
+    let store = connect_to(global, &config, &outbox).await?;
+    require_current_schema(&*store.admin).await?;
+    Ok(store)
+}
+
+/// Fails if the outbox's schema is too old or too new for this binary. If the version can't be read
+/// for a permanent reason, such as a missing outbox, the command itself explains that better.
+pub async fn require_current_schema(store: &dyn OutboxAdmin) -> Result<(), OutboxError> {
+    match store.schema_error().await {
+        Ok(Some(error)) => Err(error),
+        Err(error) if error.is_temporary() => Err(error),
+        _ => Ok(()),
+    }
 }
 
 pub async fn connect_to(
@@ -254,7 +266,12 @@ pub async fn open_all(global: &Global) -> anyhow::Result<Across<Store>> {
     let config = load_for_command(global)?;
     let Some(outbox) = single_selected(&config)? else {
         let listed = list(&config).await?;
-        return Ok(open(&config, listed).await);
+        let mut opened = open(&config, listed).await;
+        let check = |store: Store| async move { require_current_schema(&*store.admin).await };
+        opened.patience = Some(RESPONSE_TIMEOUT);
+        // As in `open`, the outboxes that fail move to `unavailable`.
+        let _ = opened.each(check, |_, ()| {}).await;
+        return Ok(Across::new(opened.targets, opened.unavailable));
     };
     // An outbox has a name only if it comes from `[outboxes]`.
     let name = if config.outboxes.is_empty() { String::new() } else { outbox.name };

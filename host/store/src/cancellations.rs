@@ -33,8 +33,7 @@ const CLOCK_SKEW_MS: i64 = 60_000;
 /// The length of a message ID as text. [`IS_CANCELLATION`] has the same number.
 const ID_BYTES: usize = 36;
 
-/// The SQL condition that row `c` of the control table is a cancellation record. Released relays
-/// ignore the kinds that they don't know.
+/// The SQL condition that row `c` of the control table is a cancellation record.
 pub(crate) const IS_CANCELLATION: &str = "(length(c.key) = 36 or c.key like '% deleted' or c.key like '% spared' \
     or c.key like '% copied' or c.key like '% series')";
 

@@ -14,7 +14,7 @@ use crate::memory::MemoryStore;
 use crate::mysql::{self, MySql};
 use crate::postgres::{self, Postgres};
 use crate::sqlite::{Sqlite, open_error};
-use crate::{Notify, OutboxAdmin, OutboxError, Schema, StoreOptions};
+use crate::{OutboxAdmin, OutboxError, StoreOptions};
 
 /// One outbox, with an interface for relays and one for operators.
 #[derive(Clone)]
@@ -80,16 +80,6 @@ pub async fn primary_url(options: &StoreOptions) -> Result<String, OutboxError> 
         }
         DatabaseKind::Sqlite => Ok(options.url.clone()),
     }
-}
-
-/// Connects once to read the schema's state.
-pub async fn schema(options: &StoreOptions) -> Result<Schema, OutboxError> {
-    admin(options).await?.schema().await
-}
-
-/// Opens the outbox for a few statements, without a listener.
-pub(crate) async fn admin(options: &StoreOptions) -> Result<Arc<dyn OutboxAdmin>, OutboxError> {
-    Ok(Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?.admin)
 }
 
 /// Classifies the error of a connection to `url` that the caller has opened itself.

@@ -11,11 +11,10 @@ use serde::Serialize;
 
 use crate::connect::kind;
 use crate::database::Database;
-use crate::error::GRANTS;
+use crate::error::{GRANTS, UPGRADE};
 use crate::objects::Comparison;
 use crate::{
-    ErrorCause, Feature, Notify, OutboxError, Privileges, Schema, Store, StoreOptions, mysql,
-    postgres, sqlite,
+    ErrorCause, Feature, Notify, OutboxError, Privileges, StoreOptions, mysql, postgres, sqlite,
 };
 
 /// The result of one check.
@@ -99,37 +98,11 @@ pub async fn examine_for(
     let Some(schema_index) = findings.iter().position(|finding| finding.check == "schema") else {
         return Ok(findings);
     };
-    let is_schema_usable = findings[schema_index].verdict != Verdict::Fail;
     let is_citus_shard = options.shard.is_some();
-    // The checks below open the outbox. On SQLite that sets the file's journal mode, and so might
-    // change the very thing that a failed finding has reported.
-    let has_failure = findings.iter().any(|finding| finding.verdict == Verdict::Fail);
-    let may_open = kind != DatabaseKind::Sqlite || !has_failure;
-
     let mut shared_findings = Vec::new();
-    // Whether cancel, replace and binary payloads are enabled, which older relays don't support.
-    let mut are_features_enabled = false;
-    if is_schema_usable && may_open && !is_citus_shard {
-        match crate::connect::schema(options).await {
-            Ok(schema) => {
-                are_features_enabled = schema.has_features;
-                shared_findings.push(check_features(schema));
-                shared_findings.extend(check_stable_ids(options).await);
-                let endpoints = check_endpoints(schema, options).await;
-                shared_findings
-                    .push(endpoints.unwrap_or_else(|error| Finding::unknown("endpoints", &error)));
-            }
-            Err(error) => shared_findings.push(Finding::unknown("features", &error)),
-        }
-    }
-
     // A relay can deliver without the privileges for the audit log and the charts (`Records`), and
     // for purging replace keys.
-    let optional = if are_features_enabled {
-        &[Feature::Records, Feature::ReplaceKeys][..]
-    } else {
-        &[Feature::Records]
-    };
+    let optional = &[Feature::Records, Feature::ReplaceKeys];
     // On Citus, connect as if the outbox weren't a shard. Otherwise the statements would lock the
     // shard, which needs one of the privileges that are being checked.
     let unsharded = StoreOptions { notify: Notify::PollOnly, shard: None, ..options.clone() };
@@ -189,20 +162,6 @@ async fn check_privileges(
     }
 }
 
-/// Returns a finding if fan-out copies don't get stable IDs yet. A stable ID stays the same when a
-/// failover makes the relay create the copy again.
-async fn check_stable_ids(options: &StoreOptions) -> Option<Finding> {
-    const CHECK: &str = "stable IDs";
-    let found = format!(
-        "a fan-out copy that a failover repeats gets a new ID; to prevent that, {ENABLE_ADVICE}"
-    );
-    match crate::has_stable_ids(options).await {
-        Ok(true) => None,
-        Ok(false) => Some(Finding::ok(CHECK, found)),
-        Err(error) => Some(Finding::unknown(CHECK, &error)),
-    }
-}
-
 /// The finding for a failure to connect. `otherwise` is the advice unless a limit was reached.
 pub(crate) fn cannot_connect(error: &OutboxError, otherwise: &str) -> Finding {
     const CHECK: &str = "database";
@@ -225,35 +184,6 @@ pub(crate) fn full_disk() -> Finding {
     )
 }
 
-const ENABLE_ADVICE: &str = "stop all older relays, then run \"outboxd migrate --enable-features\"";
-
-/// Reports whether cancel, replace and binary payloads are enabled. The verdict is OK either way,
-/// because they are optional.
-fn check_features(schema: Schema) -> Finding {
-    let state = if schema.has_features {
-        "on".into()
-    } else {
-        format!("off; to use them, {ENABLE_ADVICE}")
-    };
-    Finding::ok("features", format!("cancel, replace and binary payloads are {state}"))
-}
-
-/// Like [`check_features`], for endpoints.
-async fn check_endpoints(schema: Schema, options: &StoreOptions) -> Result<Finding, OutboxError> {
-    const CHECK: &str = "endpoints";
-    if !schema.has_endpoints {
-        return Ok(Finding::ok(CHECK, format!("off; to use them, {ENABLE_ADVICE}")));
-    }
-    let store =
-        Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
-    Ok(match store.admin.missing_endpoint_grant().await? {
-        Some(grant) => {
-            Finding::ok(CHECK, format!("on; to deliver to them, this role needs: {grant}"))
-        }
-        None => Finding::ok(CHECK, "on"),
-    })
-}
-
 /// Returns the finding about the schema, followed by the finding about its indexes if they could be
 /// checked.
 pub(crate) fn comparison_findings(comparison: Result<Comparison, OutboxError>) -> Vec<Finding> {
@@ -268,12 +198,10 @@ pub(crate) fn schema(version: Result<crate::Migrated, OutboxError>) -> Finding {
         Ok(migrated) if migrated.from == migrated.to => {
             Finding::ok(CHECK, format!("version {}", migrated.to))
         }
-        Ok(migrated) if migrated.from >= crate::schema::VERSION_MIN => Finding::ok(
+        Ok(migrated) if migrated.is_upgrade() => Finding::fail(
             CHECK,
-            format!(
-                "version {}; some features need version {}, by \"outboxd migrate\"",
-                migrated.from, migrated.to
-            ),
+            format!("version {}, this binary needs {}", migrated.from, migrated.to),
+            UPGRADE,
         ),
         Ok(migrated) => Finding::fail(
             CHECK,

@@ -11,14 +11,13 @@
 //! been told that its message is new.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use outboxd_core::{
-    Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition, binary,
+    Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition,
 };
 
+use crate::OutboxError;
 use crate::row::fence;
-use crate::{OutboxAdmin, OutboxError};
 
 /// The effects of a batch of results. Each has the [`Held`] of its message, which is the message ID
 /// and the lease ID that fence it. It is unrelated to the state `held`.
@@ -92,32 +91,6 @@ impl Effects {
         } else {
             error
         }
-    }
-}
-
-/// Rejects binary follow-ups until the outbox allows binary payloads. An upgraded outbox needs
-/// `outboxd migrate --enable-features` for that. Features are never disabled again, so the schema
-/// is no longer read once a check has passed.
-#[derive(Default)]
-pub(crate) struct BinaryGate {
-    is_open: AtomicBool,
-}
-
-impl BinaryGate {
-    pub(crate) async fn check(
-        &self,
-        effects: &Effects,
-        outbox: &dyn OutboxAdmin,
-    ) -> Result<(), OutboxError> {
-        let is_binary = |(_, draft): &(Held, Draft)| draft.content_type().is_some();
-        if self.is_open.load(Ordering::Relaxed) || !effects.drafts.iter().any(is_binary) {
-            return Ok(());
-        }
-        if !outbox.schema().await?.has_features {
-            return Err(OutboxError::refused(binary::NOT_ENABLED));
-        }
-        self.is_open.store(true, Ordering::Relaxed);
-        Ok(())
     }
 }
 

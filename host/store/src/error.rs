@@ -21,6 +21,10 @@ pub(crate) const GRANTS: &str = "\"outboxd privileges\" prints the grants that a
 /// The advice for a table or a column that does not exist.
 pub(crate) const MIGRATE: &str = "run \"outboxd migrate\"";
 
+/// The advice for an older schema.
+pub(crate) const UPGRADE: &str =
+    "stop its relays, then run \"outboxd migrate\" (docs/guides/upgrading.md)";
+
 pub(crate) const READ_ONLY: &str =
     "the server is read-only; the database URL must lead to the primary";
 
@@ -56,8 +60,10 @@ pub enum ErrorCause {
     Refused,
     /// A table or a column does not exist, as after a drop or during a restore.
     MissingObject,
-    /// The outbox is incomplete or too old to deliver from.
+    /// The outbox is absent or incomplete.
     NeedsMigration,
+    /// The outbox has an older schema than this binary.
+    NeedsUpgrade,
     /// The role may not use a table or a column.
     MissingPrivilege,
     /// SQLite's file does not exist.
@@ -95,6 +101,7 @@ impl ErrorCause {
             Self::DuplicateDedupKey | Self::Refused => ErrorClass::Refused,
             Self::MissingObject
             | Self::NeedsMigration
+            | Self::NeedsUpgrade
             | Self::MissingPrivilege
             | Self::MissingFile
             | Self::InaccessibleFile
@@ -105,6 +112,7 @@ impl ErrorCause {
     fn advice(self) -> Option<&'static str> {
         match self {
             Self::MissingObject | Self::NeedsMigration => Some(MIGRATE),
+            Self::NeedsUpgrade => Some(UPGRADE),
             Self::MissingPrivilege => Some(GRANTS),
             Self::InaccessibleFile => Some(
                 "check that it is a file, and that this user may write to it and to its folder",
@@ -204,9 +212,13 @@ impl OutboxError {
         self.cause == ErrorCause::MissingObject
     }
 
-    /// Whether the outbox is absent, incomplete or too old to deliver from.
+    /// Whether the outbox is absent or incomplete.
     pub fn needs_migration(&self) -> bool {
         matches!(self.cause, ErrorCause::MissingObject | ErrorCause::NeedsMigration)
+    }
+
+    pub fn needs_upgrade(&self) -> bool {
+        self.cause == ErrorCause::NeedsUpgrade
     }
 
     pub(crate) fn is_missing_privilege(&self) -> bool {

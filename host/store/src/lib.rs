@@ -71,7 +71,7 @@ pub use admin::{
     MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, Selection,
     SnapshotHolder, SpacedTopic, TopicStats,
 };
-pub use connect::{Store, primary_url, schema};
+pub use connect::{Store, primary_url};
 pub use deploys::{OutboxDeploys, Paused, PluginPause};
 pub use discovery::query_names;
 pub use doctor::{Finding, Verdict, examine};
@@ -83,8 +83,8 @@ pub use endpoints::{
 pub use error::{ErrorCause, ErrorClass, OutboxError};
 pub use memory::{MemoryCancelled, MemoryMessage, MemoryStore, Shortcuts};
 pub use migrate::{
-    PendingProcedures, Printed, Procedures, check_version, enable_features, index_keys, migrate,
-    migrate_explicitly, print_migrations, repair,
+    PendingProcedures, Printed, Procedures, check_version, index_keys, migrate, migrate_explicitly,
+    print_migrations, repair,
 };
 pub use options::{
     Notify, OnDelivered, PasswordSource, Pooler, SqliteSynchronous, StoreOptions, UrlReader,
@@ -95,14 +95,12 @@ pub use postgres::relays::{foreign_relay, name_connections};
 pub use removal::{MessagesTable, print_removal};
 pub use retries::{ClaimTerms, SleeperPage};
 pub use schedules::{OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
-pub use schema::{Migrated, Schema};
+pub use schema::Migrated;
 pub use servers::poll::{Member, Poller, Probe};
 pub use servers::{Prepare, SERVER_CONNECTIONS_MIN, ServerOptions, Servers};
 pub use shared_limits::{OutboxLimits, StoredLimit};
 pub use {
     connect::classify_error,
     doctor::examine_for,
-    migrate::{enable_stable_ids, has_stable_ids},
     privileges::{Feature, Privileges},
-    stable_ids::OutboxStableIds,
 };

@@ -3,22 +3,38 @@
 use outboxd_core::DatabaseKind;
 use tokio::time::timeout;
 
-use crate::schema::{Migrated, VERSION_MIN};
+use crate::schema::{Caller, Migrated};
 use crate::{ErrorCause, OutboxError, StoreOptions, connect, mysql, postgres, sqlite};
 
-/// Migrates the schema to this binary's version. An interrupted migration can be run again, and
-/// concurrent ones wait for each other. It gives up after a minute if another session holds a lock.
-/// An incomplete outbox needs [`repair`] first.
+/// Migrates for a starting relay: creates the outbox, or replaces its outdated routines. It fails
+/// if the outbox has an older schema, or is incomplete.
+///
+/// An interrupted migration can be run again, and concurrent ones wait for each other. It gives up
+/// after a minute if another session holds a lock.
 pub async fn migrate(options: &StoreOptions) -> Result<Migrated, OutboxError> {
-    within_a_minute(async {
-        match connect::kind(&options.url)? {
-            DatabaseKind::Postgres => postgres::migrate(options).await,
-            DatabaseKind::MySql => mysql::migrate(options).await,
-            DatabaseKind::Sqlite => sqlite::migrate(options).await,
-        }
-    })
-    .await
-    .map_err(with_advice)
+    let (migrated, _procedures) = migrate_as(Caller::StartingRelay, options).await?;
+    Ok(migrated)
+}
+
+/// Migrates for the command `outboxd migrate`. Unlike [`migrate`], it upgrades an older schema. It
+/// also replaces outdated procedures on MySQL, where replacing one requires dropping it first.
+pub async fn migrate_explicitly(
+    options: &StoreOptions,
+) -> Result<(Migrated, Procedures), OutboxError> {
+    migrate_as(Caller::MigrateCommand, options).await
+}
+
+async fn migrate_as(
+    caller: Caller,
+    options: &StoreOptions,
+) -> Result<(Migrated, Procedures), OutboxError> {
+    let migrated = match connect::kind(&options.url)? {
+        DatabaseKind::Postgres => within_a_minute(postgres::migrate(options, caller)).await,
+        DatabaseKind::MySql => within_a_minute(mysql::migrate(options, caller)).await,
+        // Building an index may take longer, and SQLite itself limits the wait for its lock.
+        DatabaseKind::Sqlite => sqlite::migrate(options, caller).await.map_err(as_permanent),
+    };
+    migrated.map_err(with_advice)
 }
 
 /// Adds advice to a missing privilege, since a relay's usual privileges don't allow a migration.
@@ -28,21 +44,6 @@ fn with_advice(error: OutboxError) -> OutboxError {
     }
     let advice = "migrate as a role that may create and alter the outbox's tables, or give one the output of \"outboxd migrate --print\"";
     error.with_advice(advice)
-}
-
-/// Migrates for the command `outboxd migrate`. Unlike [`migrate`], it also replaces outdated
-/// procedures on MySQL, where replacing one requires dropping it first.
-pub async fn migrate_explicitly(
-    options: &StoreOptions,
-) -> Result<(Migrated, Procedures), OutboxError> {
-    match connect::kind(&options.url)? {
-        DatabaseKind::MySql => {
-            Ok(within_a_minute(mysql::migrate_explicitly(options)).await.map_err(with_advice)?)
-        }
-        DatabaseKind::Postgres | DatabaseKind::Sqlite => {
-            Ok((migrate(options).await?, Procedures::default()))
-        }
-    }
 }
 
 /// Recreates what is missing from an outbox or was changed in it, and returns a description of
@@ -72,42 +73,6 @@ fn with_repair_advice(error: OutboxError) -> OutboxError {
     error.with_advice(advice)
 }
 
-/// Enables cancel, replace, binary payloads, endpoints and stable IDs on a migrated outbox. Older
-/// relays would mishandle them and cannot be detected, so the operator stops them first. Those
-/// before schema 7 refuse to start afterwards.
-///
-/// It first builds the index of endpoint copies if that is missing, which reads the whole table and
-/// has no time limit.
-pub async fn enable_features(options: &StoreOptions) -> Result<(), OutboxError> {
-    // Endpoints were added last, so an outbox that has them has the earlier features too.
-    let is_enabled = within_a_minute(connect::schema(options)).await?.has_endpoints;
-    match connect::kind(&options.url)? {
-        DatabaseKind::Postgres => postgres::enable_features(options, is_enabled).await,
-        DatabaseKind::MySql if is_enabled => Ok(()),
-        DatabaseKind::MySql => within_a_minute(mysql::enable_features(options)).await,
-        DatabaseKind::Sqlite => sqlite::enable_features(options).await,
-    }?;
-    enable_stable_ids(options).await
-}
-
-/// The part of [`enable_features`] that also applies to Citus, through its coordinator.
-pub async fn enable_stable_ids(options: &StoreOptions) -> Result<(), OutboxError> {
-    match connect::admin(options).await?.stable_ids() {
-        Some(outbox) if !outbox.copies_have_stable_ids().await? => {
-            outbox.give_copies_stable_ids().await
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Connects once to read whether new copies get stable IDs.
-pub async fn has_stable_ids(options: &StoreOptions) -> Result<bool, OutboxError> {
-    match connect::admin(options).await?.stable_ids() {
-        Some(outbox) => outbox.copies_have_stable_ids().await,
-        None => Ok(false),
-    }
-}
-
 /// Builds the optional index that finds delivered messages by key. That reads the whole table and
 /// has no time limit. Only on SQLite do producers wait meanwhile.
 pub async fn index_keys(options: &StoreOptions) -> Result<(), OutboxError> {
@@ -119,10 +84,12 @@ pub async fn index_keys(options: &StoreOptions) -> Result<(), OutboxError> {
     }
 }
 
-/// What a migration did about the stored procedures of MySQL and MariaDB.
+/// What a migration did about the routines, apart from those of a new schema version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Procedures {
-    /// The names of the procedures that it created or replaced.
+    /// Whether it replaced a routine, a trigger or a view.
+    pub were_replaced: bool,
+    /// The names of the procedures that it created or replaced on MySQL and MariaDB.
     pub installed: Vec<String>,
     pub pending: Option<PendingProcedures>,
 }
@@ -141,45 +108,26 @@ pub(crate) async fn within_a_minute<T>(
     migration: impl Future<Output = Result<T, OutboxError>>,
 ) -> Result<T, OutboxError> {
     const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
-    match timeout(TIMEOUT, migration).await.unwrap_or_else(|_| Err(OutboxError::timed_out(TIMEOUT)))
-    {
-        // A table that cannot be adopted is a permanent error, so it must not be retried.
-        Err(error) if error.is_refused() => Err(OutboxError::broken(error.reason())),
-        migrated => migrated,
-    }
+    let migrated = timeout(TIMEOUT, migration).await;
+    migrated.unwrap_or_else(|_| Err(OutboxError::timed_out(TIMEOUT))).map_err(as_permanent)
+}
+
+/// A table that cannot be adopted is a permanent error, so it must not be retried.
+fn as_permanent(error: OutboxError) -> OutboxError {
+    if error.is_refused() { OutboxError::broken(error.reason()) } else { error }
 }
 
 /// Returns the schema's version without changing it. Fails if it is too old or too new for this
 /// binary.
 pub async fn check_version(options: &StoreOptions) -> Result<Migrated, OutboxError> {
-    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
-    let work = async {
+    within_a_minute(async {
         match connect::kind(&options.url)? {
             DatabaseKind::Postgres => postgres::check_version(options).await,
-            DatabaseKind::MySql => mysql::check_version(options).await,
+            DatabaseKind::MySql => Ok(mysql::migrate(options, Caller::VersionCheck).await?.0),
             DatabaseKind::Sqlite => sqlite::check_version(options).await,
         }
-    };
-    let versions =
-        timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(OutboxError::timed_out(TIMEOUT)))?;
-    require_version_min(versions, options)
-}
-
-/// Fails if the database's version, `versions.from`, is too old for this binary.
-pub(crate) fn require_version_min(
-    versions: Migrated,
-    options: &StoreOptions,
-) -> Result<Migrated, OutboxError> {
-    if versions.from < VERSION_MIN {
-        return Err(OutboxError::new(
-            ErrorCause::NeedsMigration,
-            format!(
-                "table {} has schema version {}, this binary needs {}",
-                options.table, versions.from, versions.to
-            ),
-        ));
-    }
-    Ok(versions)
+    })
+    .await
 }
 
 /// Whether printed migrations include their own transaction.

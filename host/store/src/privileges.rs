@@ -151,8 +151,6 @@ const NEEDS: &[Need] = &[
     need(Cancelling, &[MySql], "execute", Procedure("cancel_id")),
     need(Cancelling, &[MySql], "execute", Procedure("replace")),
     need(ManagingEndpoints, &[Postgres, MySql], ALL, ENDPOINTS),
-    need(ManagingEndpoints, &[Postgres], "select", VERSIONS),
-    need(ManagingEndpoints, &[Postgres], "execute", Function("require_endpoints")),
     need(ManagingEndpoints, &[Postgres], "execute", Function("require_own")),
     need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_check")),
     need(ManagingEndpoints, &[Postgres], "execute", Function("endpoint_new_secret")),

@@ -7,8 +7,7 @@ use outboxd_core::Draft;
 use crate::OutboxError;
 use crate::text::Text;
 
-/// The operations behind schedules. They need schema 6. Times are milliseconds since the epoch on
-/// the database's clock.
+/// The operations behind schedules. Times are milliseconds since the epoch on the database's clock.
 #[async_trait]
 pub trait OutboxSchedules: Send + Sync {
     /// Reads all schedules that were ever registered, and the time.
@@ -21,7 +20,10 @@ pub trait OutboxSchedules: Send + Sync {
     /// Publishes a tick's message and records the tick, in one transaction. Returns false and does
     /// nothing if the schedule is not registered, or if this tick or a later one is recorded. It is
     /// safe to retry.
-    async fn publish_tick(&self, tick: &Tick) -> Result<bool, OutboxError>;
+    ///
+    /// `outbox` is the outbox's name, which gives the ticks of cloned databases different IDs. It
+    /// is empty if the relay has only one outbox.
+    async fn publish_tick(&self, outbox: &str, tick: &Tick) -> Result<bool, OutboxError>;
 }
 
 /// One run of a schedule.

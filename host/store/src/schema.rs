@@ -1,28 +1,28 @@
 //! Schema versions and the migrations between them.
 //!
-//! Each row of the versions table has a `version` and a `works_with`. A binary whose own
-//! [`VERSION`] is below `works_with` refuses the outbox. So `works_with` also enables features:
-//! once it is high enough, no relay that would mishandle them can start.
+//! The last row of the versions table has a `version` and a `works_with`. A binary uses the outbox
+//! only if its own [`VERSION`] is between the two.
 
-use std::ops::RangeInclusive;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use outboxd_core::TableName;
 
-use crate::OutboxError;
 use crate::row::VersionRow;
 use crate::statement::{Names, Statement};
+use crate::{ErrorCause, OutboxError};
 
 /// One migration.
 pub(crate) struct Migration<'a> {
     pub(crate) version: i64,
-    /// The oldest schema version whose binaries can work with this one.
-    pub(crate) works_with: i64,
     pub(crate) text: &'a str,
 }
 
-/// The schema version that this binary migrates to.
-pub(crate) const VERSION: i64 = 8;
+/// The schema version that this binary migrates to, and delivers on.
+pub(crate) const VERSION: i64 = 9;
+
+/// The oldest schema version whose binaries can work with [`VERSION`].
+const WORKS_WITH: i64 = 9;
 
 /// The first schema version that has all objects of the `repeatable*.sql` migrations.
 pub(crate) const REPEATABLE_VERSION: i64 = 7;
@@ -31,53 +31,40 @@ pub(crate) const REPEATABLE_VERSION: i64 = 7;
 /// schema version.
 pub(crate) const REVISION: u32 = 6;
 
-/// The oldest schema version that this binary works on. Checkpoints, the audit log and rollups need
-/// a later one.
-pub(crate) const VERSION_MIN: i64 = 4;
+/// The row of the control table with which migration 9 stops the relays that were left running. It
+/// has the form of an environment's stamp, but names no environment.
+pub(crate) const UPGRADE_STAMP: &str =
+    "this outbox belongs to the environment \"upgraded to schema 9: stop this relay\"";
 
-/// The value of `works_with` that enables the features which older relays would mishandle.
-pub(crate) const FEATURES_VERSION: i64 = 6;
-
-/// The value of `works_with` that also enables endpoints.
-const ENDPOINTS_VERSION: i64 = 7;
-
-/// The state of an outbox's schema.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Schema {
-    pub version: i64,
-    /// Whether producers may cancel, replace and publish binary payloads. See
-    /// [`crate::enable_features`].
-    pub has_features: bool,
-    /// Whether applications may add endpoints. The same command enables them.
-    pub has_endpoints: bool,
+/// Who has started a migration, which decides what it may change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    /// A relay with `migrate = "off"` changes nothing.
+    VersionCheck,
+    /// A starting relay creates an outbox, but never upgrades one. Other relays may be using it,
+    /// and nothing undoes an upgrade.
+    StartingRelay,
+    /// `outboxd migrate`.
+    MigrateCommand,
 }
 
-impl Schema {
-    /// The schema of a new outbox.
-    pub const NEW: Schema = Schema { version: VERSION, has_features: true, has_endpoints: true };
-
-    /// Reads the last row of the versions table. If there is none, the tables were emptied, as test
-    /// suites do. Such an outbox has no older relays, so every feature is enabled.
-    pub(crate) fn of(applied: Option<VersionRow>) -> Schema {
-        let Some(VersionRow { version, works_with }) = applied else { return Schema::NEW };
-        Schema {
-            version,
-            has_features: works_with >= FEATURES_VERSION,
-            has_endpoints: works_with >= ENDPOINTS_VERSION,
-        }
-    }
-}
-
-impl Migration<'_> {
-    /// The `works_with` to record. A new outbox has no older relays, so it starts with every
-    /// feature enabled. For that it records its own version, up to the last one that enables a
-    /// feature.
-    pub(crate) fn works_with_after(&self, is_new: bool) -> i64 {
-        if is_new && self.version >= FEATURES_VERSION {
-            self.version.min(ENDPOINTS_VERSION)
-        } else {
-            self.works_with
-        }
+impl Caller {
+    /// Returns `plan`, or fails if this caller has to wait for `outboxd migrate`.
+    pub(crate) fn admit(
+        self,
+        plan: Migrated,
+        table: &impl Display,
+    ) -> Result<Migrated, OutboxError> {
+        let Migrated { from, to } = plan;
+        let cause = match self {
+            Caller::VersionCheck | Caller::StartingRelay if plan.is_upgrade() => {
+                ErrorCause::NeedsUpgrade
+            }
+            Caller::VersionCheck if from == 0 => ErrorCause::NeedsMigration,
+            _ => return Ok(plan),
+        };
+        let message = format!("table {table} has schema version {from}, this binary needs {to}");
+        Err(OutboxError::new(cause, message))
     }
 }
 
@@ -87,6 +74,13 @@ impl Migration<'_> {
 pub struct Migrated {
     pub from: i64,
     pub to: i64,
+}
+
+impl Migrated {
+    /// Whether an existing outbox gets a new version.
+    pub fn is_upgrade(self) -> bool {
+        (1..self.to).contains(&self.from)
+    }
 }
 
 /// What to do about an application's table that is in the way. It is also raised by SQL, where
@@ -124,7 +118,7 @@ pub(crate) fn check_sql(names: &Names, table: &TableName, template: &str) -> Arc
 /// Compares the schema's version with this binary's, and fails if the binary is too old.
 pub(crate) fn plan(
     applied: Option<VersionRow>,
-    table: &TableName,
+    table: &impl Display,
 ) -> Result<Migrated, OutboxError> {
     let Some(applied) = applied else { return Ok(Migrated { from: 0, to: VERSION }) };
     if applied.works_with > VERSION {
@@ -136,36 +130,10 @@ pub(crate) fn plan(
     Ok(Migrated { from: applied.version, to: applied.version.max(VERSION) })
 }
 
-/// Printed migrations also run on existing outboxes, so they have to find out whether the outbox is
-/// new. The 7 is [`ENDPOINTS_VERSION`].
-const ENABLE_IF_NEW: &str = "
--- A new outbox has no older relays, so it starts with every feature enabled.
-insert into {versions} (version, works_with)
-select 7, 7 where not exists (select 1 from {versions});
-";
-
-/// Fills the slots of `record_migration.sql`.
-fn record_migration(record: &Statement, version: i64, works_with: i64) -> Arc<str> {
-    record.with([("version", version.to_string()), ("works_with", works_with.to_string())])
-}
-
-/// Returns the statements that insert these versions into the versions table.
-pub(crate) fn version_inserts(
-    sql: &Statement,
-    migrations: &[Migration],
-    versions: RangeInclusive<i64>,
-    is_new: bool,
-) -> String {
-    let applied = migrations.iter().filter(|migration| versions.contains(&migration.version));
-    applied
-        .map(|migration| {
-            format!(
-                "{};\n",
-                record_migration(sql, migration.version, migration.works_with_after(is_new))
-                    .trim_end()
-            )
-        })
-        .collect()
+/// Returns the statement that records `version`, from `record_version.sql`.
+pub(crate) fn record_version(sql: &Statement, version: i64) -> Arc<str> {
+    let works_with = version.min(WORKS_WITH);
+    sql.with([("version", version.to_string()), ("works_with", works_with.to_string())])
 }
 
 /// Returns all migrations as one script, for a database that runs them in one transaction.
@@ -176,11 +144,9 @@ pub(crate) fn print(
     record_sql: &Statement,
     migrations: &[Migration],
 ) -> String {
-    let mut text = format!("{};\n{}", create_versions.trim_end(), names.render(ENABLE_IF_NEW));
+    let mut text = format!("{};\n", create_versions.trim_end());
     for migration in migrations {
         text += &format!("\n{}", names.render(migration.text));
     }
-    // `ENABLE_IF_NEW` has dealt with a new outbox already.
-    let is_new = false;
-    format!("{text}\n{}", version_inserts(record_sql, migrations, 1..=VERSION, is_new))
+    format!("{text}\n{};\n", record_version(record_sql, VERSION).trim_end())
 }

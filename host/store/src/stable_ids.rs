@@ -7,29 +7,9 @@
 //!
 //! Never change a formula, because relays of all versions have to derive the same IDs.
 
-use async_trait::async_trait;
 use outboxd_core::{Lineage, MessageId};
 use sha2::{Digest as _, Sha256};
 use uuid::{Builder, Uuid, Version};
-
-use crate::{OutboxError, Tick};
-
-/// The key in the control table that enables stable IDs for copies. They are optional because older
-/// relays ignore the header. While such a relay runs, a copy could have a different ID in each
-/// attempt.
-pub(crate) const STABLE_IDS_MARKER: &str = "copies have stable IDs";
-
-#[async_trait]
-pub trait OutboxStableIds: Send + Sync {
-    async fn copies_have_stable_ids(&self) -> Result<bool, OutboxError>;
-
-    /// Enables stable IDs for the copies that are made from now on.
-    async fn give_copies_stable_ids(&self) -> Result<(), OutboxError>;
-
-    /// Publishes a tick with its derived ID. `outbox` is the outbox's name, which distinguishes
-    /// cloned databases. It is empty if the relay has only one outbox.
-    async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, OutboxError>;
-}
 
 /// Identifies a message that is copied. A producer may reuse the ID of a deleted message, so the
 /// creation time is included.

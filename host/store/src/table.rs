@@ -8,7 +8,7 @@ use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
 
 use crate::cancellations::IS_CANCELLATION;
 use crate::retries::NOT_CALLED_REASONS;
-use crate::stable_ids::STABLE_IDS_MARKER;
+use crate::schema::UPGRADE_STAMP;
 use crate::statement::Names;
 use outboxd_core::Reason;
 use outboxd_core::failure::HELD_BACK;
@@ -168,7 +168,7 @@ impl Names {
         );
         MYSQL_LINEAGE.into_iter().for_each(|(slot, sql)| names.set_fragment(slot, sql));
         fragments!(names, "../../../migrations/mysql/repeatable/parts":
-            preconditions withdraw new_id require_endpoints lock_endpoint check_endpoint choose_secret);
+            cancel_transaction withdraw new_id endpoint_transaction lock_endpoint check_endpoint choose_secret);
         names
     }
 
@@ -242,15 +242,10 @@ impl Names {
         for (slot, suffix) in INDEXES_AND_TRIGGERS {
             names.set(slot, index(&table.derived(suffix)));
         }
-        // The key of the row in the control table that enables stable IDs for copies.
-        names.set("stable_ids_stamp", STABLE_IDS_MARKER);
-        // Whether the running migrations create a new outbox. Versions are recorded after all
-        // migrations have run, so a new outbox has none yet. The exception is the SQL that outboxd
-        // prints for other migration tools. It records version 7 first, so only 1 to 6 are checked.
-        names.set_fragment(
-            "is_new",
-            "not exists (select 1 from {versions} where version between 1 and 6)",
-        );
+        names.set("upgrade_stamp", UPGRADE_STAMP);
+        // Migration 8 has these slots, for a row that nothing reads. They leave it out.
+        names.set("stable_ids_stamp", "");
+        names.set("is_new", "1 = 0");
         names.set("is_cancellation", IS_CANCELLATION);
         names.set("is_first_attempt", is_first_attempt());
         names.set("has_only_waited", has_only_waited());

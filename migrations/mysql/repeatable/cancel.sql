@@ -30,7 +30,7 @@ begin
             and {original_key} = series_key
             and {original_topic} = row_topic
         order by 1;
-    {preconditions};
+    {cancel_transaction};
     if old_topic is null or old_key is null then
         signal sqlstate '22004' set message_text = 'cancel needs a topic and a key; cancel a message without a key by its ID';
     end if;

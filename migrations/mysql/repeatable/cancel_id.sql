@@ -1,6 +1,6 @@
 -- Cancels one message, or its copies if it was copied already. It sets the same variables as a cancel by key.
 create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(old_id longtext character set utf8mb4)
-comment 'outboxd revision 28'
+comment 'outboxd revision 35'
 modifies sql data
 sql security invoker
 begin
@@ -25,7 +25,7 @@ begin
             and cast(lower(old_id) as binary) in ({original_id}, {via_id}, {stable_id})
         order by 1;
     declare continue handler for not found begin end;
-    {preconditions};
+    {cancel_transaction};
     if old_id is null or old_id not regexp '^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$' then
         signal sqlstate '22023' set message_text = 'cancel needs a message ID, written as a UUID with hyphens';
     end if;

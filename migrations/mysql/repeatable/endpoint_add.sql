@@ -7,7 +7,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     new_headers longtext character set utf8mb4,
     new_secret longtext character set utf8mb4
 )
-comment 'outboxd revision 30'
+comment 'outboxd revision 36'
 modifies sql data
 sql security invoker
 begin
@@ -16,7 +16,7 @@ begin
     declare is_taken boolean default true;
     -- Another transaction took the slot first.
     declare continue handler for 1062 set is_taken = true;
-    {require_endpoints};
+    {endpoint_transaction};
     if (length(new_tenant) between 1 and 255 and hex(new_tenant) not regexp '^(..)*([01].|7F)') is not true then
         signal sqlstate '22023' set message_text = 'invalid endpoint tenant: use 1 to 255 bytes without control characters';
     end if;

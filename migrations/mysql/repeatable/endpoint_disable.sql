@@ -4,7 +4,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_id longtext character set utf8mb4,
     new_reason longtext character set utf8mb4
 )
-comment 'outboxd revision 23'
+comment 'outboxd revision 39'
 modifies sql data
 sql security invoker
 begin

@@ -6,7 +6,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     grace_ms bigint,
     new_secret longtext character set utf8mb4
 )
-comment 'outboxd revision 31'
+comment 'outboxd revision 38'
 modifies sql data
 sql security invoker
 begin

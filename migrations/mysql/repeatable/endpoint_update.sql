@@ -6,7 +6,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     new_topics longtext character set utf8mb4,
     new_headers longtext character set utf8mb4
 )
-comment 'outboxd revision 21'
+comment 'outboxd revision 37'
 modifies sql data
 sql security invoker
 begin

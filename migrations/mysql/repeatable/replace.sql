@@ -30,7 +30,7 @@ begin
         from dual
         where last_id is not null and not last_id <=> new_spared_id;
     declare continue handler for not found begin end;
-    {preconditions};
+    {cancel_transaction};
     if not coalesce(length(new_topic) between 1 and 1000 and length(new_replace_key) between 1 and 1000, false) then
         signal sqlstate '22023' set message_text = 'replace needs a topic and a replace key of 1 to 1000 bytes each';
     elseif max_wait_ms < 0 then

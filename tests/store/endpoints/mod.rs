@@ -4,8 +4,8 @@ mod changes;
 mod cost;
 mod deliveries;
 mod privileges;
+mod revisions;
 mod rules;
-mod upgrade;
 
 use std::collections::BTreeMap;
 
@@ -124,7 +124,7 @@ fn new_endpoint(tenant: &str) -> NewEndpoint {
     }
 }
 
-async fn add(store: &TestStore, tenant: &str) -> String {
+pub async fn add(store: &TestStore, tenant: &str) -> String {
     store.admin.add_endpoint(&new_endpoint(tenant)).await.unwrap()
 }
 
@@ -141,7 +141,7 @@ fn block_after(text: &str) -> &'static str {
 
 /// Runs statements on a new connection to `url`, and returns each row's columns as text with `|`
 /// between them.
-async fn lines(url: &str, sql: &str) -> sqlx::Result<Vec<String>> {
+pub async fn lines(url: &str, sql: &str) -> sqlx::Result<Vec<String>> {
     macro_rules! on {
         ($connection:ty, $sql:expr) => {{
             let mut connection = <$connection>::connect(url).await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::Draft;
-use outboxd_store::{EndpointChange, StoreOptions, examine, migrate};
+use outboxd_store::{EndpointChange, Feature, StoreOptions, examine_for, migrate};
 
 use super::{By, PAGE, add, lines, new_endpoint};
 use crate::backend::{TOPIC, TestStore, on_every_server};
@@ -84,12 +84,14 @@ async fn the_documented_grants_let_a_manager_and_a_relay_work(store: TestStore) 
     let relay = Role::new(&store, "relay").await;
     manager.grant(&store, PAGE, "manager").await;
     relay.grant(&store, SQL_PAGE, "relay").await;
-    let missing =
-        relay.store.admin.missing_endpoint_grant().await.unwrap().expect("no migration grants it");
-    let findings = examine(&relay.store.options, Duration::MAX).await.unwrap();
-    assert!(findings.iter().any(|finding| finding.found.contains(&missing)), "{findings:?}");
-    store.execute(&missing).await.unwrap();
-    assert_eq!(relay.store.admin.missing_endpoint_grant().await.unwrap(), None);
+    let advice = async || {
+        let findings = examine_for(&relay.store.options, Duration::MAX, &[Feature::Endpoints]);
+        let mut findings = findings.await.unwrap().into_iter();
+        findings.find(|finding| finding.check == "privileges").unwrap().advice
+    };
+    let missing = advice().await.expect("no migration grants it");
+    store.execute(missing.strip_prefix("run: ").unwrap()).await.unwrap();
+    assert_eq!(advice().await, None);
     relay.grant(&store, PAGE, "relay").await;
 
     for (by, role) in [(By::Application, &manager.store), (By::Operator, &relay.store)] {

@@ -201,8 +201,8 @@ impl Outbox {
         if !is_database_available {
             return Err("the database does not respond, or is read-only".into());
         }
-        let environment_mismatch = admin.recent.stop_reasons.environment.borrow().clone();
-        match environment_mismatch {
+        let mismatch = admin.recent.stop_reasons.mismatch.borrow().clone();
+        match mismatch {
             Some(why) => Err(why),
             None => Ok(admin),
         }

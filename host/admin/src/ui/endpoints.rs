@@ -11,8 +11,7 @@ use super::frame::{Page, PageResult};
 use super::layout::{link, text, timestamp};
 use super::notice;
 use crate::Admin;
-use crate::operations::format::sentence;
-use crate::operations::{OperationError, endpoints};
+use crate::operations::endpoints;
 use crate::query::Fields;
 
 /// Most endpoints on one page.
@@ -24,12 +23,6 @@ pub async fn show(
 ) -> PageResult {
     let Query(fields) = fields?;
     fields.reject_unknown(&[&["tenant", "state", "after"], notice::PARAMETERS])?;
-    if let Err(OperationError::Invalid(why)) = endpoints::require_enabled(&*admin.store).await {
-        return Ok(Page::new(
-            "Endpoints",
-            html! { h1 { "Endpoints" } p.panel.empty { (sentence(&why)) "." } },
-        ));
-    }
     let tenant = fields.get("tenant");
     let state = fields.get("state");
     let after = fields.get("after");

@@ -8,7 +8,7 @@
 import { adapterOf } from './adapters/index.js';
 import type { AsyncConnection, Connection, SyncConnection } from './connections.js';
 import { type Endpoint, parseEndpoints, selectEndpoints } from './endpoint-rows.js';
-import { causes, EndpointNotFound, Invalid, InvalidEndpoint } from './errors.js';
+import { causes, EndpointNotFound, InvalidEndpoint } from './errors.js';
 import { checkText, milliseconds } from './message.js';
 import { checkOptions } from './options.js';
 import { callRoutine, withAdvice } from './routines.js';
@@ -62,7 +62,7 @@ export interface AddedEndpoint {
 
 /** The last line of a routine's error. Knex puts the statement before it. */
 const REFUSAL =
-  /^[\s\S]*((?:invalid endpoint \w|endpoint not found|the tenant already has |the endpoint is disabled|endpoints are not).{0,128})$/m;
+  /^[\s\S]*((?:invalid endpoint \w|endpoint not found|the tenant already has |the endpoint is disabled).{0,128})$/m;
 
 /** Adds an endpoint. By default it receives all topics and gets a new secret. */
 export function add<On extends InTransaction>(connection: On, endpoint: NewEndpoint): Result<On, AddedEndpoint> {
@@ -167,7 +167,6 @@ function refusal(error: unknown): unknown {
   const innermost = causes(error).findLast((cause) => cause.originalMessage ?? cause.message);
   const [, line] = REFUSAL.exec(String(innermost?.originalMessage ?? innermost?.message)) ?? [];
   if (line === undefined) return error;
-  if (line.startsWith('endpoints are not')) return new Invalid(line);
   return line.startsWith('endpoint not found') ? new EndpointNotFound(line) : new InvalidEndpoint(line);
 }
 

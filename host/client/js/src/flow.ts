@@ -1,6 +1,4 @@
-import { CONTENT_TYPE_HEADER } from './binary.js';
 import { DedupKeyUnsettled, idTaken, rolledBack } from './errors.js';
-import { notEnabled } from './features.js';
 import { newId } from './ids.js';
 import { checked, type NewMessage, type Row, tenantNeedsCitus } from './message.js';
 import type { MySqlSession } from './mysql-session.js';
@@ -32,7 +30,6 @@ export type Execute = (sql: string, parameters: string[]) => unknown[] | Promise
 /** What an adapter runs in the caller's transaction: a `Plan`, or a call of cancel or replace. */
 export interface Operation<Result> {
   readonly table: string;
-  readonly hasBinary: boolean;
   /** Runs on PostgreSQL or SQLite. `runWrite` is for statements that have the condition `sql.isOpen`. */
   run(sql: Statements, query: Execute, runWrite?: Execute): Result | Promise<Result>;
   /** A `Plan` has none: `mysql.ts` publishes it. */
@@ -44,14 +41,12 @@ export class Plan implements Operation<Published[]> {
   readonly rows: Row[];
   readonly ownIds: Set<string>;
   readonly table: string;
-  readonly hasBinary: boolean;
   readonly hasTenant: boolean;
 
   constructor(messages: NewMessage[], table: string, payloadMax: number, encode: Encode | undefined) {
     this.rows = messages.map((message) => checked(message, newId(), payloadMax, encode));
     this.ownIds = new Set(this.rows.filter((_, index) => messages[index]?.id != null).map((row) => row.id));
     this.table = table;
-    this.hasBinary = this.rows.some((row) => CONTENT_TYPE_HEADER in row.headers);
     this.hasTenant = this.rows.some((row) => row.tenant !== undefined);
   }
 
@@ -93,7 +88,6 @@ export class Plan implements Operation<Published[]> {
 
   /** Finds who holds the dedup key. A statement of its own: the insert's snapshot may not see the other row. */
   *#notInserted(sql: Statements, row: Row, earlierId: string | undefined): Flow<Published> {
-    if (sql.ifEnabled !== undefined && (yield [sql.ifEnabled, []]).length === 0) throw notEnabled();
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       if (row.dedup_key !== null) {
         const [holder] = yield [sql.duplicateOf, [row.dedup_key, row.topic]];

@@ -8,7 +8,6 @@
  */
 import { base64 as bytesInBase64 } from './binary.js';
 import { hasCode, Invalid, idTaken } from './errors.js';
-import { requiringFeatures } from './features.js';
 import { BATCH_MAX, type Operation, type Plan, type Published } from './flow.js';
 import { uuidOfHex } from './ids.js';
 import { type Row, tenantNeedsCitus } from './message.js';
@@ -45,9 +44,8 @@ export function runOnMySql(operation: Operation<unknown>, session: MySqlSession)
   return operation.runOnMySql?.(session) ?? publish(operation as Plan, session);
 }
 
-async function publish(plan: Plan, given: MySqlSession): Promise<Published[]> {
+async function publish(plan: Plan, session: MySqlSession): Promise<Published[]> {
   if (plan.hasTenant) throw tenantNeedsCitus();
-  const session = plan.hasBinary ? requiringFeatures(given, plan.table) : given;
   const table = qualifiedName('mysql', plan.table);
   const messages = plan.rows.map((row) => values(row, plan.ownIds.has(row.id)));
   const largest = messages.reduce((bytes, message) => Math.max(bytes, message.bytes), 0);

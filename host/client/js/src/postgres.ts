@@ -1,6 +1,5 @@
 /** Publishing on PostgreSQL. An insert requires a marker that the statement before it sets, and that ends with the transaction. */
 import { noTransaction } from './errors.js';
-import { rethrowOnPostgres } from './features.js';
 import type { Execute, Operation } from './flow.js';
 import { firstColumn } from './rows.js';
 import { statements } from './statements.js';
@@ -26,8 +25,7 @@ export function runOnPostgres<Result>(
     if (firstColumn(rows).includes(REFUSED)) throw noTransaction(where);
     return rows;
   };
-  const published = Promise.resolve(plan.run(statements('postgres', plan), execute, insert));
-  return plan.hasBinary ? published.catch(rethrowOnPostgres) : published;
+  return Promise.resolve(plan.run(statements('postgres', plan), execute, insert));
 }
 
 function guarded(insert: string, isOpen: string): string {

@@ -56,19 +56,16 @@ export function callRoutine<Result>(
   return result.then(parse, rethrow);
 }
 
-/** An older outbox lacks the routines. `name` is how their names begin. */
+/** Says how to create routines that are missing. `name` is how their names begin. */
 export function withAdvice(error: unknown, name: string): unknown {
   const innermost = causes(error).findLast((cause) => cause.originalMessage ?? cause.message);
   const text = String(innermost?.originalMessage ?? innermost?.message);
   if (!text.includes(name) || !/does not exist|no such table/.test(text)) return error;
-  const advice = 'stop all older relays, then run "outboxd migrate --enable-features"';
-  return new Invalid(`${name} does not exist: ${advice}`, { cause: error });
+  return new Invalid(`${name} does not exist: run "outboxd migrate"`, { cause: error });
 }
 
 class Call implements Operation<string> {
   readonly table: string;
-  /** Each routine checks by itself that its features are enabled. */
-  readonly hasBinary = false;
   readonly #database: Database;
   readonly #routine: Routine;
   readonly #values: Arguments;

@@ -1,4 +1,3 @@
-import { selectIfEnabled } from './features.js';
 import { qualifiedName } from './table.js';
 
 /** The SQL on one table. Every parameter is a text. */
@@ -23,29 +22,19 @@ export interface Statements {
   publishOnCitus?: string;
   /** The condition that keeps a write from happening outside a transaction. */
   isOpen: string;
-  /** Set if a payload is binary. Unless it returns a row, the inserts write nothing. */
-  ifEnabled?: string;
 }
 
 /** On SQLite, an insert writes nothing unless the condition `isOpen` holds. */
-export function statements(
-  database: 'postgres' | 'sqlite',
-  plan: { table: string; hasBinary: boolean },
-  isOpen = 'true',
-): Statements {
+export function statements(database: 'postgres' | 'sqlite', plan: { table: string }, isOpen = 'true'): Statements {
   const name = qualifiedName(database, plan.table);
-  const ifEnabled = plan.hasBinary && selectIfEnabled(database, plan.table);
-  const andEnabled = ifEnabled ? ` and exists (${ifEnabled})` : '';
-  const sql = database === 'postgres' ? postgresql(name, andEnabled) : sqlite(name, isOpen + andEnabled);
-  const all = { ...sql, isOpen, ...(ifEnabled && { ifEnabled }) };
-  if (database !== 'postgres') return all;
+  if (database === 'sqlite') return { ...sqlite(name, isOpen), isOpen };
   const guard = '(select is_open from guard)';
   const call = `${qualifiedName(database, plan.table, 'publish_citus')}(cast(cast($1 as text) as json))`;
-  return { ...all, isOpen: guard, publishOnCitus: `select id from ${call} as id where ${guard}` };
+  return { ...postgresql(name), isOpen: guard, publishOnCitus: `select id from ${call} as id where ${guard}` };
 }
 
 /** On PostgreSQL, `postgres.ts` defines `guard` in front of each insert. */
-function postgresql(table: string, andEnabled: string): Omit<Statements, 'isOpen'> {
+function postgresql(table: string): Omit<Statements, 'isOpen'> {
   const sameId = (id: string) => `select cast(id as text) as id from ${table} where id = cast(cast(${id} as text) as uuid)`;
   const insert = (condition: string) => `
 insert into ${table} (id, topic, key, payload, headers, dedup_key, available_at, expires_at)
@@ -55,7 +44,7 @@ select
     now() + n.expires_ms * interval '1 millisecond'
 from json_to_recordset(cast(cast($1 as text) as json))
     as n (id uuid, topic text, key text, payload text, headers jsonb, dedup_key text, delay_ms bigint, expires_ms bigint)
-where ${condition} and (select is_open from guard)${andEnabled}
+where ${condition} and (select is_open from guard)
 on conflict do nothing
 returning cast(id as text) as id`;
   return {

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type NodeSqliteDatabase, type PublishOptions, publish, publishMany } from 'outboxd-client';
 import { assertNotPublished, assertPublished, published } from 'outboxd-client/testing';
-import { administer } from './databases.js';
 import { onEveryDriver, outboxd } from './stages.js';
 
 const contentType = 'application/x-protobuf';
@@ -26,25 +25,6 @@ onEveryDriver('any bytes reach the relay and the test helpers', async (stage, to
   await assertNotPublished(connection, topic, { payload: {} });
   const shown = outboxd(stage, ['messages', 'show', id]);
   assert.deepEqual([shown.payload_base64, shown.content_type, headers], ['AP8=', contentType, {}]);
-});
-
-onEveryDriver('an outbox that older relays may use takes only JSON', async (stage, topic) => {
-  const setWorksWith = (version: number) =>
-    administer(stage.database, `update outbox_versions set works_with = ${version} where version >= 6`);
-  await setWorksWith(5);
-  try {
-    for (const dedupKey of [undefined, 'd']) {
-      const binary = async () =>
-        stage.transaction((tx) => publish(tx.connection, topic, Uint8Array.of(0), { contentType, dedupKey }));
-      // Drizzle's own message is the statement.
-      await assert.rejects(binary, (error: Error) => /migrate --enable-features/.test(`${error} ${error.cause}`));
-    }
-    await stage.transaction((tx) => publish(tx.connection, topic, 7));
-  } finally {
-    await setWorksWith(7);
-  }
-
-  assert.equal((await assertPublished(stage.outside as object, topic)).payload, 7);
 });
 
 test('a wrong binary message is refused before anything is written', () => {

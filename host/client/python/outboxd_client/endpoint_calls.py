@@ -19,7 +19,7 @@ from .statements import Placeholders
 from .table import derived_name, qualified_name
 
 _REFUSAL = re.compile(
-    r"(?:^|: )((?:invalid endpoint |endpoint not found|the tenant already has |the endpoint is disabled|endpoints are not).*)"
+    r"(?:^|: )((?:invalid endpoint |endpoint not found|the tenant already has |the endpoint is disabled).*)"
 )
 _TEXTS = ("id", "url", "topics", "headers", "state", "disabled_reason", "last_error")
 _TIMES = ("disabled_at", "failing_since", "previous_secret_expires_at", "created_at")
@@ -197,8 +197,6 @@ def _refusal(error: BaseException) -> Invalid | None:
         error = error.__cause__
     for argument in error.args:
         if found := _REFUSAL.search(str(argument).partition("\n")[0]):
-            if found[1].startswith("endpoints are not"):
-                return Invalid(found[1])
             return (EndpointNotFound if found[1].startswith("endpoint not found") else InvalidEndpoint)(found[1])
     return None
 

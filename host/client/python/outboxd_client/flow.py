@@ -7,10 +7,8 @@ from enum import StrEnum
 from typing import Any, Protocol
 from uuid import UUID
 
-from .binary import CONTENT_TYPE_HEADER
 from .encoding import Default
 from .errors import DedupKeyUnsettled, Invalid, id_taken, no_transaction, quoted
-from .features import require_features
 from .ids import new_id
 from .message import NewMessage, checked
 from .missing_table import add_advice, is_missing_table
@@ -87,7 +85,7 @@ class Plan:
         if self._has_tenant():
             return self._publish_on_citus(publish_on_citus(placeholders, self.table, autocommit=autocommit))
         sql = statements(database, placeholders, self.table, autocommit=autocommit)
-        return on_table(self.table, self._publish(sql, self.check_binary(database, placeholders)))
+        return on_table(self.table, self._publish(sql))
 
     def check_tenants(self, database: str) -> None:
         """Rejects a tenant on a database that would ignore it."""
@@ -106,13 +104,7 @@ class Plan:
                 published.append(Published(UUID(as_text(id)), insertion))
         return published
 
-    def check_binary(self, database: str, placeholders: Placeholders) -> Steps[None]:
-        """Fails if a payload is binary and the outbox does not take those yet. JSON messages need no statement."""
-        if any(CONTENT_TYPE_HEADER in row["headers"] for row in self.rows):
-            yield from require_features(database, placeholders, self.table)
-
-    def _publish(self, sql: Statements, check: Steps[None]) -> Flow:
-        yield from check
+    def _publish(self, sql: Statements) -> Flow:
         published: list[Published] = []
         for batch in _batches(self.rows):
             inserted = yield from _insert(sql, batch)

@@ -58,7 +58,6 @@ def _publish(plan: Plan, placeholders: Placeholders, check_transaction: Steps[No
     table = placeholders.escape(qualified_name("mysql", plan.table))
     messages = [_values(row, place) for row in plan.rows]
     yield from check_transaction
-    yield from plan.check_binary("mysql", placeholders)
     yield from check_size(max((each.size for each in messages), default=0))
 
     yield "set @outboxd_last_insert_id = last_insert_id()", ()

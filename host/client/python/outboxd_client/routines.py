@@ -59,8 +59,7 @@ class Call[Result]:
         except Exception as error:
             text = str(error).partition("\n")[0]
             if name in text and ("does not exist" in text or "no such table" in text):
-                advice = 'stop all older relays, then run "outboxd migrate --enable-features"'
-                raise Invalid(f"{name} does not exist: {advice}") from error
+                raise Invalid(f'{name} does not exist: run "outboxd migrate"') from error
             raise
 
     def _name_in_errors(self) -> str:

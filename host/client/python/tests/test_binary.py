@@ -45,18 +45,3 @@ def test_a_wrong_binary_message_is_refused_before_anything_is_written(database: 
                 publish(connection, "orders", b"", content_type=content_type)
 
     assert_not_published(database.engine)
-
-
-@pytest.mark.parametrize("has_function", [True, False])
-def test_an_outbox_that_older_relays_may_use_takes_only_json(database: Database, has_function: bool) -> None:
-    create_outbox(database.engine)
-    database.script("update outbox_versions set works_with = 5 where works_with > 5")
-    if database.kind == "postgres" and not has_function:
-        database.script("drop function outbox_require_features")
-
-    with pytest.raises(Exception, match="outboxd migrate --enable-features"), database.engine.begin() as connection:
-        publish(connection, "orders", b"\0", content_type=PROTOBUF)
-    with database.engine.begin() as connection:
-        publish(connection, "orders", 7)
-
-    assert [message.payload for message in published(database.engine)] == [7]

@@ -88,15 +88,8 @@ def test_the_documented_example_works_on_the_test_helpers_outbox(database: Datab
 
 
 def test_an_outbox_without_endpoints_names_the_command(database: Database) -> None:
-    with pytest.raises(Invalid, match="--enable-features"), database.engine.begin() as connection:
+    with pytest.raises(Invalid, match="outboxd migrate"), database.engine.begin() as connection:
         endpoints.add(connection, "acme", URL)
-    create_outbox(database.engine)
-    database.script("update outbox_versions set works_with = 6 where works_with > 6")
-
-    with pytest.raises(Invalid, match=r"^endpoints are not enabled") as refused, database.engine.begin() as connection:
-        endpoints.add(connection, "acme", URL)
-
-    assert not isinstance(refused.value, InvalidEndpoint)
 
 
 @pytest.mark.parametrize(

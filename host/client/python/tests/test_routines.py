@@ -33,7 +33,7 @@ def test_options_reach_the_outbox_and_the_helpers_see_the_result(database: Datab
 def test_an_outbox_without_the_routines_names_the_command(database: Database) -> None:
     with database.engine.begin() as connection:
         connection.exec_driver_sql("create table orders (id integer primary key)")
-    with pytest.raises(Invalid, match="outboxd migrate --enable-features"), database.engine.begin() as connection:
+    with pytest.raises(Invalid, match="outboxd migrate"), database.engine.begin() as connection:
         connection.exec_driver_sql("insert into orders values (1)")
         cancel(connection, "a", "k")
 

@@ -43,7 +43,7 @@ pub enum EndpointError {
     Invalid(String),
     #[error("endpoint not found: the tenant has none with this ID")]
     NotFound,
-    /// The transaction has ended, endpoints are not enabled, or the database failed.
+    /// The transaction has ended, the outbox is missing, or the database failed.
     #[error(transparent)]
     Outbox(#[from] PublishError),
 }
@@ -308,7 +308,6 @@ fn classify_error(error: PublishError) -> EndpointError {
         text @ (rules::TOO_MANY | rules::TEST_WHILE_DISABLED) => {
             EndpointError::Invalid(text.into())
         }
-        rules::NOT_ENABLED => PublishError::Invalid(rules::NOT_ENABLED.into()).into(),
         text if text.starts_with("endpoint not found") => EndpointError::NotFound,
         _ => error.into(),
     }

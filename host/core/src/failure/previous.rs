@@ -26,7 +26,7 @@ pub struct Previous {
     pub awaits_predecessor: bool,
 }
 
-/// State that one attempt passes to the next through the history. Older relays ignore it.
+/// State that one attempt passes to the next through the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Carryover {

@@ -200,7 +200,7 @@ impl OutboxRunner {
         let locate_moved_shard = async {
             stop.cancelled().await;
             if is_shard {
-                self.shutdown.run_until_cancelled(store.schema()).await;
+                self.shutdown.run_until_cancelled(store.schema_error()).await;
             }
         };
         // The calls of a moved shard may run to their deadline. Their grace period only starts at

@@ -18,7 +18,6 @@ use crate::delivery::Delivery;
 use crate::discovery::Watcher;
 use crate::environment::{EnvironmentGuard, SiblingStamps};
 use crate::loading::Loading;
-use crate::open::warn_about_old_schema;
 use crate::options::outbox_options;
 use crate::outbox::OpenOutbox;
 use outboxd_config::{Config, MigrateMode, OutboxConfig, OutboxSource};
@@ -125,33 +124,16 @@ impl Shared {
         .await)
     }
 
-    /// Migrates the outbox, or only checks its version if `migrate` is off. If the migration fails
-    /// for lack of privileges or because the table stays locked, the outbox still opens, provided
-    /// that its schema is new enough to deliver.
+    /// Checks the outbox's version, and creates a missing outbox unless `migrate` is off.
     pub async fn prepare_schema(&self, outbox: &OutboxConfig) -> Result<(), OutboxError> {
-        let options = &self.options(outbox)?;
-        let check = || self.servers.prepare(options, Prepare::Check);
-        if outbox.migrate == MigrateMode::Off {
-            return check().await.map(drop);
-        }
-        match self.servers.prepare(options, Prepare::Migrate).await {
-            // Version 0 is an empty database.
-            Ok(migrated) if migrated.from == 0 => {
-                info!(
-                    "table {} did not exist and was created in {}",
-                    outbox.table,
-                    outbox.described()
-                );
-            }
-            Err(error) if error.is_broken() || error.is_locked() => match check().await {
-                // The check passes, so the schema can deliver, although it is not the latest.
-                Ok(found) if found.from < found.to => {
-                    warn_about_old_schema(options, &found, &error)
-                }
-                _ => return Err(error),
-            },
-            Err(error) => return Err(error),
-            Ok(_) => {}
+        let prepare = match outbox.migrate {
+            MigrateMode::Auto => Prepare::Migrate,
+            MigrateMode::Off => Prepare::Check,
+        };
+        let migrated = self.servers.prepare(&self.options(outbox)?, prepare).await?;
+        let was_created = migrated.from == 0;
+        if was_created {
+            info!("table {} did not exist and was created in {}", outbox.table, outbox.described());
         }
         Ok(())
     }

@@ -21,8 +21,7 @@
 //! its own proxy and TLS settings.
 //!
 //! If there is no token and the call fails, the host releases the message regardless of the guest's
-//! outcome, because an SDK may turn any error into a `cancel`. The stored reason is `denied`,
-//! because older relays wouldn't know a new one.
+//! outcome, because an SDK may turn any error into a `cancel`. The stored reason is `denied`.
 //!
 //! A fetched token is added only to the redactor of the instance that uses it. The process-wide
 //! redactor never forgets a value, so it would grow with every token.

@@ -91,15 +91,7 @@ pub async fn purge_replace_keys_until(store: Arc<dyn OutboxAdmin>, end: impl Int
     // work is left.
     while cadence.next(pause, pause == PURGE_EVERY).await {
         pause = PURGE_EVERY;
-        let purged = match store.schema().await {
-            Ok(schema) if schema.has_features => {
-                store.purge_replacements(REPLACE_KEY_RETENTION, BATCH).await
-            }
-            // Producers can't replace messages in this outbox, so it has no replace keys.
-            Ok(_) => Ok(0),
-            Err(error) => Err(error),
-        };
-        match purged {
+        match store.purge_replacements(REPLACE_KEY_RETENTION, BATCH).await {
             Ok(purged) if purged >= u64::from(BATCH) => pause = PAUSE_MIN,
             Ok(_) => outage.over(),
             Err(error) => {

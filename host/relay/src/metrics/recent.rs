@@ -60,8 +60,8 @@ pub struct Failure {
 impl Recent {
     /// Returns why the relay delivers nothing although the database responds.
     pub fn why_stopped(&self) -> Option<String> {
-        let StopReasons { environment, schema } = &self.stop_reasons;
-        let reason = environment.borrow().clone().or_else(|| schema.borrow().clone());
+        let StopReasons { mismatch, schema } = &self.stop_reasons;
+        let reason = mismatch.borrow().clone().or_else(|| schema.borrow().clone());
         if reason.is_none() && self.writes.are_failing() {
             return Some("the relay cannot write to the database; see its log".into());
         }

@@ -93,7 +93,7 @@ impl Tallying {
     }
 
     /// Like [`Tallying::share`], but returns the result. It is `None` if there was nothing to
-    /// write, or the schema is too old for rollups.
+    /// write.
     async fn try_share(&self, store: &dyn OutboxAdmin) -> Option<Result<(), OutboxError>> {
         let _writing = self.writing.lock().await;
         let unwritten = std::mem::take(&mut *self.unwritten.lock());
@@ -103,9 +103,7 @@ impl Tallying {
             return None;
         }
         self.own.lock().add(now_ms(), &tallies);
-        let written = self.query(store.add_tallies(&tallies)).await;
-        let is_schema_too_old = written.as_ref().is_err_and(OutboxError::is_missing_object);
-        if is_schema_too_old { None } else { Some(written) }
+        Some(self.query(store.add_tallies(&tallies)).await)
     }
 
     /// Periodically writes the counts, and how long each topic's oldest due message has waited. It

@@ -60,8 +60,8 @@ pub async fn examine(
         Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
     let admin = &*store.admin;
     // The check of the schema also fails if the role may not read it. Nothing is missing then.
-    let is_incomplete =
-        lacks_tables && admin.schema().await.err().is_none_or(|error| error.is_missing_object());
+    let is_incomplete = lacks_tables
+        && admin.schema_error().await.err().is_none_or(|error| error.is_missing_object());
     // A check that can't run is reported as unknown, unless that only repeats the failed check of
     // the schema.
     let mut add = |check, found: Result<Vec<Finding>, OutboxError>| match found {

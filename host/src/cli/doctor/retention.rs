@@ -17,8 +17,8 @@ pub async fn examine(
     retention: Option<Duration>,
 ) -> Result<Finding, OutboxError> {
     let delivered = store.kept().await?;
-    // The rollups are the counts for the admin UI's charts. Schema 4 has none, and a role may lack
-    // the privilege to read them. The size is then not projected.
+    // The rollups are the counts for the admin UI's charts. A role may lack the privilege to read
+    // them. The size is then not projected.
     let rollups = store.tallies(Period::Day).await.unwrap_or_default().rows;
     let per_day = rollups
         .iter()

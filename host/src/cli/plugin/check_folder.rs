@@ -14,13 +14,7 @@ use crate::cli::{output, settings};
 use crate::config::WrongSettings;
 
 pub async fn check(global: &Global, dir: &Path, json: bool) -> anyhow::Result<()> {
-    let config = settings::load_for_checks(global)?;
-    let mut options =
-        PluginOptions { dir: dir.into(), ..crate::daemon::plugin_options(&config, vec![]) };
-    options.sandbox.pooling = Pooling::Off;
-    // Logging is turned off, because it would repeat each finding that is printed below.
-    let checked = PluginHost::check(options).with_subscriber(NoSubscriber::default()).await;
-    let FolderCheck { plugins, errors, warnings, .. } = checked.map_err(WrongSettings::one)?;
+    let FolderCheck { plugins, errors, warnings, .. } = load(global, dir).await?;
     if json {
         output::json(&json!({ "plugins": plugins, "errors": errors, "warnings": warnings }))?;
     } else {
@@ -32,6 +26,25 @@ pub async fn check(global: &Global, dir: &Path, json: bool) -> anyhow::Result<()
         bail!("a relay would not load everything in {dir:?}");
     }
     Ok(())
+}
+
+/// Returns the errors for which a relay would not load everything in `dir`.
+pub async fn errors(global: &Global, dir: &Path) -> anyhow::Result<Vec<String>> {
+    let FolderCheck { plugins, mut errors, .. } = load(global, dir).await?;
+    for PluginInfo { file, error, .. } in plugins {
+        errors.extend(error.map(|error| format!("{file}: {error}")));
+    }
+    Ok(errors)
+}
+
+async fn load(global: &Global, dir: &Path) -> anyhow::Result<FolderCheck> {
+    let config = settings::load_for_checks(global)?;
+    let mut options =
+        PluginOptions { dir: dir.into(), ..crate::daemon::plugin_options(&config, vec![]) };
+    options.sandbox.pooling = Pooling::Off;
+    // Logging is turned off, because it would repeat each finding that is returned.
+    let checked = PluginHost::check(options).with_subscriber(NoSubscriber::default()).await;
+    checked.map_err(WrongSettings::one)
 }
 
 fn describe(PluginInfo { name, file, topics, hosts, error, .. }: &PluginInfo) -> String {

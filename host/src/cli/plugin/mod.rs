@@ -7,7 +7,7 @@ mod args;
 mod build;
 mod bundle;
 mod check;
-mod check_folder;
+pub(super) mod check_folder;
 mod compare;
 mod dev;
 mod dry_run;

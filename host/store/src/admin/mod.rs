@@ -31,7 +31,7 @@ pub use selection::{Operation, Selection};
 use serde::Serialize;
 
 use crate::from_row::from_row;
-use crate::{OutboxError, OutboxRecords, Schema};
+use crate::{OutboxError, OutboxRecords};
 
 /// The largest payload that [`OutboxAdmin::show`] loads. Bytes.
 pub(crate) const PAYLOAD_SHOWN_BYTES_MAX: i64 = 64 << 10;
@@ -87,12 +87,12 @@ pub trait OutboxAdmin:
     async fn key_wait(&self, topic: &str, key: &str) -> Result<crate::KeyWait, OutboxError>;
 
     /// Counts the enabled endpoints. One is newly failing if its failures started `within` this
-    /// time. It reads all endpoints, and needs schema 7.
+    /// time. It reads all endpoints.
     async fn endpoint_counts(&self, within: Duration)
     -> Result<crate::EndpointCounts, OutboxError>;
 
     /// Returns up to ten tenants that have a failing endpoint, the latest first. It reads all
-    /// endpoints, and needs schema 7.
+    /// endpoints.
     async fn failing_tenants(&self) -> Result<Vec<String>, OutboxError>;
 
     /// Makes at most `limit` of the selected dead letters pending again, in the order in which they
@@ -143,9 +143,6 @@ pub trait OutboxAdmin:
     /// the marker.
     async fn stamp(&self, environment: Option<&str>) -> Result<(), OutboxError>;
 
-    /// Returns `None` for a store that has no failovers or restores, and so needs no stable IDs.
-    fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds>;
-
     /// Returns the age and size of the delivered messages that are still stored, or `None` if there
     /// are none. It reads a bounded number of rows.
     async fn kept(&self) -> Result<Option<crate::Kept>, OutboxError>;
@@ -192,15 +189,16 @@ pub trait OutboxAdmin:
     async fn complete_cancellations(&self, limit: u32) -> Result<u64, OutboxError>;
 
     /// Deletes at most `limit` replace keys whose messages are finished and were due more than
-    /// `older_than` ago, and returns how many. Needs schema 6.
+    /// `older_than` ago, and returns how many.
     async fn purge_replacements(
         &self,
         older_than: Duration,
         limit: u32,
     ) -> Result<u64, OutboxError>;
 
-    /// Reads the schema's version, which may change while a relay runs.
-    async fn schema(&self) -> Result<Schema, OutboxError>;
+    /// Returns `Ok(Some(error))` if the schema is too old or too new for this binary. That may
+    /// change while a relay runs.
+    async fn schema_error(&self) -> Result<Option<OutboxError>, OutboxError>;
 
     /// Succeeds if the database responds.
     async fn ping(&self) -> Result<(), OutboxError>;

@@ -1,12 +1,12 @@
 //! The rows that the statements of [`crate::OutboxRecords`] return.
 
-use outboxd_core::{Checkpoint, MessageId};
+use outboxd_core::MessageId;
 use uuid::Uuid;
 
 use crate::from_row::from_row;
 use crate::row::{SummaryRow, count};
 use crate::text::Text;
-use crate::{Intervention, Listed, MessageStatus, OutboxError, Scanned, Tallies, Tally};
+use crate::{Intervention, Listed, MessageStatus, Scanned, Tallies, Tally};
 
 /// Reads the result of `scan.sql`, which searches only the next `window` messages, and returns up
 /// to `limit` matches. Each row has an ID, its position among those messages, and whether it
@@ -84,19 +84,6 @@ pub(crate) fn statuses(rows: Vec<StatusRow>) -> Vec<MessageStatus> {
         })
     };
     rows.into_iter().filter_map(status).collect()
-}
-
-pub(crate) type CheckpointRow = (Option<Vec<u8>>,);
-
-/// Reads the result of `show_checkpoint.sql`. An outbox that is still at version 4 of the schema
-/// lacks the column, and so has no checkpoint.
-pub(crate) fn checkpoint(
-    result: Result<Vec<CheckpointRow>, OutboxError>,
-) -> Result<Option<Checkpoint>, OutboxError> {
-    match result {
-        Err(error) if error.is_missing_object() => Ok(None),
-        rows => Ok(rows?.pop().and_then(|(column,)| Checkpoint::from_column(&column?))),
-    }
 }
 
 from_row! {

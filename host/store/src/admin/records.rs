@@ -52,7 +52,7 @@ pub trait OutboxRecords: Send + Sync {
     /// deliver.
     async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, OutboxError>;
 
-    /// Reads a message's checkpoint without a lease. Schema 4 has none.
+    /// Reads a message's checkpoint without a lease.
     async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, OutboxError>;
 
     /// Undoes a redrive: dead-letters the given messages again if they have had no attempt since,

@@ -107,17 +107,6 @@ pub(crate) fn copies_json(copies: &[NewCopy]) -> String {
     Value::from_iter(copies.iter().map(row)).to_string()
 }
 
-/// Ignores the error of `clear_delivered_checkpoints.sql` on schema 4, whose table has no
-/// `checkpoint` column.
-pub(crate) fn ignore_missing_checkpoint_column(
-    result: Result<u64, OutboxError>,
-) -> Result<(), OutboxError> {
-    match result {
-        Err(error) if error.is_missing_object() => Ok(()),
-        result => result.map(drop),
-    }
-}
-
 from_row! {
     pub(crate) struct FactsRow {
         id: Text,

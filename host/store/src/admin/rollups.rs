@@ -61,7 +61,6 @@ pub struct Tally {
 
 impl Tally {
     /// The `cause` of a rollup whose `delivered` counts messages that were only fanned out.
-    /// Released relays don't know it, and add that count to the other deliveries.
     pub const ROUTED: &str = "routed";
 
     pub fn add(&mut self, other: &Tally) {

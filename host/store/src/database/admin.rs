@@ -14,11 +14,12 @@ use crate::admin::purge::purge_in_batches;
 use crate::admin::waits::{self, FailedMessage};
 use crate::admin::{COUNTED_ROWS_MAX, QUICK_ROWS_MAX};
 use crate::row::{DetailRow, RateLimitedRow};
+use crate::schema::{Caller, UPGRADE_STAMP, plan};
 use crate::text::Text;
 use crate::{
     Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, Kept, KeyFilter, KeyState, KeySummary,
     KeyWait, Listening, MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin,
-    OutboxDeploys as _, OutboxError, Schema, Selection, SnapshotHolder, SpacedTopic, TopicStats,
+    OutboxDeploys as _, OutboxError, Selection, SnapshotHolder, SpacedTopic, TopicStats,
     TopicWaits,
 };
 
@@ -157,23 +158,22 @@ impl<D: Database> OutboxAdmin for D {
             .await?;
         let names = keys
             .iter()
+            .filter(|(key,)| key.0 != UPGRADE_STAMP)
             .filter_map(|(key,)| key.0.strip_prefix(ENVIRONMENT_MARKER)?.strip_suffix('"'));
         Ok(names.map(str::to_owned).collect())
     }
 
     /// Makes `environment` the outbox's only environment. `None` leaves it without one.
     async fn stamp(&self, environment: Option<&str>) -> Result<(), OutboxError> {
-        let key = environment.map(|name| format!("{ENVIRONMENT_MARKER}{name}\""));
-        if let Some(key) = &key {
-            self.execute(query!(self.sql().add_marker, key)).await?;
+        let key = |name: &str| format!("{ENVIRONMENT_MARKER}{name}\"");
+        let key_to_keep = environment.map(key).unwrap_or_default();
+        if environment.is_some() {
+            self.execute(query!(self.sql().add_marker, &key_to_keep)).await?;
         }
-        let key_to_keep = key.unwrap_or_default();
-        self.execute(query!(self.sql().delete_markers, ENVIRONMENT_MARKER, key_to_keep)).await?;
+        for name in self.environments().await? {
+            self.execute(query!(self.sql().delete_markers, key(&name), &key_to_keep)).await?;
+        }
         Ok(())
-    }
-
-    fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds> {
-        Some(self)
     }
 
     /// Reads the age and the size of the delivered messages that are still in the table.
@@ -248,10 +248,14 @@ impl<D: Database> OutboxAdmin for D {
         Ok(self.purge_replace_keys(older_than, limit).await?)
     }
 
-    async fn schema(&self) -> Result<Schema, OutboxError> {
-        Ok(Schema::of(
-            self.rows_for(Reader::Maintenance, query!(self.sql().schema_version)).await?.pop(),
-        ))
+    async fn schema_error(&self) -> Result<Option<OutboxError>, OutboxError> {
+        let mut versions = self.rows_for(Reader::Claim, query!(self.sql().schema_version)).await?;
+        // Test suites empty all tables, and expect the outbox to keep working.
+        let Some(applied) = versions.pop() else { return Ok(None) };
+        let table = &self.sql().schema_version.name("{table}").replace(['"', '`'], "");
+        Ok(plan(Some(applied), table)
+            .and_then(|plan| Caller::VersionCheck.admit(plan, table))
+            .err())
     }
 
     async fn ping(&self) -> Result<(), OutboxError> {

@@ -14,7 +14,7 @@ use crate::endpoints::rows::{CopyRow, EndpointRow, RevisionRow};
 use crate::endpoints::stored_text;
 use crate::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget, NewEndpoint,
-    OutboxAdmin, OutboxEndpoints, OutboxError,
+    OutboxEndpoints, OutboxError,
 };
 
 #[async_trait]
@@ -95,10 +95,6 @@ impl<D: Database> OutboxEndpoints for D {
         Ok(rows.into_iter().map(|row| (row.id.0, row.revision)).collect())
     }
 
-    async fn missing_endpoint_grant(&self) -> Result<Option<String>, OutboxError> {
-        Ok(crate::privileges::missing(self, crate::Feature::Endpoints).await?)
-    }
-
     async fn list_endpoints(
         &self,
         filter: &EndpointFilter,
@@ -133,9 +129,6 @@ impl<D: Database> OutboxEndpoints for D {
 
     async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, OutboxError> {
         new.check()?;
-        if !self.schema().await?.has_endpoints {
-            return Err(OutboxError::refused(rules::NOT_ENABLED));
-        }
         let id = format!("ep_{}", Uuid::now_v7().simple());
         let taken: Vec<EndpointRow> =
             self.rows(query!(self.sql().endpoints_of_tenants, vec![new.tenant.clone()])).await?;

@@ -53,7 +53,9 @@ impl<D: Database> OutboxRecords for D {
     }
 
     async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, OutboxError> {
-        Ok(record_rows::checkpoint(self.rows(query!(self.sql().show_checkpoint, id)).await)?)
+        let mut rows: Vec<(Option<Vec<u8>>,)> =
+            self.rows(query!(self.sql().show_checkpoint, id)).await?;
+        Ok(rows.pop().and_then(|(column,)| Checkpoint::from_column(&column?)))
     }
 
     /// Undoes the redrive of these messages.

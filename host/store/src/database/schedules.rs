@@ -1,10 +1,10 @@
 //! Implements [`OutboxSchedules`] for all databases.
 
 use async_trait::async_trait;
-use outboxd_core::MessageId;
-use uuid::Uuid;
+use outboxd_core::Draft;
+use serde_json::json;
 
-use super::stable_ids::{publish_tick_as, tick_seed};
+use super::stable_ids::{tick_id, tick_seed};
 use super::{Database, query};
 use crate::{OutboxError, OutboxSchedules, StoredSchedules, Tick};
 
@@ -22,7 +22,23 @@ impl<D: Database> OutboxSchedules for D {
         Ok(())
     }
 
-    async fn publish_tick(&self, tick: &Tick) -> Result<bool, OutboxError> {
-        Ok(publish_tick_as(self, MessageId(Uuid::now_v7()), tick).await?)
+    async fn publish_tick(&self, outbox: &str, tick: &Tick) -> Result<bool, OutboxError> {
+        let id = tick_id(self, outbox, tick).await?;
+        let Tick { schedule, at_ms, message, expires_at_ms } = tick;
+        let Draft { topic, key, payload, headers, .. } = message;
+        let headers = json!(headers).to_string();
+        let publish = query!(
+            self.sql().publish_tick,
+            topic,
+            key.as_deref(),
+            payload,
+            headers,
+            *expires_at_ms,
+            id
+        );
+        // `execute_if` runs `publish` only if `record_tick` has matched a row.
+        self.wake_relay_after(
+            self.execute_if(query!(self.sql().record_tick, schedule, *at_ms), publish).await,
+        )
     }
 }

@@ -1,15 +1,14 @@
-//! Reads what the IDs of copies and ticks are derived from, and implements [`OutboxStableIds`].
+//! Reads what the IDs of copies and ticks are derived from.
 //!
 //! A copy or a tick that a failover repeats must get the same ID again, so that its target can
 //! recognize the duplicate. So such *stable* IDs are hashes, instead of being random.
 //!
-//! The seed for ticks, and whether copies get stable IDs, are stored as *markers*: rows of the
-//! control table whose key is a fixed prefix, followed by any data.
+//! The seed for ticks is stored as a *marker*: a row of the control table whose key is a fixed
+//! prefix, followed by any data.
 
 use std::collections::{BTreeSet, HashMap};
 
-use async_trait::async_trait;
-use outboxd_core::{CopyTopic, Draft, Lineage, MessageId};
+use outboxd_core::{CopyTopic, Lineage, MessageId};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -17,68 +16,28 @@ use super::deploys::read_markers;
 use super::{Database, Reader, query};
 use crate::effects::Effects;
 use crate::row::parse_headers;
-use crate::stable_ids::{CopySource, STABLE_IDS_MARKER, id_of_tick};
+use crate::stable_ids::{CopySource, id_of_tick};
 use crate::text::Text;
-use crate::{OutboxAdmin, OutboxError, OutboxStableIds, Tick};
+use crate::{OutboxAdmin, OutboxError, Tick};
 
 /// The prefix of the marker that stores the outbox's seed: a random string, in JSON, that the IDs
 /// of ticks are derived from.
 const TICK_SEED: &str = "the IDs of ticks are derived from: ";
 
-#[async_trait]
-impl<D: Database> OutboxStableIds for D {
-    async fn copies_have_stable_ids(&self) -> Result<bool, OutboxError> {
-        Ok(!self
-            .rows::<(Text,)>(query!(self.sql().list_markers, STABLE_IDS_MARKER))
-            .await?
-            .is_empty())
-    }
-
-    async fn give_copies_stable_ids(&self) -> Result<(), OutboxError> {
-        self.execute(query!(self.sql().add_marker, STABLE_IDS_MARKER)).await?;
-        Ok(())
-    }
-
-    async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, OutboxError> {
-        let seed = tick_seed(self).await?;
-        // A restored outbox must derive the same IDs, but a clone must not. A clone has the same
-        // seed, so the outbox's name, table and environment are hashed too.
-        let quoted_table = self.sql().publish_tick.name("{table}");
-        let table = quoted_table.replace(['"', '`'], "");
-        let environment =
-            OutboxAdmin::environments(self).await?.into_iter().min().unwrap_or_default();
-        let id = id_of_tick(&[&seed, outbox, &table, &environment], &tick.schedule, tick.at_ms);
-        Ok(publish_tick_as(self, id, tick).await?)
-    }
-}
-
-/// Publishes a tick under `id`, unless it or a later one is already recorded. Returns whether it
-/// did.
-pub(super) async fn publish_tick_as(
+/// Derives a tick's ID. `outbox` is the outbox's name.
+pub(super) async fn tick_id(
     database: &impl Database,
-    id: MessageId,
+    outbox: &str,
     tick: &Tick,
-) -> Result<bool, OutboxError> {
-    let Tick {
-        schedule,
-        at_ms,
-        message: Draft { topic, key, payload, headers, .. },
-        expires_at_ms,
-    } = tick;
-    let headers = json!(headers).to_string();
-    let publish = query!(
-        database.sql().publish_tick,
-        topic,
-        key.as_deref(),
-        payload,
-        headers,
-        *expires_at_ms,
-        id
-    );
-    // `execute_if` runs `publish` only if `record_tick` has matched a row.
-    database.wake_relay_after(
-        database.execute_if(query!(database.sql().record_tick, schedule, *at_ms), publish).await,
-    )
+) -> Result<MessageId, OutboxError> {
+    let seed = tick_seed(database).await?;
+    // A restored outbox must derive the same IDs, but a clone must not. A clone has the same seed,
+    // so the outbox's name, table and environment are hashed too.
+    let quoted_table = database.sql().publish_tick.name("{table}");
+    let table = quoted_table.replace(['"', '`'], "");
+    let environment =
+        OutboxAdmin::environments(database).await?.into_iter().min().unwrap_or_default();
+    Ok(id_of_tick(&[&seed, outbox, &table, &environment], &tick.schedule, tick.at_ms))
 }
 
 /// Returns the outbox's seed, and stores one if there is none.
@@ -100,8 +59,7 @@ pub(super) async fn tick_seed(database: &impl Database) -> Result<String, Outbox
     }
 }
 
-/// The messages that subscribers' copies are made from, by their rows' IDs. Empty unless stable IDs
-/// are enabled.
+/// The messages that subscribers' copies are made from, by their rows' IDs.
 pub(super) struct CopySources(HashMap<MessageId, CopySource>);
 
 impl CopySources {

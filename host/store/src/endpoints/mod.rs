@@ -24,8 +24,8 @@ use uuid::Uuid;
 
 use crate::OutboxError;
 
-/// The operations on endpoints. They need schema 7. Times are milliseconds since the epoch on the
-/// database's clock, and invalid input is [`crate::ErrorClass::Refused`].
+/// The operations on endpoints. Times are milliseconds since the epoch on the database's clock, and
+/// invalid input is [`crate::ErrorClass::Refused`].
 ///
 /// The relay's writes change nothing unless the endpoint is enabled and still has `revision`, so
 /// the late result of an attempt at an earlier URL, such as a 410 response that would disable it,
@@ -64,10 +64,6 @@ pub trait OutboxEndpoints: Send + Sync {
     /// Lists the ID and revision of each endpoint whose deliveries can resume: its key in `topic`
     /// is waiting because of a failure, but the endpoint has been changed and has not failed since.
     async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, OutboxError>;
-
-    /// Returns the `grant` statement that this role needs to use endpoints, or `None` if it has the
-    /// privileges.
-    async fn missing_endpoint_grant(&self) -> Result<Option<String>, OutboxError>;
 
     /// Lists endpoints by ID, which is the order of their creation. To get the next page, pass the
     /// last ID as `after`.

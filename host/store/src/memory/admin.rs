@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::{Kept, Listening, Schema, SnapshotHolder};
+use crate::{Kept, Listening, SnapshotHolder};
 use async_trait::async_trait;
 use outboxd_core::{MessageId, Reason, State};
 
@@ -420,12 +420,8 @@ impl OutboxAdmin for MemoryStore {
         Ok(None)
     }
 
-    async fn schema(&self) -> Result<Schema, OutboxError> {
-        Ok(Schema::NEW)
-    }
-
-    fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds> {
-        None
+    async fn schema_error(&self) -> Result<Option<OutboxError>, OutboxError> {
+        Ok(None)
     }
 
     async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, OutboxError> {

@@ -166,10 +166,6 @@ impl OutboxEndpoints for MemoryStore {
         Ok(Vec::new())
     }
 
-    async fn missing_endpoint_grant(&self) -> Result<Option<String>, OutboxError> {
-        Ok(None)
-    }
-
     async fn list_endpoints(
         &self,
         filter: &EndpointFilter,

@@ -33,7 +33,7 @@ impl OutboxSchedules for MemoryStore {
         Ok(())
     }
 
-    async fn publish_tick(&self, tick: &Tick) -> Result<bool, OutboxError> {
+    async fn publish_tick(&self, _outbox: &str, tick: &Tick) -> Result<bool, OutboxError> {
         let mut table = self.table();
         match table.schedules.get_mut(&tick.schedule) {
             Some(stored) if stored.last_tick_ms < Some(tick.at_ms) => {

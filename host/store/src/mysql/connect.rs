@@ -14,7 +14,6 @@ use super::wake::NewMessagePoll;
 use crate::admin::purge::Undeletable;
 use crate::claiming::ClaimState;
 use crate::connections::SETTLE_LOCK_TIMEOUT;
-use crate::effects::BinaryGate;
 use crate::error::mysql_error;
 use crate::job::{Output, Work};
 use crate::refusals::RefusalLog;
@@ -58,8 +57,6 @@ pub(crate) struct MySql {
     /// Lets purges skip the finished messages that the database refuses to delete.
     pub(super) undeletable: Undeletable,
     pub(super) claim_state: ClaimState,
-    /// Rejects binary follow-ups until the outbox's features are enabled.
-    pub(super) binary_gate: BinaryGate,
 }
 
 impl MySql {
@@ -107,7 +104,6 @@ impl MySql {
             refusals: RefusalLog::default(),
             undeletable: Undeletable::default(),
             claim_state: Default::default(),
-            binary_gate: BinaryGate::default(),
         }
     }
 }

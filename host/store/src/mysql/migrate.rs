@@ -4,10 +4,6 @@
 //! statement is safe to run twice, and the version is recorded last. An interrupted migration
 //! simply starts again.
 //!
-//! The versions table has a row for each migration. Its `works_with` is the oldest schema version
-//! whose relays can still use the outbox. Raising it enables *features* that older relays would
-//! mishandle: 6 enables cancel, replace and binary payloads, and 7 also enables endpoints.
-//!
 //! `fill!` makes SQL to send from a statement and the values for its `?1`, `?2` and so on.
 //! `session.queue` only collects SQL, which is sent with the next statement that is awaited.
 
@@ -22,14 +18,16 @@ use super::Statements;
 use super::connect::settings;
 use super::driver::connector;
 use super::literal::fill;
-use super::privileges::TABLE_ACCESS_DENIED;
 use super::procedures::{self, Drops};
 use super::repair::compare;
 use super::server::check_server;
 use super::session::{Session, server_error};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, Migration, foreign_table_error, plan};
+use crate::schema::{
+    Caller, Migrated, Migration, REPEATABLE_VERSION, VERSION, foreign_table_error, plan,
+    record_version,
+};
 use crate::statement::Names;
 use crate::text::Text;
 use crate::{OutboxError, Printed, Procedures, StoreOptions, Verdict};
@@ -37,25 +35,26 @@ use crate::{OutboxError, Printed, Procedures, StoreOptions, Verdict};
 /// Returns the migrations. The file of version 5 ends by dropping and creating the procedures,
 /// which would revoke the grants on them. That part is left out, and [`procedures`] installs them
 /// instead.
-pub(super) fn migrations() -> [Migration<'static>; 4] {
+pub(super) fn migrations() -> [Migration<'static>; 5] {
     let file = include_str!("../../../../migrations/mysql/0005_outbox.sql");
     let tables = file.split_once("\ndrop procedure").map_or(file, |(tables, _)| tables);
     [
-        Migration { version: 5, works_with: 5, text: tables },
+        Migration { version: 5, text: tables },
         Migration {
             version: 6,
-            works_with: 5,
             text: include_str!("../../../../migrations/mysql/0006_producers_and_schedules.sql"),
         },
         Migration {
             version: 7,
-            works_with: 5,
             text: include_str!("../../../../migrations/mysql/0007_endpoints.sql"),
         },
         Migration {
             version: 8,
-            works_with: 5,
             text: include_str!("../../../../migrations/mysql/0008_limits.sql"),
+        },
+        Migration {
+            version: 9,
+            text: include_str!("../../../../migrations/mysql/0009_one_schema.sql"),
         },
     ]
 }
@@ -86,61 +85,12 @@ const OWN_TABLES: [(&str, &str); 6] = [
 
 const VERSIONS_TABLE: (&str, &str) = ("{versions}", "works_with");
 
-pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, OutboxError> {
-    let (migrated, _procedures) = with_session(options, async |session| {
-        update_schema(session, &options.table, Caller::StartingRelay).await
-    })
-    .await?;
-    Ok(migrated)
-}
-
-pub(crate) async fn migrate_explicitly(
+pub(crate) async fn migrate(
     options: &StoreOptions,
+    caller: Caller,
 ) -> Result<(Migrated, Procedures), OutboxError> {
-    with_session(options, async |session| {
-        update_schema(session, &options.table, Caller::MigrateCommand).await
-    })
-    .await
-}
-
-pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, OutboxError> {
-    let (migrated, _procedures) = with_session(options, async |session| {
-        update_schema(session, &options.table, Caller::VersionCheck).await
-    })
-    .await?;
-    Ok(migrated)
-}
-
-/// Records that no older relay is left, which enables the features that those would mishandle.
-pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), OutboxError> {
-    let sql = Statements::new(&Names::mysql(&options.table));
-    let mut connection = connector(options)?.open().await?.connection;
-    let mut session = Session::new(&mut connection, &sql);
-    session.queue(settings(&sql, STATEMENT_TIMEOUT, options.lock_timeout));
-    session.require_writable();
-    let enabled = session.execute(fill!(sql.enable_features)).await;
-    let _ = connection.close().await;
-    match enabled {
-        // Before schema 6, the owner didn't need this privilege, so the account may lack it.
-        Err(error)
-            if server_error(&error).is_some_and(|error| error.number() == TABLE_ACCESS_DENIED) =>
-        {
-            let versions = options.table.in_mysql(&options.table.derived("versions"));
-            Err(OutboxError::broken(format!("this account needs \"grant update on {versions}\"")))
-        }
-        enabled => Ok(enabled.map(drop)?),
-    }
-}
-
-/// Who has started the migration, which decides what it may change.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Caller {
-    /// A relay with `migrate = "off"` changes nothing.
-    VersionCheck,
-    /// A starting relay never drops a procedure.
-    StartingRelay,
-    /// `outboxd migrate`.
-    MigrateCommand,
+    with_session(options, async |session| update_schema(session, &options.table, caller).await)
+        .await
 }
 
 /// Opens a connection, checks the server, and runs `work` with the settings for a migration.
@@ -173,24 +123,23 @@ async fn update_schema(
         && own_table_exists(session, &Names::mysql(table), VERSIONS_TABLE).await?;
     let may_migrate = caller != Caller::VersionCheck;
     let migrated = if may_migrate && was_interrupted {
-        apply(session, table).await?
+        apply(session, table, caller).await?
     } else {
-        let plan = comparison.plan()?;
-        let has_outbox = plan.from != 0;
-        if may_migrate && plan.from < plan.to {
-            apply(session, table).await?
-        } else if has_outbox {
+        let plan = comparison.plan(caller)?;
+        if plan.from < plan.to {
+            apply(session, table, caller).await?
+        } else {
             comparison.log();
             plan
-        } else {
-            return Ok((plan, Procedures::default()));
         }
     };
 
     if caller == Caller::MigrateCommand {
         lock_migrations(session, table, LOCK_WAIT_S).await?;
-        replace_outdated_views(session, table).await?;
-        return Ok((migrated, procedures::install(session, table, Drops::Allowed).await?));
+        let has_replaced_views = replace_outdated_views(session, table).await?;
+        let mut procedures = procedures::install(session, table, Drops::Allowed).await?;
+        procedures.were_replaced |= has_replaced_views;
+        return Ok((migrated, procedures));
     }
 
     // Relays don't call the procedures, so a problem with them never stops a relay.
@@ -218,23 +167,25 @@ async fn update_schema(
     Ok((migrated, Procedures::default()))
 }
 
+/// Returns whether it has replaced them.
 async fn replace_outdated_views(
     session: &mut Session<'_>,
     table: &TableName,
-) -> Result<(), OutboxError> {
+) -> Result<bool, OutboxError> {
     let is_outdated =
         session.rows::<()>(fill!(session.sql.has_revision, VIEWS_REVISION)).await?.is_empty();
     if !is_outdated {
-        return Ok(());
+        return Ok(false);
     }
     // The old views still work for most applications, so a missing privilege doesn't fail the
     // deployment.
-    if let Some(error) = procedures::try_execute(session, fill!(replace_views_sql(table))).await? {
+    let rejection = procedures::try_execute(session, fill!(replace_views_sql(table))).await?;
+    if let Some(error) = &rejection {
         warn!(
             "the views of table {table} are outdated, and this account cannot replace them: {error}"
         );
     }
-    Ok(())
+    Ok(rejection.is_none())
 }
 
 /// Waits for other migrations of the table. The lock is held until the connection closes.
@@ -258,7 +209,11 @@ pub(super) async fn lock_migrations(
 }
 
 /// Runs the migrations that are missing.
-async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated, OutboxError> {
+async fn apply(
+    session: &mut Session<'_>,
+    table: &TableName,
+    caller: Caller,
+) -> Result<Migrated, OutboxError> {
     let sql = session.sql;
     let names = Names::mysql(table);
     lock_migrations(session, table, LOCK_WAIT_S).await?;
@@ -269,28 +224,23 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
     let comparison = compare(session, table).await?;
     // A version that was only inferred from the tables doesn't count, since its migration may have
     // been interrupted. All migrations then run again, as for a new outbox.
-    let is_new = !comparison.is_recorded;
-    let recorded_version = if is_new { None } else { comparison.applied };
-    let migrated = plan(recorded_version, table)?;
+    let recorded_version = comparison.applied.filter(|_| comparison.is_recorded);
+    let migrated = caller.admit(plan(recorded_version, table)?, table)?;
     session.require_writable();
     session.queue(fill!(sql.create_versions_table));
-    let missing: Vec<_> =
-        migrations().into_iter().filter(|migration| migration.version > migrated.from).collect();
-    for migration in &missing {
+    // The server stops at the first statement that fails, but undoes none.
+    if migrated.is_upgrade() {
+        let replace_view = names.render("create or replace view {readable} as select 1");
+        session.queue(fill!(sql.try_upgrade_privileges, &*replace_view));
+    }
+    for migration in migrations().iter().filter(|migration| migration.version > migrated.from) {
         session.queue(fill!(names.render(migration.text.trim_end_matches([';', '\n']))));
     }
-    // Record the newest version first. Otherwise an interruption could make a new outbox look like
-    // an upgraded one, without the features that new outboxes start with.
-    for migration in missing.iter().rev() {
-        session.queue(fill!(
-            sql.record_migration,
-            migration.version,
-            migration.works_with_after(is_new)
-        ));
-    }
-    if !missing.is_empty() {
+    // Those migrations create earlier forms of the views.
+    if migrated.from < REPEATABLE_VERSION {
         session.queue(fill!(replace_views_sql(table)));
     }
+    session.queue(fill!(record_version(&sql.record_version, migrated.to)));
     session.send::<()>().await?;
     let had_outbox = comparison.applied.is_some();
     if !had_outbox {
@@ -338,31 +288,18 @@ async fn own_table_exists(
     }
 }
 
-/// Records the versions at the end of printed migrations. Those also run on existing outboxes, so
-/// the SQL itself has to find out whether the outbox is new.
-const RECORD_PRINTED: &str = "\
--- A new outbox has no older relays, so it starts with every feature enabled.
-insert ignore into {versions} (version, works_with)
-select 8, coalesce(max(works_with), 7) from {versions} where version > 0
-union all
-select 7, coalesce(max(works_with), 7) from {versions} where version > 0
-union all
-select 6, 5
-union all
-select 5, 5;
-";
-
 /// Returns the SQL of all migrations, views and procedures, for an operator or a migration tool.
 pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let names = Names::mysql(table);
     let sql = Statements::new(&names);
     let tables = migrations().map(|migration| migration.text).join("\n");
     let tables = names.render(&tables);
-    let records = names.render(RECORD_PRINTED);
+    let record = record_version(&sql.record_version, VERSION);
     let definitions = format!(
-        "{tables}\n{};\n\n{}\n{records}",
+        "{tables}\n{};\n\n{}\n{};\n",
         replace_views_sql(table),
-        procedures::definitions(table)
+        procedures::definitions(table),
+        record.trim_end()
     );
     let statements = format!(
         "{};\n\n{definitions}{}",

@@ -40,7 +40,7 @@ pub(crate) use connect::MySql;
 pub(crate) use connection::NamedConnection;
 pub(crate) use doctor::examine;
 pub(crate) use driver::connector;
-pub(crate) use migrate::{check_version, enable_features, migrate, migrate_explicitly, print};
+pub(crate) use migrate::{migrate, print};
 pub(crate) use procedures::names as procedure_names;
 pub(crate) use repair::{OBJECTS, repair};
 pub(crate) use shared::Shared;
@@ -59,12 +59,11 @@ crate::statement::statements! {
     "sql/replay": requeue;
     "sql/stats": add_rollups sample_bounds has_few_undelivered topic_phases undelivered_rows;
     "sql/retention": purgeable_ids old_replace_keys;
-    "sql/schema": create_versions_table record_migration lock_migrations catalog procedure_comment
-        record_revision has_revision copy_grants;
+    "sql/schema": create_versions_table record_version lock_migrations catalog procedure_comment
+        record_revision has_revision copy_grants try_upgrade_privileges;
     "sql/diagnostics": doctor_server oldest_snapshot;
     "sql/connection": database_identity set_up_session require_writable;
     "../database/sql/checkpoints": save_checkpoint load_checkpoint;
-    "../database/sql/schema": enable_features;
 
     instead_of_shared {
         "sql/shared_limits": add_limit;

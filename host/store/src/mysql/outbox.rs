@@ -123,9 +123,7 @@ impl DeliveryStore for MySql {
         settlements: &[Settlement],
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
-        let effects = Effects::of(settlements);
-        self.binary_gate.check(&effects, self).await?;
-        let effects = effects.with_stable_ids(self).await?;
+        let effects = Effects::of(settlements).with_stable_ids(self).await?;
         let changes = Change::for_settle(settlements, self.on_delivered)?;
         let settled = match self.write_changes(settlements, changes, &effects, successors).await {
             // If the database rejects deleting a message, retry and keep it as delivered.

@@ -9,7 +9,7 @@ use crate::error::MYSQL_TABLE_MISSING;
 use crate::text::Text;
 
 /// The error numbers for a missing privilege on a table, on a column, and on the server.
-pub(super) const TABLE_ACCESS_DENIED: u16 = 1142;
+const TABLE_ACCESS_DENIED: u16 = 1142;
 const COLUMN_ACCESS_DENIED: u16 = 1143;
 pub(super) const SERVER_ACCESS_DENIED: u16 = 1227;
 

@@ -17,7 +17,7 @@ use super::{Kind, Object, trigger_body};
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, REPEATABLE_VERSION, REVISION, Schema, VERSION, plan};
+use crate::schema::{Caller, Migrated, REPEATABLE_VERSION, REVISION, VERSION, plan};
 use crate::statement::Names;
 use crate::text::Text;
 use crate::{ErrorCause, OutboxError, doctor};
@@ -101,12 +101,8 @@ impl Comparison {
     ) -> Comparison {
         let unquoted = Names::unquoted(table);
         let applied = recorded.or_else(|| infer_version(objects, catalog, &unquoted));
-        let schema = if applied.is_some() {
-            Schema::of(applied)
-        } else {
-            Schema { version: 0, ..Schema::NEW }
-        };
-        let revision = compare_revision(schema.version, catalog);
+        let version = applied.map_or(0, |applied| applied.version);
+        let revision = compare_revision(version, catalog);
         // Nothing is compared on Citus, which has different objects and a single migration that
         // creates them all.
         let is_citus = has_object(catalog, &table.derived(CITUS_ROUTINE));
@@ -114,9 +110,7 @@ impl Comparison {
         for object in objects {
             let of_table = unquoted.render(&object.table);
             let name = unquoted.render(&object.name);
-            // The index for endpoints is only expected once endpoints are enabled.
-            let is_enabled = object.name != "{endpoint_index}" || schema.has_endpoints;
-            let is_expected = !is_citus && object.version <= schema.version && is_enabled;
+            let is_expected = !is_citus && object.version <= version;
             let is_hidden = !is_visible(if of_table.is_empty() { &name } else { &of_table });
             let lacks_its_table = !of_table.is_empty() && !has_object(catalog, &of_table);
             let is_repaired_with_its_table = lacks_its_table && object.is_inline;
@@ -145,11 +139,11 @@ impl Comparison {
         }
     }
 
-    /// Returns the versions that a starting relay would migrate from and to.
+    /// Returns the versions that `caller` would migrate from and to, if it may.
     ///
     /// It fails if the outbox is too incomplete to deliver from, as during a restore. If the
     /// endpoints table were still empty, for example, events would be dropped.
-    pub(crate) fn plan(&self) -> Result<Migrated, OutboxError> {
+    pub(crate) fn plan(&self, caller: Caller) -> Result<Migrated, OutboxError> {
         let plan = plan(self.applied, &self.table)?;
         match self.describe(|damage| self.stops_relays(damage)) {
             Some(damage) => Err(OutboxError::new(
@@ -157,7 +151,7 @@ impl Comparison {
                 format!("outbox {} is incomplete: {damage}", self.table),
             )
             .with_advice("let a restore finish if one is running, or run \"outboxd migrate\"")),
-            None => Ok(plan),
+            None => caller.admit(plan, &self.table),
         }
     }
 
@@ -320,10 +314,10 @@ fn infer_version(
     let existing = objects.iter().filter(|object| {
         object.kind.holds_data() && !rows_of(object, catalog, unquoted).is_empty()
     });
-    let version = existing.map(|object| object.version).max()?;
-    // `works_with` is the oldest version whose relays may use the outbox, and features that they
-    // would mishandle stay off. Every relay records the version, so an outbox without a record has
-    // no older relays.
+    let newest = existing.map(|object| object.version).max()?;
+    // Later migrations that add no such object leave no trace, so they count as applied.
+    let later = objects.iter().filter(|object| object.kind.holds_data() && object.version > newest);
+    let version = later.map(|object| object.version - 1).min().unwrap_or(VERSION);
     Some(VersionRow { version, works_with: version })
 }
 

@@ -18,7 +18,7 @@ use super::Postgres;
 use super::listener::Listener;
 use crate::admin::purge::Undeletable;
 use crate::admin::record_rows::read_scan;
-use crate::admin::replay::{ignore_missing_checkpoint_column, requeue_json};
+use crate::admin::replay::requeue_json;
 use crate::database::{AnyRow, Database, Parameter, Query, Reader, query};
 use crate::privileges::{Need, Object, Privileges};
 use crate::refusals::RefusalLog;
@@ -216,9 +216,6 @@ impl Database for Postgres {
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, OutboxError> {
         let ids: Vec<MessageId> = messages.iter().map(|message| message.id).collect();
-        ignore_missing_checkpoint_column(
-            self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await,
-        )?;
         self.execute(query!(self.sql.requeue, &ids[..], requeue_json(messages))).await
     }
 

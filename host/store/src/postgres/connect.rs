@@ -10,7 +10,6 @@ use super::vacuum::Vacuum;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
 use crate::claiming::ClaimState;
-use crate::effects::BinaryGate;
 use crate::refusals::RefusalLog;
 use crate::servers::poll::Member;
 use crate::servers::pool::{ServerPool, new_id};
@@ -47,8 +46,6 @@ pub(crate) struct Postgres {
     /// Lets purges skip the finished messages that the database refuses to delete.
     pub(crate) undeletable: Undeletable,
     pub(crate) claim_state: ClaimState,
-    /// Rejects binary follow-ups until the outbox's optional features are enabled.
-    pub(crate) binary_gate: BinaryGate,
     /// Whether this relay has recorded that its leases are longer than a producer's cancel assumes.
     pub(crate) long_lease: LongLease,
 }
@@ -107,7 +104,6 @@ impl Postgres {
             refusals: RefusalLog::default(),
             undeletable: Undeletable::default(),
             claim_state: Default::default(),
-            binary_gate: BinaryGate::default(),
             long_lease: LongLease::default(),
         }
     }

@@ -1,4 +1,4 @@
-//! Creates and upgrades the schema on PostgreSQL, and builds the optional indexes.
+//! Creates and upgrades the schema on PostgreSQL, and builds the optional index.
 //!
 //! All pending migrations run in one transaction, under an advisory lock. If the transaction times
 //! out waiting for a lock, it is retried.
@@ -6,7 +6,6 @@
 //! The *routines* are the outbox's SQL functions and triggers. They have their own [`REVISION`],
 //! and are replaced without a new schema version.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,9 +21,9 @@ use super::repair::{compare, install_routines};
 use super::{Statements, adopt, exposure, startup_checks};
 use crate::objects::Comparison;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, OTHER_TABLE_ADVICE, REVISION, version_inserts};
+use crate::schema::{self, Caller, Migrated, OTHER_TABLE_ADVICE, REVISION};
 use crate::statement::Names;
-use crate::{OutboxError, StoreOptions};
+use crate::{OutboxError, Procedures, StoreOptions};
 
 /// How long one try of a migration waits for a lock. A migration that alters a table waits for all
 /// open transactions on it, and new statements queue behind the migration. Without this timeout,
@@ -35,11 +34,14 @@ const RETRY_FOR: Duration = Duration::from_secs(50);
 
 const ORDER_ADOPTED_ROWS: &str = include_str!("sql/schema/order_adopted_rows.sql");
 
-pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, OutboxError> {
+pub(crate) async fn migrate(
+    options: &StoreOptions,
+    caller: Caller,
+) -> Result<(Migrated, Procedures), OutboxError> {
     let started = Instant::now();
     loop {
         let mut connection = open(options).await?;
-        let migrated = apply(&mut connection, options).await;
+        let migrated = apply(&mut connection, options, caller).await;
         if migrated.is_ok() {
             startup_checks::run_and_log(&mut connection, options).await?;
         }
@@ -71,7 +73,8 @@ pub(super) async fn wait_to_retry<T>(result: &Result<T, OutboxError>, started: I
 async fn apply(
     connection: &mut PgConnection,
     options: &StoreOptions,
-) -> Result<Migrated, OutboxError> {
+    caller: Caller,
+) -> Result<(Migrated, Procedures), OutboxError> {
     let table = &options.table;
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
@@ -79,18 +82,18 @@ async fn apply(
     // The comparison with the expected schema finds the current version and any damaged objects.
     // Its `log` warns about that damage.
     let comparison = compare(&mut transaction, table).await?;
-    let plan = comparison.plan()?;
+    let plan = comparison.plan(caller)?;
     // If the schema is up to date, nothing here may need a privilege, since the relay's role may
     // not be allowed to create objects.
     if plan.from == plan.to {
         if !are_routines_outdated(&mut transaction, &names).await? {
             comparison.log();
-            return Ok(plan);
+            return Ok((plan, Procedures::default()));
         }
         install_routines(&mut transaction, table).await?;
         compare(&mut transaction, table).await?.log();
         transaction.commit().await?;
-        return Ok(plan);
+        return Ok((plan, Procedures { were_replaced: true, ..Procedures::default() }));
     }
 
     // If there is no outbox yet but a table with its name, the migration *adopts* that table of the
@@ -100,7 +103,7 @@ async fn apply(
     let is_adopted = creates_outbox && has_table;
     if is_adopted {
         if !options.adopts {
-            return Err(crate::schema::not_adopted(table));
+            return Err(schema::not_adopted(table));
         }
         adopt::reject_unsuitable_table(&mut transaction, &names, table).await?;
     }
@@ -120,10 +123,7 @@ async fn apply(
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.render(migration.text)).await?;
     }
-    // If the versions table was empty, no older relay uses this outbox. So the versions are
-    // recorded with the optional features enabled, as for a new outbox.
-    let is_new = !comparison.is_recorded;
-    record_versions(&mut transaction, &names, plan.from + 1..=plan.to, is_new).await?;
+    record_version(&mut transaction, &names, plan.to).await?;
     install_routines(&mut transaction, table).await?;
     for problem in problems.iter().filter(|problem| problem.fixed_by == FixedBy::Migration) {
         execute(&mut transaction, names.render(&problem.fix)).await?;
@@ -148,7 +148,7 @@ async fn apply(
             "adopted the table {table}; its producers must not delete their rows, or those are never delivered"
         );
     }
-    Ok(plan)
+    Ok((plan, Procedures::default()))
 }
 
 /// Begins a migration's transaction, and waits for other migrations of the table.
@@ -178,17 +178,13 @@ pub(super) async fn execute(
     Ok(sqlx::raw_sql(AssertSqlSafe(statements.into())).execute(connection).await.map(drop)?)
 }
 
-pub(super) async fn record_versions(
+pub(super) async fn record_version(
     connection: &mut PgConnection,
     names: &Names,
-    versions: RangeInclusive<i64>,
-    is_new: bool,
+    version: i64,
 ) -> Result<(), OutboxError> {
-    execute(
-        connection,
-        version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new),
-    )
-    .await
+    execute(connection, schema::record_version(&Statements::new(names).record_version, version))
+        .await
 }
 
 /// Whether this role can and should replace the routines.
@@ -237,44 +233,12 @@ pub(super) fn require_supported_server(version: Option<u32>) -> Result<(), Outbo
     }
 }
 
-/// Builds the index of endpoint copies if it is missing or invalid. Then it enables the optional
-/// features, unless `is_enabled` says that they already are.
-pub(crate) async fn enable_features(
-    options: &StoreOptions,
-    is_enabled: bool,
-) -> Result<(), OutboxError> {
-    let names = Names::postgres(&options.table);
-    let sql = Statements::new(&names);
-    let _lock = lock_index_builds(options).await?;
-    let mut connection = connector(options)?.open().await?.connection;
-    let index: Option<(bool,)> =
-        super::session::fetch_in_transaction(&mut connection, sql.endpoint_index_invalid.clone())
-            .await?;
-    let is_missing = index.is_none();
-    let is_invalid = index == Some((true,));
-    // A concurrent build that was interrupted leaves an invalid index behind.
-    if is_invalid {
-        let drop = names.render("drop index concurrently if exists {schema}.{endpoint_index}");
-        sqlx::raw_sql(AssertSqlSafe(drop)).execute(&mut connection).await?;
-    }
-    if is_missing || is_invalid {
-        sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone()))
-            .execute(&mut connection)
-            .await?;
-    }
-    if !is_enabled {
-        sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
-    }
-    let _ = connection.close().await;
-    Ok(())
-}
-
 /// Waits for other concurrent index builds on the table, and returns a connection that holds the
 /// lock.
 ///
 /// It polls for the lock instead of blocking. A concurrent build waits for every running statement,
 /// so a statement that blocked on the lock would deadlock with that build.
-async fn lock_index_builds(options: &StoreOptions) -> Result<PgConnection, OutboxError> {
+pub(super) async fn lock_index_builds(options: &StoreOptions) -> Result<PgConnection, OutboxError> {
     let mut connection = connector(options)?.open().await?.connection;
     let lock = format!(
         "select pg_try_advisory_xact_lock(hashtextextended({}, 0))",
@@ -316,7 +280,7 @@ pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), OutboxError
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, OutboxError> {
     let mut connection = connector(options)?.open().await?.connection;
     let version = inspect_schema(&mut connection, &options.table).await.and_then(|comparison| {
-        let plan = comparison.plan()?;
+        let plan = comparison.plan(Caller::VersionCheck)?;
         comparison.log();
         Ok(plan)
     });
@@ -377,7 +341,7 @@ pub(crate) fn print(table: &TableName, adopts: bool) -> String {
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
     let migrations =
-        crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
+        schema::print(&names, &sql.create_versions_table, &sql.record_version, MIGRATIONS);
     let check = adopt::check_sql(&names, adopts);
     let mut statements = format!("{check}\n{migrations}\n{}", names.render(REPEATABLE));
     if adopts {

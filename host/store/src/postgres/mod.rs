@@ -39,7 +39,7 @@ pub(crate) use connect::Postgres;
 pub(crate) use doctor::examine;
 pub(crate) use driver::{addresses, connector};
 pub(crate) use migrate::{
-    LOCK_TIMEOUT, check_version, enable_features, index_keys, migrate, print, with_lock_timeout,
+    LOCK_TIMEOUT, check_version, index_keys, migrate, print, with_lock_timeout,
 };
 pub(crate) use objects::OBJECTS;
 pub(crate) use repair::repair;
@@ -54,22 +54,21 @@ crate::statement::statements! {
     "sql/keys": read_key_slots write_key_slots held_first_attempts free_discarded_slots
         unhold_topic;
     "sql/follow_ups": publish_follow_ups publish_copies;
-    "sql/checkpoints": save_checkpoint load_checkpoint clear_checkpoints
-        clear_delivered_checkpoints;
+    "sql/checkpoints": save_checkpoint load_checkpoint clear_checkpoints;
     "sql/messages": discard;
     "sql/search": scan scan_failures;
     "sql/replay": requeue;
     "sql/endpoints": endpoints_hidden;
     "sql/stats": add_rollups;
     "sql/retention": purge_delivered purge_dead vacuum vacuum_pages;
-    "sql/schema": create_versions_table record_migration routines_outdated catalog table_columns
-        schema_defects routine_settings create_endpoint_index endpoint_index_invalid
+    "sql/schema": create_versions_table routines_outdated catalog table_columns
+        schema_defects routine_settings endpoint_index_invalid
         create_key_index was_emptied payload_is_bytea error_chars_max repair_rows sequence_position
         advance_sequence;
     "sql/diagnostics": doctor_server doctor_table oldest_snapshot row_security unpublished_columns
         foreign_relay lacks_privilege;
     "../database/sql/cancellations": record_long_lease;
-    "../database/sql/schema": enable_features;
+    "../database/sql/schema": record_version;
 }
 
 impl Statements {

@@ -6,50 +6,36 @@ use crate::objects::{self, Kind, Object};
 use crate::schema::{Migration, REPEATABLE_VERSION};
 
 pub(super) const MIGRATIONS: &[Migration] = &[
-    Migration {
-        version: 1,
-        works_with: 1,
-        text: include_str!("../../../../migrations/postgres/0001_outbox.sql"),
-    },
-    Migration {
-        version: 2,
-        works_with: 1,
-        text: include_str!("../../../../migrations/postgres/0002_keys.sql"),
-    },
+    Migration { version: 1, text: include_str!("../../../../migrations/postgres/0001_outbox.sql") },
+    Migration { version: 2, text: include_str!("../../../../migrations/postgres/0002_keys.sql") },
     Migration {
         version: 3,
-        works_with: 1,
         text: include_str!("../../../../migrations/postgres/0003_key_limits.sql"),
     },
     Migration {
         version: 4,
-        works_with: 1,
         text: include_str!("../../../../migrations/postgres/0004_producers.sql"),
     },
     Migration {
         version: 5,
-        works_with: 1,
         text: include_str!("../../../../migrations/postgres/0005_checkpoints_and_records.sql"),
     },
     Migration {
         version: 6,
-        works_with: 1,
         text: include_str!("../../../../migrations/postgres/0006_producers_and_schedules.sql"),
     },
     Migration {
         version: 7,
-        works_with: 1,
         text: include_str!("../../../../migrations/postgres/0007_endpoints.sql"),
     },
+    Migration { version: 8, text: include_str!("../../../../migrations/postgres/0008_limits.sql") },
     Migration {
-        version: 8,
-        works_with: 1,
-        text: include_str!("../../../../migrations/postgres/0008_limits.sql"),
+        version: 9,
+        text: include_str!("../../../../migrations/postgres/0009_one_schema.sql"),
     },
 ];
 
-/// Functions that work with every version of the schema and with relays of any version. Older ones
-/// are replaced without a new schema version.
+/// The functions that are replaced without a new schema version.
 pub(super) const REPEATABLE: &str = concat!(
     include_str!("../../../../migrations/postgres/repeatable.sql"),
     "\n",
@@ -65,8 +51,7 @@ pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     // Each SQL file is paired with the schema version from which its objects must exist.
     let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let repeatable = [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")]
-        .map(|text| (REPEATABLE_VERSION, text));
+    let repeatable = [(REPEATABLE_VERSION, REPEATABLE)];
     let mut objects =
         objects::read([versions_table].into_iter().chain(migrations).chain(repeatable));
     // An adopted table may have a different primary key. `schema_defects.sql` reports a table that

@@ -151,10 +151,7 @@ impl DeliveryStore for Postgres {
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
         // Effects are the messages to publish and the checkpoints to delete with these results.
-        // A binary follow-up is rejected unless the outbox has enabled that feature.
-        let effects = Effects::of(settlements);
-        self.binary_gate.check(&effects, self).await?;
-        let effects = effects.with_stable_ids(self).await?;
+        let effects = Effects::of(settlements).with_stable_ids(self).await?;
         let written =
             if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
                 self.settle_by_deleting(settlements, &effects, successors).await

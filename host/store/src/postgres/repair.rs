@@ -12,7 +12,8 @@ use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection};
 
 use super::migrate::{
-    begin_migration, execute, open, read_schema_version, record_versions, wait_to_retry,
+    begin_migration, execute, inspect_schema, lock_index_builds, open, read_schema_version,
+    record_version, wait_to_retry,
 };
 use super::objects::{MIGRATIONS, OBJECTS, REPEATABLE};
 use super::{Statements, adopt};
@@ -96,26 +97,37 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Out
             break result?;
         }
     };
-    // Building an index reads the whole table, so it runs concurrently and producers continue. An
-    // interrupted build leaves an invalid index, which is dropped first.
-    for index in remaining
-        .to_repair()?
-        .iter()
-        .map(|damage| damage.object)
-        .filter(|object| object.kind == Kind::Index)
-    {
-        execute(
-            &mut connection,
-            names.render(&format!("drop index concurrently if exists {{schema}}.{}", index.name)),
-        )
-        .await?;
-        let create =
-            index.definition.replacen("index if not exists", "index concurrently if not exists", 1);
-        execute(&mut connection, names.render(&create)).await?;
+    if !indexes_to_build(&remaining)?.is_empty() {
+        build_indexes(&mut connection, options).await?;
     }
     let exposure = super::exposure::repair(&mut connection, table).await?;
     let _ = connection.close().await;
     Ok(description.into_iter().chain(exposure).reduce(|first, second| format!("{first}; {second}")))
+}
+
+fn indexes_to_build(comparison: &Comparison) -> Result<Vec<&'static Object>, OutboxError> {
+    let objects = comparison.to_repair()?.into_iter().map(|damage| damage.object);
+    Ok(objects.filter(|object| object.kind == Kind::Index).collect())
+}
+
+/// Builds the missing indexes. That reads the whole table, so it runs concurrently and producers
+/// continue.
+async fn build_indexes(
+    connection: &mut PgConnection,
+    options: &StoreOptions,
+) -> Result<(), OutboxError> {
+    let names = Names::postgres_schema(&options.table);
+    let _lock = lock_index_builds(options).await?;
+    // The lock's last holder may have built them.
+    for index in indexes_to_build(&inspect_schema(connection, &options.table).await?)? {
+        // An interrupted build leaves an invalid index.
+        let drop = format!("drop index concurrently if exists {{schema}}.{}", index.name);
+        execute(connection, names.render(&drop)).await?;
+        let create =
+            index.definition.replacen("index if not exists", "index concurrently if not exists", 1);
+        execute(connection, names.render(&create)).await?;
+    }
+    Ok(())
 }
 
 /// Repairs everything except the indexes. Returns what was wrong, and a new comparison.
@@ -135,14 +147,11 @@ async fn repair_in_transaction(
         .map(|damage| damage.object)
         .collect();
     recreate_data_objects(&mut transaction, names, &missing).await?;
-    // If the versions table was empty, the version was inferred from the objects. No older relay
-    // uses such an outbox, so it is recorded like a new one. That enables the features that older
-    // relays don't support, such as cancel and replace.
+    // If the versions table was empty, the version was inferred from the objects.
     if !before.is_recorded
         && let Some(inferred) = before.applied
     {
-        let is_new = true;
-        record_versions(&mut transaction, names, 1..=inferred.version, is_new).await?;
+        record_version(&mut transaction, names, inferred.version).await?;
     }
     let mut descriptions = Vec::from_iter(before.describe_repair());
     // The remaining repairs assume the current schema. An older one is upgraded after this.

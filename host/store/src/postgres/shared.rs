@@ -19,8 +19,8 @@ use super::shared_listener::SharedListener;
 use super::vacuum::Vacuum;
 use super::{Postgres, Statements, startup_checks};
 use crate::error::READ_ONLY;
-use crate::migrate::require_version_min;
 use crate::row::milliseconds;
+use crate::schema::Caller;
 use crate::servers::SharedDatabase;
 use crate::servers::admission::Class;
 use crate::servers::budget::{Budget, Slot};
@@ -191,7 +191,11 @@ async fn version_if_up_to_date(
     // The block keeps an error from skipping the rollback.
     let inspected = async {
         let comparison = inspect_schema(&mut transaction, &options.table).await?;
-        let plan = comparison.plan()?;
+        let caller = match prepare {
+            Prepare::Check => Caller::VersionCheck,
+            Prepare::Migrate => Caller::StartingRelay,
+        };
+        let plan = comparison.plan(caller)?;
         let names = Names::postgres(&options.table);
         let is_behind = plan.from < plan.to;
         let needs_migration = prepare == Prepare::Migrate
@@ -201,10 +205,9 @@ async fn version_if_up_to_date(
     .await;
     transaction.rollback().await?;
     let Some((plan, comparison)) = inspected? else { return Ok(None) };
-    let version = require_version_min(plan, options)?;
     comparison.log();
     startup_checks::run_and_log(connection, options).await?;
-    Ok(Some(version))
+    Ok(Some(plan))
 }
 
 /// Runs the batched poll.

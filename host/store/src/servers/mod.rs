@@ -148,10 +148,10 @@ pub(crate) trait SharedDatabase: Send + Sync {
         match crate::check_version(options).await {
             checked if prepare == Prepare::Check => checked.map(Some),
             // The version is current, so this at most installs MySQL's missing procedures.
-            Ok(version) if version.from == version.to => crate::migrate(options).await.map(Some),
+            Ok(_) => crate::migrate(options).await.map(Some),
             // Queueing this outbox for a migration would only hold up the migrations of others.
-            Err(error) if error.is_temporary() => Err(error),
-            // The schema is old, missing or incomplete.
+            Err(error) if error.is_temporary() || error.needs_upgrade() => Err(error),
+            // The schema is missing or incomplete.
             _ => Ok(None),
         }
     }

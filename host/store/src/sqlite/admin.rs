@@ -14,7 +14,7 @@ use super::Sqlite;
 use super::key_slots::arrange_keys;
 use crate::admin::purge::Undeletable;
 use crate::admin::record_rows::read_scan;
-use crate::admin::replay::{ignore_missing_checkpoint_column, requeue_json};
+use crate::admin::replay::requeue_json;
 use crate::database::{AnyRow, Database, Parameter, Query, Reader, query};
 use crate::key_slots::ArrangeMode;
 use crate::key_updates::KeyUpdate;
@@ -231,11 +231,6 @@ impl Database for Sqlite {
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, OutboxError> {
-        let ids: Vec<MessageId> = messages.iter().map(|message| message.id).collect();
-        // A replay must not continue from an old checkpoint. An older schema has no checkpoints.
-        ignore_missing_checkpoint_column(
-            self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await,
-        )?;
         self.execute(query!(self.sql.requeue, requeue_json(messages))).await
     }
 }

@@ -17,7 +17,6 @@ use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
 use crate::claiming::ClaimState;
 use crate::connections::Opener;
-use crate::effects::BinaryGate;
 use crate::job::Work;
 use crate::refusals::RefusalLog;
 use crate::servers::admission::Class;
@@ -60,8 +59,6 @@ pub(crate) struct Sqlite {
     /// The finished messages that the database refuses to delete, which purges skip.
     pub(crate) undeletable: Undeletable,
     pub(crate) claim_state: ClaimState,
-    /// Rejects binary follow-ups until the outbox has enabled that feature.
-    pub(crate) binary_gate: BinaryGate,
     /// Whether this relay has recorded that its leases are longer than producers expect.
     pub(crate) long_lease: LongLease,
     /// Held while a handler's checkpoint is written, so that a settle waits behind at most one such
@@ -121,7 +118,6 @@ impl Sqlite {
             refusals: RefusalLog::default(),
             undeletable: Undeletable::default(),
             claim_state: Default::default(),
-            binary_gate: BinaryGate::default(),
             long_lease: LongLease::default(),
             checkpoint_lock: tokio::sync::Mutex::default(),
         })

@@ -1,7 +1,6 @@
-//! Creates and upgrades the schema on SQLite, and builds the optional indexes. All pending
+//! Creates and upgrades the schema on SQLite, and builds the optional index. All pending
 //! migrations run in one transaction.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use outboxd_core::TableName;
@@ -13,51 +12,37 @@ use super::connect::connect_options;
 use super::open::{create, open};
 use super::repair::compare;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, Migration, REVISION, version_inserts};
+use crate::schema::{self, Caller, Migrated, Migration, REVISION};
 use crate::statement::Names;
-use crate::{OutboxError, Printed, StoreOptions};
+use crate::{OutboxError, Printed, Procedures, StoreOptions};
 
-/// `works_with` is the oldest schema version whose binaries still work after the migration.
 pub(super) const MIGRATIONS: &[Migration] = &[
-    Migration {
-        version: 1,
-        works_with: 1,
-        text: include_str!("../../../../migrations/sqlite/0001_outbox.sql"),
-    },
-    Migration {
-        version: 2,
-        works_with: 1,
-        text: include_str!("../../../../migrations/sqlite/0002_keys.sql"),
-    },
+    Migration { version: 1, text: include_str!("../../../../migrations/sqlite/0001_outbox.sql") },
+    Migration { version: 2, text: include_str!("../../../../migrations/sqlite/0002_keys.sql") },
     Migration {
         version: 3,
-        works_with: 1,
         text: include_str!("../../../../migrations/sqlite/0003_key_limits.sql"),
     },
     Migration {
         version: 4,
-        works_with: 1,
         text: include_str!("../../../../migrations/sqlite/0004_producers.sql"),
     },
     Migration {
         version: 5,
-        works_with: 1,
         text: include_str!("../../../../migrations/sqlite/0005_checkpoints_and_records.sql"),
     },
     Migration {
         version: 6,
-        works_with: 1,
         text: include_str!("../../../../migrations/sqlite/0006_producers_and_schedules.sql"),
     },
     Migration {
         version: 7,
-        works_with: 1,
         text: include_str!("../../../../migrations/sqlite/0007_endpoints.sql"),
     },
+    Migration { version: 8, text: include_str!("../../../../migrations/sqlite/0008_limits.sql") },
     Migration {
-        version: 8,
-        works_with: 1,
-        text: include_str!("../../../../migrations/sqlite/0008_limits.sql"),
+        version: 9,
+        text: include_str!("../../../../migrations/sqlite/0009_one_schema.sql"),
     },
 ];
 
@@ -75,9 +60,12 @@ pub(super) const REPEATABLE: &str = concat!(
 /// same time could lose a commit.
 const LIBRARY_MIN: (u32, u32, u32) = (3, 51, 3);
 
-pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, OutboxError> {
+pub(crate) async fn migrate(
+    options: &StoreOptions,
+    caller: Caller,
+) -> Result<(Migrated, Procedures), OutboxError> {
     let mut connection = create(connect_options(options)?).await?;
-    let migrated = apply(&mut connection, options).await;
+    let migrated = apply(&mut connection, options, caller).await;
     // The result is already known, so an error while closing is ignored.
     let _ = connection.close().await;
     migrated
@@ -88,7 +76,8 @@ pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, OutboxEr
 async fn apply(
     connection: &mut SqliteConnection,
     options: &StoreOptions,
-) -> Result<Migrated, OutboxError> {
+    caller: Caller,
+) -> Result<(Migrated, Procedures), OutboxError> {
     let table = &options.table;
     let names = Names::sqlite(table).map_err(OutboxError::broken)?;
     let sql = Statements::new(&names);
@@ -97,7 +86,7 @@ async fn apply(
     // The comparison has the installed version and any *damage*: objects that are missing or differ
     // from what the migrations create. Its `log` method warns about the damage.
     let comparison = compare(&mut transaction, table).await?;
-    let plan = comparison.plan()?;
+    let plan = comparison.plan(caller)?;
     if plan.from == plan.to {
         // The version is current, but the triggers may be of an older revision. The
         // trigger `on_endpoint_call` states the installed revision in a comment.
@@ -106,13 +95,13 @@ async fn apply(
         let is_outdated: bool = query.bind(REVISION).fetch_one(&mut *transaction).await?;
         if !is_outdated {
             comparison.log();
-            return Ok(plan);
+            return Ok((plan, Procedures::default()));
         }
         execute(&mut transaction, names.render(REPEATABLE)).await?;
         // Warn about any damage that remains.
         compare(&mut transaction, table).await?.log();
         transaction.commit().await?;
-        return Ok(plan);
+        return Ok((plan, Procedures { were_replaced: true, ..Procedures::default() }));
     }
     // The migrations must not take over an application's tables by accident.
     reject_foreign_tables(&mut transaction, table, LATER_TABLES).await?;
@@ -120,7 +109,7 @@ async fn apply(
         // A table exists if it has any column.
         let columns = sqlx::query(AssertSqlSafe(sql.table_columns.clone())).bind(table.table());
         if !options.adopts && columns.fetch_optional(&mut *transaction).await?.is_some() {
-            return Err(crate::schema::not_adopted(table));
+            return Err(schema::not_adopted(table));
         }
         reject_foreign_tables(&mut transaction, table, OUTBOX_TABLE).await?;
     }
@@ -128,18 +117,14 @@ async fn apply(
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.render(migration.text)).await?;
     }
-    // An outbox without a recorded version has no older relays, so it starts with every feature
-    // and with the optional indexes.
-    let is_new = !comparison.is_recorded;
-    record_versions(&mut transaction, &names, plan.from + 1..=plan.to, is_new).await?;
+    record_version(&mut transaction, &names, plan.to).await?;
     execute(&mut transaction, names.render(REPEATABLE)).await?;
-    if is_new {
-        execute(&mut transaction, sql.create_endpoint_index.clone()).await?;
+    if plan.from == 0 {
         execute(&mut transaction, sql.create_key_index.clone()).await?;
         comparison.log_creation();
     }
     transaction.commit().await?;
-    Ok(plan)
+    Ok((plan, Procedures::default()))
 }
 
 /// Returns what the printed migrations end with, if they are for the sqlite3 program.
@@ -149,12 +134,10 @@ pub(crate) fn print_final_check(
 ) -> Result<String, OutboxError> {
     let names = Names::sqlite(table).map_err(OutboxError::broken)?;
     Ok(match printed {
-        Printed::Transaction => crate::schema::check_sql(
-            &names,
-            table,
-            include_str!("sql/schema/roll_back_if_foreign.sql"),
-        )
-        .to_string(),
+        Printed::Transaction => {
+            schema::check_sql(&names, table, include_str!("sql/schema/roll_back_if_foreign.sql"))
+                .to_string()
+        }
         Printed::Statements => String::new(),
     })
 }
@@ -166,31 +149,13 @@ pub(super) async fn execute(
     Ok(sqlx::raw_sql(AssertSqlSafe(statements.into())).execute(connection).await.map(drop)?)
 }
 
-/// Adds `versions` to the versions table. With `is_new`, it also enables all features.
-pub(super) async fn record_versions(
+pub(super) async fn record_version(
     connection: &mut SqliteConnection,
     names: &Names,
-    versions: RangeInclusive<i64>,
-    is_new: bool,
+    version: i64,
 ) -> Result<(), OutboxError> {
-    execute(
-        connection,
-        version_inserts(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new),
-    )
-    .await
-}
-
-/// Builds the index of endpoint deliveries, and enables the features that older binaries lack.
-/// Those binaries refuse to start afterwards.
-pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), OutboxError> {
-    let sql = Statements::new(&Names::sqlite(&options.table).map_err(OutboxError::broken)?);
-    let mut connection = open(&connect_options(options)?).await?;
-    sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone()))
-        .execute(&mut connection)
-        .await?;
-    sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
-    let _ = connection.close().await;
-    Ok(())
+    execute(connection, schema::record_version(&Statements::new(names).record_version, version))
+        .await
 }
 
 /// Builds the optional index that finds delivered messages by key.
@@ -208,7 +173,7 @@ pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, Ou
     let comparison = compare(&mut connection, &options.table).await;
     let _ = connection.close().await;
     let comparison = comparison?;
-    let plan = comparison.plan()?;
+    let plan = comparison.plan(Caller::VersionCheck)?;
     comparison.log();
     Ok(plan)
 }
@@ -266,7 +231,7 @@ async fn reject_foreign_tables(
         let table_exists = !existing.is_empty();
         let has = |needed: &str| existing.iter().any(|column| column.eq_ignore_ascii_case(needed));
         if table_exists && let Some(missing) = needed.iter().find(|needed| !has(needed)) {
-            return Err(OutboxError::broken(crate::schema::foreign_table_error(&name, missing)));
+            return Err(OutboxError::broken(schema::foreign_table_error(&name, missing)));
         }
     }
     Ok(())
@@ -314,21 +279,14 @@ pub(super) async fn read_schema_version(
 pub(crate) fn print(table: &TableName) -> Result<String, OutboxError> {
     let names = Names::sqlite(table).map_err(OutboxError::broken)?;
     let sql = Statements::new(&names);
-    let check = crate::schema::check_sql(
-        &names,
-        table,
-        include_str!("sql/schema/check_existing_table.sql"),
-    );
+    let check =
+        schema::check_sql(&names, table, include_str!("sql/schema/check_existing_table.sql"));
     let start = format!(
         "{};\n\n{}",
         sql.create_versions_table.trim_end(),
         check.trim_end().trim_end_matches(';')
     );
-    let migrations = crate::schema::print(&names, &start, &sql.record_migration, MIGRATIONS);
-    let indexes = [
-        include_str!("sql/schema/create_endpoint_index.sql"),
-        include_str!("sql/schema/create_key_index.sql"),
-    ];
-    let indexes = indexes.map(|index| names.render(index.trim_end())).join(";\n\n");
-    Ok(format!("{migrations}\n{}\n{indexes};\n", names.render(REPEATABLE)))
+    let migrations = schema::print(&names, &start, &sql.record_version, MIGRATIONS);
+    let key_index = names.render(include_str!("sql/schema/create_key_index.sql").trim_end());
+    Ok(format!("{migrations}\n{}\n{key_index};\n", names.render(REPEATABLE)))
 }

@@ -19,9 +19,7 @@ mod wake;
 
 pub(crate) use connect::Sqlite;
 pub(crate) use doctor::examine;
-pub(crate) use migrate::{
-    check_version, enable_features, index_keys, migrate, print, print_final_check,
-};
+pub(crate) use migrate::{check_version, index_keys, migrate, print, print_final_check};
 pub(crate) use open::open_error;
 pub(crate) use repair::{OBJECTS, repair};
 pub(crate) use shared::{Files, Shared};
@@ -34,17 +32,16 @@ crate::statement::statements! {
     "sql/keys": add_keys delete_keys read_key_slots write_key_slots held_first_attempts
         hold_messages unhold_messages unhold_topic delete_unused_keys;
     "sql/follow_ups": publish_follow_ups publish_copies free_dedup_keys;
-    "sql/checkpoints": clear_checkpoints clear_delivered_checkpoints;
+    "sql/checkpoints": clear_checkpoints;
     "sql/messages": list_undelivered count_backlog discard;
     "sql/search": scan;
     "sql/replay": requeue;
     "sql/stats": add_rollups;
     "sql/retention": purge_delivered purge_dead;
     "sql/erasure": truncate_wal;
-    "sql/schema": create_versions_table record_migration routines_outdated catalog table_columns
-        create_endpoint_index create_key_index;
+    "sql/schema": create_versions_table routines_outdated catalog table_columns create_key_index;
     "sql/diagnostics": doctor_server;
     "../database/sql/checkpoints": save_checkpoint load_checkpoint;
     "../database/sql/cancellations": record_long_lease;
-    "../database/sql/schema": enable_features;
+    "../database/sql/schema": record_version;
 }

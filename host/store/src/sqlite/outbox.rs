@@ -157,11 +157,8 @@ impl DeliveryStore for Sqlite {
         successors: Option<&Successors>,
     ) -> Result<Settled, OutboxError> {
         // Effects are the messages to publish and the checkpoints to delete with these results.
-        // A binary follow-up is rejected unless the outbox has enabled that feature.
         let freed_lanes = lanes_with_freed_slots(settlements);
-        let effects = Effects::of(settlements);
-        self.binary_gate.check(&effects, self).await?;
-        let effects = effects.with_stable_ids(self).await?;
+        let effects = Effects::of(settlements).with_stable_ids(self).await?;
         let deletes_all =
             settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
         let frees_key_slots = settlements.iter().any(frees_slot);

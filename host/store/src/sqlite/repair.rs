@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, Connection};
 
 use super::Statements;
 use super::connect::connect_options;
-use super::migrate::{MIGRATIONS, REPEATABLE, execute, read_schema_version, record_versions};
+use super::migrate::{MIGRATIONS, REPEATABLE, execute, read_schema_version, record_version};
 use super::open::create;
 use crate::objects::{self, Comparison, Kind, Object};
 use crate::schema::REPEATABLE_VERSION;
@@ -23,8 +23,7 @@ pub(crate) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let versions_table = (1, include_str!("sql/schema/create_versions_table.sql"));
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
     // The repeatable files have objects without data, which are replaced without a new version.
-    let repeatable = [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")]
-        .map(|text| (REPEATABLE_VERSION, text));
+    let repeatable = [(REPEATABLE_VERSION, REPEATABLE)];
     let mut objects =
         objects::read([versions_table].into_iter().chain(migrations).chain(repeatable));
     // Primary keys need no check, since SQLite can neither drop nor add one.
@@ -63,14 +62,11 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Out
         }
         execute(&mut transaction, names.render(&object.definition)).await?;
     }
-    // If the versions table was empty, the version was inferred from the objects. No older relay
-    // uses such an outbox, so it is recorded like a new one: with the features enabled that older
-    // relays lack.
+    // If the versions table was empty, the version was inferred from the objects.
     if !comparison.is_recorded
         && let Some(inferred) = comparison.applied
     {
-        let is_new = true;
-        record_versions(&mut transaction, &names, 1..=inferred.version, is_new).await?;
+        record_version(&mut transaction, &names, inferred.version).await?;
     }
     transaction.commit().await?;
     let _ = connection.close().await;

@@ -1,6 +1,6 @@
 begin
         declare is_found boolean;
-        {require_endpoints};
+        {endpoint_transaction};
         select count(*) > 0 into is_found
         from {endpoints} force index (primary)
         where id = old_id and tenant = cast(old_tenant as binary)

@@ -169,7 +169,11 @@ pub(super) async fn install(
         reason: reasons.join("; "),
         statements: for_command_line(&pending_sql),
     };
-    Ok(Procedures { installed, pending: (!reasons.is_empty()).then_some(pending) })
+    Ok(Procedures {
+        were_replaced: !installed.is_empty(),
+        installed,
+        pending: (!reasons.is_empty()).then_some(pending),
+    })
 }
 
 /// Records the revisions of the installed procedures, for accounts that can't see them.

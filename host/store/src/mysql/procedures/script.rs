@@ -36,16 +36,16 @@ pub(super) const PROCEDURES: &[Procedure] = procedures! {
     publish_with 29
     publish 18
     cancel 33
-    cancel_id 28
+    cancel_id 35
     replace 34
     publish_binary 19
-    endpoint_add 30
-    endpoint_update 21
-    endpoint_rotate 31
-    endpoint_disable 23
-    endpoint_enable 24
-    endpoint_delete 25
-    endpoint_test 26
+    endpoint_add 36
+    endpoint_update 37
+    endpoint_rotate 38
+    endpoint_disable 39
+    endpoint_enable 40
+    endpoint_delete 41
+    endpoint_test 42
 };
 
 /// Each privilege on a procedure: its name in `mysql.procs_priv`, and its name in a `grant`

@@ -8,21 +8,19 @@ use super::discovery::require_citus;
 use super::statements::names_with_colocation;
 use crate::migrate::within_a_minute;
 use crate::postgres::migrate::{read_schema_version, require_supported_server, table_exists};
-use crate::postgres::{LOCK_TIMEOUT, connector, with_lock_timeout};
-use crate::schema::{VERSION, plan};
+use crate::postgres::{LOCK_TIMEOUT, Statements, connector, with_lock_timeout};
+use crate::schema::{VERSION, plan, record_version};
 use crate::statement::Names;
 use crate::{Migrated, OutboxError, Printed, StoreOptions};
 
-const MIGRATION: &str = include_str!("../../../../../migrations/citus/0007_outbox.sql");
+/// Relays reach the shared limits through the coordinator, so migration 8 is PostgreSQL's own.
+const MIGRATIONS: [(i64, &str); 3] = [
+    (7, include_str!("../../../../../migrations/citus/0007_outbox.sql")),
+    (8, include_str!("../../../../../migrations/postgres/0008_limits.sql")),
+    (9, include_str!("../../../../../migrations/citus/0009_one_schema.sql")),
+];
 
-/// The migration for shared limits. Relays reach them through the coordinator, so their table isn't
-/// distributed. `works_with` records that binaries for schema 7 can still use schema 8.
-const LIMITS: &str = concat!(
-    include_str!("../../../../../migrations/postgres/0008_limits.sql"),
-    "\ninsert into {versions} (version, works_with) values (8, 7);\n"
-);
-
-const _: () = assert!(VERSION == 8, "a new schema version needs a migration for Citus too");
+const _: () = assert!(VERSION == 9, "a new schema version needs a migration for Citus too");
 
 /// Creates the outbox, co-located with the distributed table `colocate_with`, or upgrades it.
 pub async fn migrate(
@@ -87,13 +85,11 @@ pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Pr
 }
 
 /// Returns the SQL of the migrations after `version`, which is 0 if there is no outbox yet.
-fn migrations_after(version: i64, mut names: Names) -> String {
-    // A migration's `{is_new}` marks steps that are only safe if no older relay uses the outbox.
-    names.set("is_new", (version == 0).to_string());
-    let missing = [(7, MIGRATION), (8, LIMITS)]
-        .into_iter()
-        .filter(|(migration_version, _)| *migration_version > version);
-    Vec::from_iter(missing.map(|(_, text)| names.render(text))).join("\n")
+fn migrations_after(version: i64, names: Names) -> String {
+    let missing = MIGRATIONS.into_iter().filter(|(number, _)| *number > version);
+    let migrations = Vec::from_iter(missing.map(|(_, text)| names.render(text))).join("\n");
+    let record = record_version(&Statements::new(&names).record_version, VERSION);
+    format!("{migrations}\n{};\n", record.trim_end())
 }
 
 fn transaction_settings() -> String {

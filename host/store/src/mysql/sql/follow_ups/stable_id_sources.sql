@@ -1,6 +1,4 @@
 -- Returns the values from which the stable IDs of these messages' copies are derived: ?1 IDs.
--- Returns no rows unless stable IDs are enabled.
 select hex(m.id), timestampdiff(microsecond, '1970-01-01', m.created_at) div 1000, m.topic, m.headers
 from {table} as m force index (primary)
 where m.id in (?1)
-    and exists (select 1 from {control} as c where c.topic = '' and c.`key` = {stable_ids_stamp_literal})

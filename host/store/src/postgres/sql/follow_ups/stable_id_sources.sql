@@ -1,5 +1,4 @@
 -- Returns the values from which the stable IDs of these messages' copies are derived: $1 IDs.
--- Returns no rows unless stable IDs are enabled.
 select
     m.id::text,
     case when isfinite(m.created_at) then floor(extract(epoch from m.created_at::timestamptz) * 1000)::bigint end,
@@ -7,4 +6,3 @@ select
     coalesce(m.headers::text, '{}')
 from {table} as m
 where m.id = any ($1::uuid[])
-    and exists (select 1 from {control} as c where c.topic = '' and c.key = {stable_ids_stamp_literal})

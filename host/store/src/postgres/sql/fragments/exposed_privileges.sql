@@ -33,7 +33,7 @@ granted as (
     where p.proname = any (array(select name from own))
         and p.pronamespace = (select relnamespace from pg_class where oid = to_regclass({table_literal}))
         and acl.grantee <> p.proowner
-        and (acl.grantee <> 0 or p.prosecdef and p.proname !~ '_(wake|require_features|require_endpoints)$')
+        and (acl.grantee <> 0 or p.prosecdef and p.proname !~ '_(wake|require_features)$')
 ),
 exposed as (
     select

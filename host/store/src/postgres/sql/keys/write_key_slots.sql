@@ -100,8 +100,7 @@ updated_keys as (
         turns = array(select t.id from unnest(l.turns) as t (id) where t.id <> all (l.given) or t.id in (select g.id from given as g)),
         free_at = case when l.is_paused then now() + case l.cause when 'locked' then interval '2 s' else interval '0.1 s' end else l.free_at end,
         cause = case when l.is_paused then 'locked' when l.given <> '{}' then nullif(l.cause, 'locked') else l.cause end,
-        -- Relays of earlier versions read `holds`. It tells them that the key may have messages
-        -- which they have not seen.
+        -- This tells unhold_topic.sql that the key may have messages which it has not seen.
         holds = k.holds + least(cardinality(l.held), 1)
     from outcome as l
     where k.ctid = l.place

@@ -1,15 +1,10 @@
-//! Roles and tables from before follow-ups and checkpoints.
+//! Roles that may not publish follow-ups, and follow-ups that the database rejects.
 
 use outboxd_test_support::process::SIGHUP;
-use outboxd_test_support::wait_for;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection};
 
 use super::{assert_says, install_publisher, messages};
-use outboxd_test_support::stage::{PATIENCE, Stage};
-
-const BACK_TO_VERSION_4: &str =
-    "alter table outbox drop column checkpoint; drop table outbox_interventions;
-    drop table outbox_tallies; delete from outbox_versions where version > 4";
+use outboxd_test_support::stage::Stage;
 
 #[tokio::main(flavor = "current_thread")]
 async fn execute(stage: &Stage, sql: &str) {
@@ -91,56 +86,14 @@ fn a_follow_up_that_postgres_rejects_fails_only_its_own_message() {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn a_role_that_may_not_migrate_postgres_delivers_on_version_4_and_checkpoints_wait() {
+fn a_change_by_a_role_that_may_not_write_the_audit_log_is_made_with_a_warning() {
     let stage = Stage::postgres();
-    execute(&stage, BACK_TO_VERSION_4);
-    stage.install_verbs("[retry]\nmax_attempts = 9999");
-    let relay = stage.relay_with(&["--database", &role(&stage, "of_version_4")]);
-
-    relay.wait_for_log("stays at version 4");
-    stage.wait_until(&stage.publish("verbs", "{}"), "delivered");
-    let id = stage.publish("verbs", r#"{"do": "save"}"#);
-    assert!(wait_for(PATIENCE, || stage.show(&id)["last_error"]
-        .to_string()
-        .contains("outboxd migrate")));
-    stage.outboxd(&["migrate"]).ok();
-
-    stage.wait_until(&id, "delivered");
-}
-
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn a_migration_from_version_4_keeps_messages_in_every_state_on_sqlite_and_postgres() {
-    for stage in [Stage::sqlite(), Stage::postgres()] {
-        execute(&stage, BACK_TO_VERSION_4);
-        for state in ["pending", "processing", "held", "delivered", "dead"] {
-            execute(
-                &stage,
-                &format!(
-                    "insert into outbox (topic, key, payload, state) values ('a', 'k', '[1.10]', '{state}')"
-                ),
-            );
-        }
-        let before = messages(&stage, "a");
-
-        assert_says(stage.outboxd(&["migrate"]).ok(), "updated from version 4");
-
-        assert_eq!((before.len(), before), (5, messages(&stage, "a")));
-    }
-}
-
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn a_role_on_postgres_works_on_version_4_and_its_changes_are_kept_after_the_migration() {
-    let stage = Stage::postgres();
-    execute(&stage, BACK_TO_VERSION_4);
     stage.install_verbs("");
     let url = role(&stage, "on_call");
-    let id = stage.publish("verbs", r#"{"do": "cancel"}"#);
+    stage.publish("verbs", r#"{"do": "cancel"}"#);
     let as_role = |args: &[&str]| stage.outboxd(&[args, &["--database", &url]].concat());
-    assert!(!as_role(&["run", "--once"]).stderr.contains("tallies"));
+    as_role(&["run", "--once"]).ok();
     assert_says(as_role(&["failures"]).ok(), "cancelled: asked to cancel");
-    assert_says(as_role(&["messages", "record", &id]).ok(), &id);
 
     let redriven = as_role(&["redrive", "--all"]);
 
@@ -149,9 +102,4 @@ fn a_role_on_postgres_works_on_version_4_and_its_changes_are_kept_after_the_migr
         "1 changed; the change was made, but is missing from the audit log",
     );
     assert_eq!(redriven.ok(), "1 dead letter will be retried\n");
-    stage.outboxd(&["migrate"]).ok();
-    as_role(&["run", "--once"]).ok();
-    as_role(&["pause", "verbs"]).ok();
-    assert_says(as_role(&["changes"]).ok(), "pause");
-    assert_says(as_role(&["failures"]).ok(), "1 time since");
 }

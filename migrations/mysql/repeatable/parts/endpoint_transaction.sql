@@ -1,0 +1,7 @@
+begin
+        -- A savepoint outlives its statement only within a transaction.
+        declare exit handler for 1305
+            signal sqlstate '25000' set message_text = 'changing an endpoint needs a transaction: begin, write your rows, call, commit';
+        savepoint outboxd_publish;
+        release savepoint outboxd_publish;
+    end

@@ -61,8 +61,7 @@ export interface AddedEndpoint {
 }
 
 /** The last line of a routine's error. Knex puts the statement before it. */
-const REFUSAL =
-  /^[\s\S]*((?:invalid endpoint \w|endpoint not found|the tenant already has |the endpoint is disabled).{0,128})$/m;
+const REFUSAL = /^[\s\S]*((?:invalid endpoint \w|endpoint not found|the tenant already has |the endpoint is disabled).{0,128})$/m;
 
 /** Adds an endpoint. By default it receives all topics and gets a new secret. */
 export function add<On extends InTransaction>(connection: On, endpoint: NewEndpoint): Result<On, AddedEndpoint> {

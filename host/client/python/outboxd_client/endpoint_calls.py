@@ -18,9 +18,7 @@ from .routines import Call
 from .statements import Placeholders
 from .table import derived_name, qualified_name
 
-_REFUSAL = re.compile(
-    r"(?:^|: )((?:invalid endpoint |endpoint not found|the tenant already has |the endpoint is disabled).*)"
-)
+_REFUSAL = re.compile(r"(?:^|: )((?:invalid endpoint |endpoint not found|the tenant already has |the endpoint is disabled).*)")
 _TEXTS = ("id", "url", "topics", "headers", "state", "disabled_reason", "last_error")
 _TIMES = ("disabled_at", "failing_since", "previous_secret_expires_at", "created_at")
 
